@@ -262,9 +262,10 @@ def _on_hosts(plan: Plan, system: Any) -> Cluster:
 
 def _in_containers(plan: Plan, system: Database) -> Cluster:
     from stormcellar.harness.cluster.containers.cluster import ContainerCluster  # few runs need it
+    from stormcellar.harness.cluster.containers.options import ComposeOptions
 
     nodes = dict(zip(plan.nodes, plan.services or plan.nodes, strict=True))
-    cluster = ContainerCluster(system, nodes, Path(plan.compose), plan.clients)
+    cluster = ContainerCluster(system, nodes, ComposeOptions.of_plan(plan), plan.clients)
     cluster.needs = host_needs(plan.fault_specs)
     return cluster
 

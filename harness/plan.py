@@ -8,6 +8,7 @@ Whether a workload, fault or cluster of that name exists is checked by `harness/
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 from collections.abc import Iterable, Sequence
@@ -38,6 +39,9 @@ SIMULATED: Final = frozenset({"sim"})
 STORE_OFFERS: Final = ("quorums", "replicas", "status", "members")
 
 LEVELS: Final = f"{levels.ALLOWED}; of a --system its own, one or several with commas between"
+
+PROJECTS: Final = ("auto", "private", "running")
+"""The values of `--project`."""
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9-]{0,62}")
 _SYSTEM: Final = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*", re.ASCII)
@@ -93,6 +97,11 @@ def parse_command(text: str) -> tuple[str, ...]:
     return (text,) if Path(text).is_file() else tuple(shlex.split(text))
 
 
+def compose_paths(text: str) -> tuple[Path, ...]:
+    """`--compose`: one path, or several with the separator of `COMPOSE_FILE` between them."""
+    return tuple(map(Path, [text] if os.path.exists(text) else text.split(os.pathsep)))
+
+
 class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A field with a `Setting` is an option of `harness run`, and described there.
 
@@ -131,7 +140,34 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     lab: Annotated[
         str, Setting("running lab for cluster netns or vagrant", "NAME", default="made for the run")
     ] = ""
-    compose: Annotated[str, Setting("Compose file: docs/containers.md", "FILE", default="none")] = ""
+    compose: Annotated[
+        str,
+        Setting(
+            "Compose file or its directory; may be given several times: docs/containers.md",
+            "FILE",
+            default="none",
+            separator=os.pathsep,
+        ),
+    ] = ""
+    profile: Annotated[
+        tuple[str, ...],
+        Setting(
+            "Compose profile to enable; may be given several times",
+            "NAME",
+            parse_names,
+            ",".join,
+            default="COMPOSE_PROFILES",
+            repeated=True,
+        ),
+    ] = ()
+    project: Annotated[
+        str,
+        Setting(
+            "containers to test",
+            allowed="private (a copy that the run starts), running (yours), or auto (yours if they run)",
+        ),
+    ] = "auto"
+    skip_override: Annotated[bool, Setting("use --compose FILE without its compose.override.yaml")] = False
     heal_after_s: Annotated[
         float, number("time without contact after which hosts undo all faults", "seconds", 3600, low=2)
     ] = 10.0
@@ -300,6 +336,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     def _check_containers(self) -> None:
         if bool(self.compose) != (self.cluster == "containers"):
             raise PlanError("--cluster containers needs --compose FILE, which is only for it")
+        demand(self.project in PROJECTS, "--project", repr(self.project), ", ".join(PROJECTS))
+        for name in ("profile", "project", "skip_override"):
+            if not self.compose and getattr(self, name) != getattr(Plan(), name):
+                raise PlanError(f"{flag(name)} is only for --compose, and the cluster is {self.cluster}")
         if self.clients and self.cluster not in ("containers", "local"):
             raise PlanError(
                 f"--clients is only for --cluster containers or local, and this is {self.cluster}"

@@ -78,9 +78,9 @@ def _read(path: str, field: str, name: str, value: object) -> Any:
             return value
     elif name in ("set", "world") and isinstance(value, dict):
         return tuple([f"{key}={value_text(setting)}" for key, setting in value.items()])
-    elif kind is tuple and isinstance(value, list):
+    elif (kind is tuple or setting.separator) and isinstance(value, list):
         if all(isinstance(item, str) for item in value):
-            return tuple(value)
+            return setting.separator.join(value) if setting.separator else tuple(value)
     elif isinstance(value, str) or (kind is not str and type(value) in (int, float)):
         try:
             return setting.parse(str(value))

@@ -24,7 +24,8 @@ class Setting:
     """`parse` reads the option's argument, and `write` gives it back for the replay command. `default` and
     `allowed` are for people; without `default` the field's own is shown. A number is at least `low` and at
     most `high`; if `low` is 0 a fraction must be greater, except for a `share`. A `repeated` option adds to
-    those before it."""
+    those before it. So does one with a `separator`, whose value is one text with the separator between its
+    items."""
 
     help: str
     metavar: str | None = None
@@ -36,6 +37,7 @@ class Setting:
     high: float = math.inf
     repeated: bool = False
     share: bool = False
+    separator: str = ""
 
     def check(self, name: str, value: Any) -> None:
         """Raises `PlanError` for a number out of its range."""
@@ -62,12 +64,21 @@ class Setting:
             flag(name),
             dest=name,
             default=argparse.SUPPRESS,
-            action="extend" if self.repeated else "store",
+            action=_joining(self.separator) if self.separator else "extend" if self.repeated else "store",
             type=self.parse,
             choices=choices,
             metavar=self.metavar,
             help=f"{self.help}{': ' if allowed else ''}{allowed} (default: {shown})".replace("%", "%%"),
         )
+
+
+def _joining(separator: str) -> type[argparse.Action]:
+    class Join(argparse.Action):
+        def __call__(self, parser: object, parsed: argparse.Namespace, value: Any, flag: Any = None) -> None:
+            earlier = [getattr(parsed, self.dest)] if self.dest in parsed else []
+            setattr(parsed, self.dest, separator.join([*earlier, value]))
+
+    return Join
 
 
 def whole(help: str, low: int, high: int, allowed: str = "", default: str = "") -> Setting:

@@ -25,6 +25,7 @@ from stormcellar.harness.cluster.containers.disks import NO_SLOW_DISKS, DiskFaul
 from stormcellar.harness.cluster.containers.engine import find_engine
 from stormcellar.harness.cluster.containers.helper import RUN, Helper
 from stormcellar.harness.cluster.containers.network import NetworkFaults
+from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.prefixed import Prefixed
 from stormcellar.harness.cluster.containers.recovery import Guard, undo
 from stormcellar.harness.cluster.deaths import Deaths
@@ -59,21 +60,22 @@ class ContainerCluster(NetworkFaults, ClockFaults, DiskFaults):
         self,
         database: Database,
         nodes: Mapping[str, str],
-        place: Path | None,
+        place: ComposeOptions | Path | None,
         clients: tuple[str, ...] = (),
         ready_s: float = READY_S,
     ) -> None:
         """`nodes`: by name, the services of a Compose file (`place`), or without one the ids of containers,
         joined by `+`. Raises `PlanError`."""
-        if place is not None and not place.is_file():
-            raise PlanError(f"--compose: there is no file {place}")
+        paths = place.paths if isinstance(place, ComposeOptions) else (place,) if place else ()
+        if missing := [path for path in paths if not path.is_file()]:
+            raise PlanError(f"--compose: there is no file {missing[0]}")
         super().__init__(database, tuple(nodes), clients)
         self.database = database
         if "secret" not in vars(database):
             database.secret = os.environ.get(SECRET, "")
         self.role_names = self._running_database.role_names
         self._wanted = nodes
-        self._files = [place.absolute()] if place else []
+        self._files = [path.absolute() for path in paths]
         self._ready_s = ready_s
         self._run = ""
         self._prefix = ""

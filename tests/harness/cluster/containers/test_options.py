@@ -1,0 +1,42 @@
+"""The options of `harness run` that describe a Compose project."""
+
+import argparse
+import shlex
+from pathlib import Path
+
+import pytest
+
+from stormcellar.harness.cluster.containers.options import ComposeOptions
+from stormcellar.harness.commands import run
+from stormcellar.harness.plan import Plan, PlanError, compose_paths, replay_command
+from stormcellar.harness.plan_file import read_settings
+
+
+def plan_of(*words):
+    parser = argparse.ArgumentParser()
+    run.add_settings(parser)
+    return run.plan_of(parser.parse_args(words), words)
+
+
+def test_repeated_options_add_up():
+    line = "--compose a --compose b --profile x --profile y,z --project private --nodes db --system etcd"
+    plan = plan_of(*line.split())
+    expected = ComposeOptions((Path("a"), Path("b")), ("x", "y", "z"), "private")
+    assert ComposeOptions.of_plan(plan) == expected
+    assert ComposeOptions.of_plan(plan_of(*shlex.split(replay_command(plan))[2:])) == expected
+
+
+def test_plan_file_lists_files():
+    text = read_settings("plan.toml", {"compose": ["a", "b"]})["compose"]
+    assert compose_paths(text) == (Path("a"), Path("b"))
+
+
+def test_file_name_with_separator(tmp_path):
+    (tmp_path / "a:b").touch()
+    assert compose_paths(str(tmp_path / "a:b")) == (tmp_path / "a:b",)
+
+
+@pytest.mark.parametrize("given", [{"profile": ("x",)}, {"project": "private"}, {"skip_override": True}])
+def test_options_need_compose(given):
+    with pytest.raises(PlanError, match="only for --compose"):
+        Plan(**given).validate()
