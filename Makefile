@@ -2,7 +2,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: setup run test quick test-without-nodes test-systems test-versions check bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
+.PHONY: setup run test test-all quick test-without-nodes test-systems test-versions check bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
 .DELETE_ON_ERROR:
 
 setup: .venv/run.stamp
@@ -12,26 +12,40 @@ run: setup
 
 # The plugins are named because pytest otherwise rewrites the assertions of all that their packages contain, in
 # each process.
-PYTEST := -m pytest -n auto --disable-plugin-autoload -p xdist -p rerunfailures -p hypothesispytest -p chaos
+PYTEST := -m pytest --disable-plugin-autoload -p xdist -p trio -p hypothesispytest -p chaos --dist worksteal
 
+# The fast tier needs neither root nor system packages. tests/README.md explains the tiers.
 test: .venv/dev.stamp
-	$(BIN)/python $(PYTEST)
+	$(BIN)/python $(PYTEST) -n logical --tier fast
 
-# `make check`, and the tests nearest to the files that differ from the last commit of main, or from SINCE=HEAD~1.
+# Every test, or with TIER=rest those that `make test` has not run in full. MARKERS="not containers" selects by
+# markers. Tests of real processes mostly wait, so they run after the others, with more workers than cores.
+# pytest's exit code 5 means that the markers select no test.
+TIER ?= all
+WAITING_WORKERS ?= 4
+ONLY = $(if $(MARKERS), and ($(MARKERS)))
+define both_passes
+	$(1) $(PYTEST) --tier $(TIER) -n logical -m "not real$(ONLY)"; first=$$?; \
+	$(1) $(PYTEST) --tier $(TIER) -n $(WAITING_WORKERS) -m "real$(ONLY)" && { test $$first = 0 || test $$first = 5; }
+endef
+test-all: .venv/dev.stamp
+	$(call both_passes,$(BIN)/python)
+
+# `make check`, and the fast tests nearest to the files that differ from the last commit of main, or from SINCE=HEAD~1.
 SINCE ?= main
 quick: .venv/dev.stamp
 	$(BIN)/python -m tests.quick --since $(SINCE)
 
 # For Pythons without the storage engine of nodes.
 test-without-nodes: .venv/dev.stamp
-	$(BIN)/python $(PYTEST) -m "not real" tests/checkers tests/nemesis tests/workloads tests/harness/generators \
+	$(BIN)/python $(PYTEST) -n logical -m "not real" tests/checkers tests/nemesis tests/workloads tests/harness/generators \
 	    tests/harness/analysis tests/harness/runner tests/harness/report
 
 # Also the examples of large databases, where those are installed.
 test-systems: .venv/dev.stamp
 	STORMCELLAR_OPTIONAL=1 $(BIN)/python -m pytest tests/systems
 
-# The same with the lowest versions that pyproject.toml allows, or with VERSIONS=newest.
+# `make test-all` with the lowest versions that pyproject.toml allows, or with VERSIONS=newest.
 VERSIONS ?= lowest
 test-versions: setup
 	$(PYTHON) -m venv --clear .venv/$(VERSIONS)
@@ -39,7 +53,7 @@ test-versions: setup
 	touch .venv/$(VERSIONS)/newest.txt
 	sed -n 's/^    "\(.*\)>=\(.*\)",.*/\1==\2/p' pyproject.toml >.venv/$(VERSIONS)/lowest.txt
 	.venv/$(VERSIONS)/bin/python -m pip install --quiet --group dev -e . -c .venv/$(VERSIONS)/$(VERSIONS).txt
-	.venv/$(VERSIONS)/bin/python $(PYTEST)
+	$(call both_passes,.venv/$(VERSIONS)/bin/python)
 
 check: .venv/dev.stamp
 	$(BIN)/ruff check .

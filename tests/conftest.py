@@ -1,9 +1,8 @@
-"""Settings of all tests.
+"""Settings of all tests. tests/README.md explains the tiers and the markers.
 
 With STORMCELLAR_NO_SKIPS (CI sets it) a skipped test fails. Only recorded histories of other systems may be
 missing, unless STORMCELLAR_CORPORA names their folder. Tests marked `optional` run only with
-STORMCELLAR_OPTIONAL, where their requirements are met (`make test-systems`). A test of real processes that
-fails runs once more; the summary at the end names it as RERUN.
+STORMCELLAR_OPTIONAL, where their requirements are met (`make test-systems`).
 """
 
 from __future__ import annotations
@@ -14,10 +13,12 @@ import signal
 import sys
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
-from tests.support import workers
+from tests.support import tiers
 from tests.support.requirements import missing
+from tests.support.seeds import examples
+from tests.support.tiers import Tier
 
 CORPORA = "STORMCELLAR_CORPORA"
 OPTIONAL = "STORMCELLAR_OPTIONAL"
@@ -38,32 +39,43 @@ for variable in ("COLUMNS", "LINES", "NO_COLOR", "FORCE_COLOR"):
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
-settings.register_profile("same on any machine", deadline=None, derandomize=True, max_examples=50)
-settings.load_profile("same on any machine")
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--tier",
+        choices=[tier.value for tier in Tier],
+        default=Tier.ALL.value,
+        help="fast: the tests of `make test`; rest: what that leaves out; all (the default); "
+        "nightly: all, with fresh Hypothesis examples",
+    )
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    tiers.current = Tier(config.getoption("tier"))
+    is_fresh = tiers.current is Tier.NIGHTLY
+    settings.register_profile(
+        "stormcellar",
+        settings.get_profile("default"),
+        deadline=None,
+        derandomize=not is_fresh,
+        print_blob=is_fresh,
+        max_examples=examples(50),
+        suppress_health_check=[HealthCheck.too_slow],  # it measures the load of the machine
+    )
+    settings.load_profile("stormcellar")
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    left_out = []
+    kept = set(tiers.selected(items, tiers.current))
     for item in items:
-        if item.get_closest_marker("real"):
-            item.add_marker(pytest.mark.flaky(reruns=1))
         reasons = [missing(need) for marker in item.iter_markers("needs") for need in marker.args]
         if item.get_closest_marker("optional") and (any(reasons) or OPTIONAL not in os.environ):
-            left_out.append(item)
+            kept.discard(item)
         elif any(reasons):
             item.add_marker(pytest.mark.skip(reason="; ".join(filter(None, reasons))))
-    config.hook.pytest_deselected(items=left_out)
-    items[:] = workers.waiting_first([item for item in items if item not in left_out])
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_auto_num_workers() -> int:
-    return workers.CORES + workers.WAITING
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> workers.FromBothEnds:
-    return workers.FromBothEnds(config, log)  # type: ignore[arg-type]
+    config.hook.pytest_deselected(items=[item for item in items if item not in kept])
+    items[:] = [item for item in items if item in kept]
 
 
 def pytest_collection_finish() -> None:

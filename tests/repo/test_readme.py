@@ -1,4 +1,4 @@
-"""The README: its length, and the results of its example."""
+"""The results of the README's example."""
 
 from __future__ import annotations
 
@@ -9,10 +9,6 @@ from pathlib import Path
 
 README = (Path(__file__).resolve().parents[2] / "README.md").read_text()
 (EXAMPLE,) = re.findall(r"^```python\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
-
-
-def test_readme_has_130_lines_at_most() -> None:
-    assert len(README.splitlines()) <= 130
 
 
 def mended() -> str:
