@@ -25,18 +25,20 @@ from stormcellar.checkers.formats.jepsen import to_edn as _edn_line
 from stormcellar.checkers.formats.jsonl import encode_line, read_json_objects, read_jsonl, write_jsonl
 from stormcellar.checkers.formats.log import is_log, read_log
 from stormcellar.checkers.formats.sessions import is_sessions, read_sessions
-from stormcellar.checkers.formats.source import COBRA, Source, opened, refusal
+from stormcellar.checkers.formats.source import COBRA, IN_MEMORY, Source, opened, refusal
 from stormcellar.checkers.history import HistoryError, Op
 from stormcellar.checkers.limits import Room
 from stormcellar.checkers.models import FailedCas
 
 __all__ = [
     "Format",
+    "Origin",
     "Recording",
     "detect_format",
     "encode_line",
     "independence",
     "load_history",
+    "name_of",
     "read_history",
     "to_edn",
     "write_jsonl",
@@ -75,6 +77,15 @@ _NO_OPERATION: Final = (
     "nothing in this file is an operation; each has a process, a type and an f, as in "
     '{"process": 0, "type": "invoke", "f": "read"}'
 )
+
+
+Origin = Path | str | bytes
+"""Where a history is read from: a path, or the content of a file."""
+
+
+def name_of(origin: Origin) -> str:
+    """The name of a history in messages."""
+    return IN_MEMORY if isinstance(origin, bytes) else str(origin)
 
 
 class Recording(NamedTuple):
@@ -122,7 +133,7 @@ def _format_of(source: Source) -> Format:
 
 
 def load_history(
-    path: Path | str,
+    path: Origin,
     *,
     form: Format | None = None,
     independent: bool | None = None,
@@ -133,7 +144,7 @@ def load_history(
     """Reads a file, the history in the directory of a run, or the standard input (`-`). The arguments are
     those of `read_history`, and `room`, the memory that there is for the check."""
     builder = Builder(independent)
-    with opened(Path(path), room) as source, _without_garbage_collector():
+    with opened(Path(path) if isinstance(path, str) else path, room) as source, _without_garbage_collector():
         begin = source.head.strip() if allow_torn_tail else None
         if begin == "":
             return Recording([], form or Format.JSONL, None)

@@ -39,6 +39,7 @@ BINARY_BYTES_MAX: Final = 64 << 20
 """The size of a transaction in a binary file."""
 
 STANDARD_INPUT: Final = "-"
+IN_MEMORY: Final = "the given events"
 _HISTORIES: Final = ("history.jsonl", "history.edn", "history.txt", "history.bincode", "jepsen.log", "latest")
 _LINKS_MAX: Final = 4
 _HEAD_BYTES: Final = 1 << 16
@@ -83,9 +84,12 @@ def history_file(path: Path) -> Path:
 
 
 @contextmanager
-def opened(path: Path, room: Room | None = None) -> Iterator[Source]:
-    """Opens a file, the history in a directory, or the standard input (`-`). A file that needs more memory
-    than `room` is refused while it is read."""
+def opened(path: Path | bytes, room: Room | None = None) -> Iterator[Source]:
+    """Opens a file, the history in a directory, the standard input (`-`), or the content of a file. A file
+    that needs more memory than `room` is refused while it is read."""
+    if isinstance(path, bytes):
+        yield _source(IN_MEMORY, io.BytesIO(path), None)
+        return
     if str(path) == STANDARD_INPUT:
         with open(0, "rb", closefd=False) as file:
             yield _source("standard input", file, room)

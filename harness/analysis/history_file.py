@@ -20,7 +20,7 @@ from stormcellar.checkers.choice import Choice, choose, others_of, renamed
 from stormcellar.checkers.convergence import Convergence
 from stormcellar.checkers.durability import Durability
 from stormcellar.checkers.faults import FaultTimeline, with_faults
-from stormcellar.checkers.formats import Format, Recording, load_history
+from stormcellar.checkers.formats import Format, Origin, Recording, load_history, name_of
 from stormcellar.checkers.hints import (
     failed_cas_explains,
     fitting_initial,
@@ -57,7 +57,7 @@ from stormcellar.checkers.transactions.models import MODELS as OF_TRANSACTIONS
 from stormcellar.checkers.transactions.models import REAL_TIME, STRICT
 from stormcellar.checkers.verdict import Status, Verdict, worst
 from stormcellar.harness.analysis.limits import Limits, memory_room
-from stormcellar.harness.analysis.own_model import blamed_on, is_own, model_of
+from stormcellar.harness.analysis.own_model import ModelSpec, blamed_on, is_own, model_of
 from stormcellar.harness.atomic_write import write_atomically
 from stormcellar.harness.run_dir import LATEST, ROOT
 
@@ -82,7 +82,7 @@ class FileCheck:
     verdict has a part for each kind of anomaly, or for each key that is not linearizable, and names more
     elements."""
 
-    model: str | None = None
+    model: ModelSpec | None = None
     form: Format | None = None
     failed_cas: FailedCas | None = None
     independent: bool | None = None
@@ -106,10 +106,15 @@ class FileCheck:
             options += [self.html, self.svg, self.expect]
         return any(options) or (self.initial is not UNSET and self.checker not in OF_REGISTERS)
 
-    def run(self, file: str, progress: Callable[[Progress], None] | None = None) -> Verdict:
+    @property
+    def _model_name(self) -> str | None:
+        return self.model if isinstance(self.model, str) else None
+
+    def run(self, origin: Origin, progress: Callable[[Progress], None] | None = None) -> Verdict:
         """The verdict, or a worse one if the history shows too little (`sufficiency`). Raises `HistoryError`,
         which names the file, and `ArtifactsError`."""
-        path = _path_of(file)
+        file = name_of(origin)
+        path = _path_of(origin) if isinstance(origin, str) else origin
         limits = Limits(self.seconds, memory_room(self.memory_bytes, self.processes))
         try:
             with limited(limits.over):
@@ -120,7 +125,7 @@ class FileCheck:
         try:
             with limited(limits.over), blamed_on(self.model), naming_all() if self.every else nullcontext():
                 if not is_own(self.model):
-                    history = History(renamed(history, self.model or self.checker))
+                    history = History(renamed(history, self._model_name or self.checker))
                 verdict = self._judge(history, recording.form, progress, limits)
         except HistoryError as error:
             raise HistoryError(f"{file}: {error}") from None
@@ -128,7 +133,7 @@ class FileCheck:
             verdict = limits.unfinished(self.checker or LINEARIZABLE, ended)
         verdict = _with_reading(verdict, recording)
         if self.html or self.svg:
-            self._draw(verdict, history, path.name)
+            self._draw(verdict, history, path.name if isinstance(path, Path) else file)
         return verdict
 
     def _draw(self, verdict: Verdict, history: History, title: str) -> None:
@@ -151,7 +156,7 @@ class FileCheck:
         progress: Callable[[Progress], None] | None,
         limits: Limits,
     ) -> Verdict:
-        choice = Choice(self.model, self.checker) if self.model or self.checker else choose(history)
+        choice = Choice(self._model_name, self.checker) if self.model or self.checker else choose(history)
         if choice.checker == ISOLATION and (self.initial is not UNSET or self.nil_is_unknown):
             choice = Choice(guess_model(history))
         if choice.checker is None and not form.has_times:
@@ -170,7 +175,8 @@ class FileCheck:
         elif choice.model == Mutex.name and _is_ours(history, form) and not self.for_linearizability:
             verdict = with_faults(Locks(clients_stop=True).check(history), FaultTimeline(history))
         elif choice.checker is None:
-            verdict = self._linearizable(model_of(str(choice.model)), history, form, progress, limits)
+            model = model_of(self.model or str(choice.model))
+            verdict = self._linearizable(model, history, form, progress, limits)
         elif self.for_linearizability:
             raise HistoryError(
                 f"this history is judged by {choice.checker}, which does not take these options"

@@ -5,39 +5,46 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from inspect import isclass
+from typing import Any
 
 from stormcellar.checkers.history import HistoryError
 from stormcellar.checkers.models import Model, model_named
 from stormcellar.harness.user_class import user_class
 
-
-def is_own(spec: str | None) -> bool:
-    """Whether it is MODULE:CLASS, and not the name of a model such as `semaphore:5`."""
-    return spec is not None and spec.partition(":")[2].isidentifier()
+ModelSpec = str | Model | type[Model]
+"""The name of a built-in model, MODULE:CLASS, or a model or its class."""
 
 
-def model_of(spec: str) -> Model:
+def is_own(spec: ModelSpec | None) -> bool:
+    """Whether it is a user's model, and not a name such as `semaphore:5`."""
+    return spec.partition(":")[2].isidentifier() if isinstance(spec, str) else spec is not None
+
+
+def model_of(spec: ModelSpec) -> Model:
     """The model with this name, or of this class. HistoryError says what is wrong with it."""
-    if not is_own(spec):
+    if isinstance(spec, str) and not is_own(spec):
         return model_named(spec)
     try:
-        kind = user_class(spec)
+        given = user_class(spec) if isinstance(spec, str) else spec
     except (Exception, SystemExit) as error:
         raise HistoryError(f"{spec} cannot be imported: {_described(error)}") from None
+    kind: Any = type(given) if isinstance(given, Model) else given
     if not isclass(kind) or not issubclass(kind, Model):
-        raise HistoryError(f"{spec} is not a subclass of Model (docs/checkers/own-model.md)")
+        raise HistoryError(f"{_named(spec)} is not a subclass of Model (docs/checkers/own-model.md)")
     with blamed_on(spec):
         kind.name = getattr(kind, "name", kind.__name__)
         kind.summary = getattr(kind, "summary", "")
-        model: Model = kind()
+        model: Model = given if isinstance(given, Model) else kind()
         hash(model.initial)
         if isinstance(model.operations, str) or not all(isinstance(name, str) for name in model.operations):
-            raise HistoryError(f"the operations of {spec} are a set of names, not {model.operations!r}")
+            raise HistoryError(
+                f"the operations of {_named(spec)} are a set of names, not {model.operations!r}"
+            )
     return model
 
 
 @contextmanager
-def blamed_on(spec: str | None) -> Iterator[None]:
+def blamed_on(spec: ModelSpec | None) -> Iterator[None]:
     """Turns the exceptions of a user's model into a HistoryError with its file and line."""
     try:
         yield
@@ -47,7 +54,12 @@ def blamed_on(spec: str | None) -> Iterator[None]:
         if not is_own(spec):
             raise
         advice = "; a state is a number, text or tuple" if "unhashable" in str(error) else ""
-        raise HistoryError(f"the model {spec} failed: {_described(error)}{advice}") from None
+        raise HistoryError(f"the model {_named(spec)} failed: {_described(error)}{advice}") from None
+
+
+def _named(spec: object) -> str:
+    kind = type(spec) if isinstance(spec, Model) else spec
+    return kind.__name__ if isclass(kind) else str(spec)
 
 
 def _described(error: BaseException) -> str:

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import argparse
-import gc
 import os
-import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -19,27 +17,31 @@ from msgspec import UNSET
 from stormcellar.checkers.formats import Format
 from stormcellar.checkers.history import HistoryError
 from stormcellar.checkers.linear import Progress
-from stormcellar.checkers.model_names import ALLOWED, EXPECTED, demand_model
-from stormcellar.checkers.models import MODELS, FailedCas
+from stormcellar.checkers.model_names import ALLOWED, EXPECTED
+from stormcellar.checkers.models import FailedCas
 from stormcellar.checkers.registry import CHECKERS
 from stormcellar.checkers.stats import MIN_OK
 from stormcellar.checkers.verdict import Status, Verdict, worst
 from stormcellar.duration import parse_seconds
 from stormcellar.escape import brief, one_line, print_error
-from stormcellar.harness.analysis.history_file import FileCheck, initial_value
+from stormcellar.harness.analysis.check import (
+    JOBS_MAX,
+    NilReads,
+    consistency_model,
+    file_check,
+    parse_bytes,
+    verdicts,
+)
+from stormcellar.harness.analysis.history_file import initial_value
 from stormcellar.harness.analysis.own_model import model_of
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_REFUSED
 from stormcellar.harness.commands.output import EXIT, print_json, print_line
-from stormcellar.harness.plan import SETTINGS, PlanError
+from stormcellar.harness.plan import SETTINGS
 from stormcellar.harness.report import ci
 from stormcellar.whole_number import whole
 
 ALL_PANELS_MAX: Final = 50
 """The number of counterexamples that --all prints."""
-GARBAGE_OBJECTS: Final = 1_000_000
-"""The garbage collector looks at so many new objects at a time: a history has millions, and no garbage."""
-LOOKS_AGAIN: Final = 1_000
-"""It looks at older objects again only after so many times."""
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:
@@ -90,13 +92,13 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     )
     add(
         "--nil-reads",
-        choices=("value", "unknown"),
+        choices=get_args(NilReads),
         default="value",
         help="a read of nil found no value, or says nothing, as in Knossos (%(default)s)",
     )
     add(
         "--expect",
-        type=_expected,
+        type=consistency_model,
         choices=EXPECTED,
         metavar="MODEL",
         help=f"consistency model: {ALLOWED} (by default the strongest)",
@@ -110,14 +112,14 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     )
     add(
         "--memory-limit",
-        type=_bytes,
+        type=parse_bytes,
         metavar="SIZE",
         help="memory for each file, such as 500M or 4G; one that needs more is refused, or its verdict has "
         "what is known (by default what is free)",
     )
     add(
         "--jobs",
-        type=whole(1, 256),
+        type=whole(1, JOBS_MAX),
         default=1,
         metavar="N",
         help="number of files checked in parallel (%(default)s)",
@@ -143,57 +145,29 @@ def _model(spec: str) -> str:
     return spec
 
 
-def _expected(name: str) -> str:
-    if name in MODELS:
-        raise argparse.ArgumentTypeError(f"{name} is the model of an object: use --model {name}")
-    try:
-        demand_model(name)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
-    return name
-
-
-def _bytes(text: str) -> int:
-    match = re.fullmatch(r"([1-9]\d{0,5})([MG])I?B?", text.upper(), re.ASCII)
-    if match is None:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a size such as 500M or 4G")
-    return int(match[1]) << (20 if match[2] == "M" else 30)
-
-
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     """Checks each file by itself; one that cannot be read does not stop the others."""
-    if (args.html or args.svg) and len(args.files) > 1:
-        raise PlanError(f"--html and --svg draw one history, and {len(args.files)} files were given")
-    form = None if args.format is None else Format(args.format)
-    nil_is_unknown = args.nil_reads == "unknown"
-    min_ok = getattr(args, "min_ok", MIN_OK)
-    SETTINGS["min_ok"].check("min_ok", min_ok)
-    if args.time_limit is not None:
-        SETTINGS["analysis_limit_s"].check("time_limit_s", args.time_limit)
-    check = FileCheck(
-        args.model,
-        form,
-        args.failed_cas,
-        args.independent,
-        args.html,
-        args.svg,
-        args.checker,
-        args.initial,
-        nil_is_unknown,
-        args.expect,
-        min_ok,
-        args.time_limit,
-        args.memory_limit,
-        min(args.jobs, len(args.files)),
-        args.all,
+    options = file_check(
+        len(args.files),
+        model=args.model,
+        checker=args.checker,
+        format=args.format,
+        failed_cas=args.failed_cas,
+        independent=args.independent,
+        initial=args.initial,
+        nil_reads=args.nil_reads,
+        expect=args.expect,
+        min_ok=getattr(args, "min_ok", MIN_OK),
+        time_limit=args.time_limit,
+        memory_limit=args.memory_limit,
+        jobs=args.jobs,
+        all=args.all,
+        html=args.html,
+        svg=args.svg,
     )
-    if args.checker and check.for_linearizability:
-        raise PlanError(
-            "--model, --expect, --nil-reads, --failed-cas, --html and --svg are for linearizability, so not "
-            "with --checker; --initial only with a checker of registers"
-        )
+    found = verdicts(options, args.files, partial(_progress, args.files))
     results = []
-    for file, verdict in zip(args.files, _verdicts(check, args.files, args.jobs), strict=True):
+    for file, verdict in zip(args.files, found, strict=True):
         results.append((file, verdict))
         _print(file, verdict, args)
     if ci.is_requested(args):
@@ -239,26 +213,8 @@ def as_json(file: str, verdict: Verdict | str) -> dict[str, Any]:
     }
 
 
-def _verdicts(check: FileCheck, files: Sequence[str], jobs: int) -> Iterator[Verdict | str]:
-    """Each file's verdict or error message, in their order. Progress is shown on a terminal."""
-    if jobs > 1 and len(files) > 1:
-        from concurrent.futures import ProcessPoolExecutor  # slow import
-
-        with ProcessPoolExecutor(min(jobs, len(files))) as pool:
-            verdicts = pool.map(partial(_verdict, check), files)
-            for number in range(len(files)):
-                with _progress(number, files):
-                    verdict = next(verdicts)
-                yield verdict
-        return
-    for number, file in enumerate(files):
-        with _progress(number, files) as show:
-            verdict = _verdict(check, file, show)
-        yield verdict
-
-
 @contextmanager
-def _progress(number: int, files: Sequence[str]) -> Iterator[Callable[[Progress], None] | None]:
+def _progress(files: Sequence[str], number: int) -> Iterator[Callable[[Progress], None] | None]:
     """Shows on a terminal which file is checked, and gives a function that shows how far its check is."""
     if not sys.stderr.isatty():
         yield None
@@ -275,13 +231,3 @@ def _progress(number: int, files: Sequence[str]) -> Iterator[Callable[[Progress]
             display.update(task, description=escape(one_line(f"{files[number]}: {keys}")))
 
         yield show
-
-
-def _verdict(
-    check: FileCheck, file: str, progress: Callable[[Progress], None] | None = None
-) -> Verdict | str:
-    gc.set_threshold(GARBAGE_OBJECTS, LOOKS_AGAIN)
-    try:
-        return check.run(file, progress)
-    except HistoryError as error:
-        return str(error)
