@@ -12,16 +12,16 @@ from typing import Any, Final, NamedTuple
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.base import Cluster
 from stormcellar.harness.cluster.local.cluster import LocalCluster
-from stormcellar.harness.cluster.sim.conditions import parse_conditions
 from stormcellar.harness.cluster.store_calls import operations_at
 from stormcellar.harness.fault import FaultSpec, HostNeed, RequestedFault
 from stormcellar.harness.generators.recorded import read_invocations
 from stormcellar.harness.own_workload import check_operations, own_workload
 from stormcellar.harness.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.runner.run import Pieces
+from stormcellar.harness.simulator.python_programs import is_python
+from stormcellar.harness.simulator.world.conditions import parse_conditions
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.lookup import create
-from stormcellar.harness.systems.python_programs import is_python
 from stormcellar.harness.systems.traits import Adapts, OpensSessions, Simulated
 from stormcellar.harness.workload import Workload
 from stormcellar.nemesis.base import Fault
@@ -224,7 +224,7 @@ def _declared(specs: Iterable[FaultSpec]) -> list[type[Fault]]:
 def _simulated(plan: Plan, system: Any) -> Cluster:
     if isinstance(system, Simulated):
         return system.simulated(spares(plan.fault_specs))
-    from stormcellar.harness.cluster.programs.cluster import ProgramCluster  # few runs need it
+    from stormcellar.harness.simulator.programs.cluster import ProgramCluster  # few runs need it
 
     cluster = ProgramCluster(system, plan.nodes, plan.seed, conditions=parse_conditions(plan.world))
     cluster.abilities = abilities(plan.fault_specs)

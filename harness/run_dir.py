@@ -2,7 +2,7 @@
 
     runs/<workload>/<time>/  plan.json          the plan (harness/plan.py)
                              history.jsonl      operations and faults (harness/runner/recorder.py)
-                             faults.json        the fault ledger (harness/analysis/fault_ledger.py)
+                             faults.json        the fault ledger (harness/fault_ledger.py)
                              results.json       the verdict tree, as `harness run --json` prints it
                              report.html        the report, with plots beside it (*.svg)
                              nodes.jsonl        samples of the nodes' status (harness/runner/node_status.py)

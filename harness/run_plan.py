@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from stormcellar.harness.analysis.analyze import analyze, save
+from stormcellar.harness.analysis.analyze import analyze
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.report.summary import RunSummary
+from stormcellar.harness.report.save import save
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.observer import CHECKING, SILENT, Observer
 from stormcellar.harness.runner.run import Pieces, execute

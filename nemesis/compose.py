@@ -12,9 +12,9 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.analysis.fault_ledger import ledger, was_skipped
 from stormcellar.harness.cluster.base import Cluster, ClusterError
 from stormcellar.harness.fault import ASKED, AWAY, FaultSpec, asked_by
+from stormcellar.harness.fault_ledger import ledger, was_skipped
 from stormcellar.harness.generators import any_of, continued, map_ops, on_update, sequence, time_limit
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.generator import Generator

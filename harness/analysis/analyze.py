@@ -1,4 +1,4 @@
-"""Analyzes a recorded run: verdict, fault ledger, notes and report; right after the run, or by
+"""Analyzes a recorded run into a verdict, a fault ledger and notes, right after the run, or by
 `harness analyze`."""
 
 from __future__ import annotations
@@ -16,27 +16,24 @@ from stormcellar.checkers.read_back import ReadBack
 from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.stats import Stats
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.analysis import fault_ledger, liveness
+from stormcellar.harness import fault_ledger, moved
+from stormcellar.harness.analysis import liveness
 from stormcellar.harness.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.analysis.expected_availability import should_serve
 from stormcellar.harness.analysis.promises import checkers_of
 from stormcellar.harness.analysis.recovery import coordinator, crashes, fault_free_periods
-from stormcellar.harness.atomic_write import write_atomically
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.fault import RequestedFault
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.report.counterexample import counterexamples
-from stormcellar.harness.report.html import page
-from stormcellar.harness.report.plots import plots
-from stormcellar.harness.report.summary import RunSummary, as_json
-from stormcellar.harness.run_dir import ArtifactsError, RunDir, read_lines
-from stormcellar.harness.runner.node_status import StatusSample
+from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.observer import Observer
 from stormcellar.harness.runner.processors import describe_shortages, united
 from stormcellar.harness.runner.run import RecordedRun
 from stormcellar.harness.runner.stalls import Stall, describe_stalls
-from stormcellar.harness.traces.exchange import read_traces
 from stormcellar.harness.workload import Workload
 from stormcellar.store.core.ownership.layout import Placement, first_layout
+
+__getattr__ = moved.names(save="report.save")
 
 
 def analyze(
@@ -89,24 +86,6 @@ def analyze(
         shortages=recorded.shortages,
         stayed_down=recorded.stayed_down,
     )
-
-
-def save(summary: RunSummary) -> str | None:
-    """Writes the ledger, the results and the report into the run directory. Returns an error message if that
-    fails, as the verdict is worth printing all the same."""
-    run_dir = RunDir(summary.run_dir)
-    try:
-        run_dir.write_faults(summary.entries)
-        run_dir.write_results(as_json(summary))
-        status_samples = read_lines(run_dir.status_samples, StatusSample)
-        involved = {step.start for example in counterexamples(summary.verdict) for step in example.steps}
-        traces = read_traces(run_dir.traces, involved or range(10))
-        write_atomically(run_dir.report, page(summary, status_samples, traces).encode())
-        for name, drawn in plots(summary, status_samples).items():
-            write_atomically(run_dir.path / name, drawn.encode())
-    except ArtifactsError as error:
-        return str(error)
-    return None
 
 
 @dataclass

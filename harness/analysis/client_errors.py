@@ -23,8 +23,8 @@ from stormcellar.checkers.stats import (
     client_exceptions,
 )
 from stormcellar.harness.analysis.expected_availability import SETTLING_NS
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
 from stormcellar.harness.calls import RETURNED_FALSE, AmbiguousResult
+from stormcellar.harness.fault_ledger import FaultEntry
 
 RETURN_NONE: Final = "if the key does not exist, return None"
 CHECK_ADDRESS: Final = "it never found a value, so its address is probably wrong"

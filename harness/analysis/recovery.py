@@ -11,8 +11,8 @@ from collections.abc import Callable, Sequence
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.read_back import Crash
 from stormcellar.checkers.recovery import FaultFreePeriod
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
 from stormcellar.harness.fault import RequestedFault
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.plan import Plan
 
 

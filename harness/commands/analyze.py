@@ -12,11 +12,13 @@ import msgspec
 from stormcellar.checkers.formats import read_history
 from stormcellar.harness import catalog
 from stormcellar.harness import plan as plans
-from stormcellar.harness.analysis.analyze import analyze, save
+from stormcellar.harness.analysis import performance
+from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.commands.output import report_run
 from stormcellar.harness.demo import catalog as demos
 from stormcellar.harness.plan import PlanError
-from stormcellar.harness.report import ci, performance
+from stormcellar.harness.report import ci
+from stormcellar.harness.report.save import save
 from stormcellar.harness.run_dir import ROOT, find_run_dir, read_lines
 from stormcellar.harness.runner.processors import Shortage
 from stormcellar.harness.runner.run import RecordedRun

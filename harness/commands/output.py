@@ -12,7 +12,7 @@ from stormcellar.json_text import json_text
 from stormcellar.stdout import silence_stdout
 
 if TYPE_CHECKING:
-    from stormcellar.harness.report.summary import RunSummary
+    from stormcellar.harness.analysis.summary import RunSummary
 
 EXIT: Final = {Status.VALID: 0, Status.INVALID: 1, Status.UNKNOWN: 2, Status.VACUOUS: 3}
 
@@ -31,9 +31,9 @@ def print_line(line: str) -> None:
 
 def report_run(summary: RunSummary, args: argparse.Namespace) -> int:
     """Prints the report or JSON, writes the files for CI, and returns the exit code."""
+    from stormcellar.harness.analysis.summary import as_json
     from stormcellar.harness.report import ci, console  # slow imports, and `harness check` uses this module
     from stormcellar.harness.report.suites import suite_of_run
-    from stormcellar.harness.report.summary import as_json
     from stormcellar.terminal import Console
 
     if summary.failures:  # first, so that a terminal shows the verdict last

@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from stormcellar.harness.report.summary import RunSummary
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.run_dir import RunDir
 
 OTHER_HASHES: Final = {"PYTHONHASHSEED": "4711"}

@@ -17,7 +17,6 @@ from stormcellar.harness import catalog
 from stormcellar.harness.atomic_write import write_atomically
 from stormcellar.harness.commands.output import print_line
 from stormcellar.harness.commands.replay import find_recorded, read_repeatable
-from stormcellar.harness.fuzz.single_run import violation
 from stormcellar.harness.generators.recorded import read_invocations
 from stormcellar.harness.plan import SIMULATED, PlanError
 from stormcellar.harness.report.messages import Window, account, messages
@@ -26,6 +25,7 @@ from stormcellar.harness.run_plan import run_plan
 from stormcellar.harness.shrink.edits import Case
 from stormcellar.harness.shrink.pytest_file import pytest_file
 from stormcellar.harness.shrink.search import Search, counterexample_of, is_same
+from stormcellar.harness.trial import violation
 
 EPILOG: Final = """The exit code is 0 if a small run was found. Its directory has the page, the
 schedule and a test for pytest: docs/shrinking.md

@@ -15,11 +15,11 @@ from msgspec import Struct, field
 
 from stormcellar.checkers.formats import read_history
 from stormcellar.checkers.history import Op
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
+from stormcellar.harness.analysis.performance import QUANTILES, OperationStats, duration_s, operation_stats
 from stormcellar.harness.compare import significance
 from stormcellar.harness.compare.significance import Batch
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.report.performance import QUANTILES, OperationStats, duration_s, operation_stats
 from stormcellar.harness.run_dir import RunDir
 
 PROVENANCE: Final = ("argv", "versions")

@@ -14,7 +14,7 @@ from statistics import fmean, variance
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.history import Op, Operation, pair
-from stormcellar.harness.report.performance import OperationStats, stats_of
+from stormcellar.harness.analysis.performance import OperationStats, stats_of
 
 ALL: Final = "all"
 BATCHES: Final = 10

@@ -26,6 +26,7 @@ from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import Set
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness import catalog
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.calls import Call
 from stormcellar.harness.demo.base import Claim, DemoError
 from stormcellar.harness.demo.runs import DemoOfRuns, OnSchedule, Part, holds
@@ -43,7 +44,6 @@ from stormcellar.harness.generators import (
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import fork, shuffled
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.report.timeline import UNICODE, sparkline
 from stormcellar.harness.workload import Steps
 from stormcellar.nemesis.base import nemesis_op

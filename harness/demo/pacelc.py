@@ -24,6 +24,7 @@ from stormcellar.checkers.history import NEMESIS, Op, pair
 from stormcellar.checkers.staleness import stale_reads
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness import catalog
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.cluster.base import Distances, Evidence
 from stormcellar.harness.demo.base import Claim, DemoError
 from stormcellar.harness.demo.runs import DemoOfRuns, OnSchedule, Part
@@ -33,7 +34,6 @@ from stormcellar.harness.generators import any_of, on_threads, once, sequence, s
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import fork, mix64
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.systems.store import Store
 from stormcellar.workloads.kv import KvWorkload

@@ -23,12 +23,12 @@ from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import CasRegister
 from stormcellar.checkers.staleness import stale_reads
 from stormcellar.checkers.verdict import Checker
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.demo.base import Claim
 from stormcellar.harness.demo.runs import DemoOfRuns, Part, details_of, holds
 from stormcellar.harness.demo.table import Row, Rows, legend, served, table
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.workloads.final_reads import AwaitConvergence, keys_of
 from stormcellar.workloads.kv import KvWorkload
 from stormcellar.workloads.level_workload import quorums_overlap

@@ -15,12 +15,12 @@ from rich.console import RenderableType
 
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness import catalog
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.catalog import Pieces
 from stormcellar.harness.demo.base import Claim, Conditions, Demo, DemoError, Shown
 from stormcellar.harness.demo.table import Row, Rows
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.run_dir import start_run_dir
 from stormcellar.harness.run_plan import run_plan
 from stormcellar.harness.runner.schedule import Faults

@@ -19,6 +19,7 @@ from rich.console import RenderableType
 
 from stormcellar.checkers.history import Op, Operation, pair
 from stormcellar.checkers.verdict import Checker, Status, Verdict
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.calls import Refused
 from stormcellar.harness.demo.base import Claim
 from stormcellar.harness.demo.runs import DemoOfRuns, Part, details_of
@@ -30,7 +31,6 @@ from stormcellar.harness.generators.final import AskAll
 from stormcellar.harness.generators.generator import Generator, Source
 from stormcellar.harness.generators.seeded import uniform_int
 from stormcellar.harness.plan import Plan, node_names
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.systems import lookup
 from stormcellar.harness.workload import Workload
 from stormcellar.nemesis.compose import Nemesis, make_faults

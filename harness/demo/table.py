@@ -18,8 +18,8 @@ from rich.table import Table
 from rich.text import Text
 
 from stormcellar.checkers.history import Operation
+from stormcellar.harness.analysis.performance import stats_of
 from stormcellar.harness.demo.base import Claim
-from stormcellar.harness.report.performance import stats_of
 
 Row = dict[str, Any]
 

@@ -15,12 +15,12 @@ from rich.console import RenderableType
 from stormcellar.checkers.history import Operation, pair
 from stormcellar.checkers.stale_reads import StaleRead
 from stormcellar.checkers.staleness import stale_reads
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.demo.base import Claim
 from stormcellar.harness.demo.quorum import Writes
 from stormcellar.harness.demo.runs import DemoOfRuns, Part
 from stormcellar.harness.demo.table import Row, Rows, table
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.traces.exchange import Sent, Traced, exchange, read_traces
 from stormcellar.harness.traces.recorder import CLIENTS

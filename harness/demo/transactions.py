@@ -27,6 +27,7 @@ from rich.console import RenderableType
 from stormcellar.checkers.bank import Bank
 from stormcellar.checkers.history import Op, Operation, pair
 from stormcellar.checkers.verdict import Checker, Verdict
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.calls import Call, Refused
 from stormcellar.harness.demo.base import Claim
 from stormcellar.harness.demo.runs import DemoOfRuns, Part, details_of
@@ -37,7 +38,6 @@ from stormcellar.harness.generators.final import AskAll
 from stormcellar.harness.generators.generator import PENDING, Answer, Generator
 from stormcellar.harness.generators.seeded import mix64
 from stormcellar.harness.plan import Plan, node_names
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.workload import Steps, Workload
 from stormcellar.store.core.messages import DEFINITE
 from stormcellar.store.core.ownership.layout import Placement, first_layout

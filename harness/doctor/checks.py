@@ -9,7 +9,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 from stormcellar.harness.agent.command import PACKAGES
 from stormcellar.harness.agent.undo import LOG
-from stormcellar.harness.cluster.hosts.agent_bundle import STATE_DIR
+from stormcellar.harness.agent_bundle import STATE_DIR
 from stormcellar.harness.doctor.probe import Facts
 from stormcellar.harness.fault import HostNeed
 

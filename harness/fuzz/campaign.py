@@ -23,11 +23,12 @@ import msgspec
 from stormcellar.harness import recorded_plan
 from stormcellar.harness.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.fuzz.draw import drawn
-from stormcellar.harness.fuzz.single_run import Result, run_seed
+from stormcellar.harness.fuzz.single_run import run_seed
 from stormcellar.harness.generators.seeded import choice, fork
 from stormcellar.harness.plan import Plan, PlanError
 from stormcellar.harness.plan_file import read_plan_file
 from stormcellar.harness.runner.signals import SIGNALS
+from stormcellar.harness.trial import Result
 
 POLL_S: Final = 0.5
 AT_ONCE: Final = 32

@@ -17,11 +17,12 @@ from stormcellar.checkers.history import NEMESIS
 from stormcellar.errors import Failed
 from stormcellar.harness.fuzz.draw import drawn
 from stormcellar.harness.fuzz.mutants import Mutant
-from stormcellar.harness.fuzz.single_run import Result, run_seed, summarized
+from stormcellar.harness.fuzz.single_run import run_seed
 from stormcellar.harness.generators.recorded import invocations
 from stormcellar.harness.plan_file import read_plan_file
 from stormcellar.harness.shrink import search as shrink
 from stormcellar.harness.shrink.edits import Case
+from stormcellar.harness.trial import Result, summarized
 
 TRIES: Final = 5
 

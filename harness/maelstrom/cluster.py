@@ -18,9 +18,6 @@ from stormcellar.harness.cluster.base import ClusterError, Evidence, Lost, NotSe
 from stormcellar.harness.cluster.local.child_process import NodePrograms
 from stormcellar.harness.cluster.local.process_cluster import ProcessCluster
 from stormcellar.harness.cluster.real_nodes import Background
-from stormcellar.harness.cluster.sim.conditions import USUAL, Conditions
-from stormcellar.harness.cluster.sim.network import Network, NetworkOptions
-from stormcellar.harness.cluster.sim.network_faults import NetworkFaults
 from stormcellar.harness.maelstrom.messages import Body, Malformed, Message, encode, parse, shown
 from stormcellar.harness.maelstrom.operations import INIT, OPERATIONS, TOPOLOGY, Operation
 from stormcellar.harness.maelstrom.process import MaelstromProcess
@@ -29,6 +26,9 @@ from stormcellar.harness.maelstrom.requests import ErrorAnswer, MaelstromClient,
 from stormcellar.harness.maelstrom.services import services
 from stormcellar.harness.maelstrom.topology import neighbours
 from stormcellar.harness.maelstrom.traces import MaelstromTraces
+from stormcellar.harness.simulator.world.conditions import USUAL, Conditions
+from stormcellar.harness.simulator.world.network import Network, NetworkOptions
+from stormcellar.harness.simulator.world.network_faults import NetworkFaults
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import CLIENTS, TraceRecorder
 from stormcellar.store.core.machine import FromPeer

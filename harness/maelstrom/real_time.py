@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 
 import trio
 
-from stormcellar.harness.cluster.sim.world import SECOND, World
+from stormcellar.harness.simulator.world.world import SECOND, World
 
 
 class RealTimeWorld(World):

@@ -16,22 +16,22 @@ from typing import Any
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
+from stormcellar.harness.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.calls import Caller
 from stormcellar.harness.catalog import Pieces, abilities, faults_for, host_needs
+from stormcellar.harness.client_functions import Functions
 from stormcellar.harness.cluster.base import Session
 from stormcellar.harness.cluster.containers.cluster import ContainerCluster
 from stormcellar.harness.cluster.local.cluster import LocalCluster
-from stormcellar.harness.cluster.programs.cluster import ProgramCluster
 from stormcellar.harness.cluster.real_nodes import RealNodes
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.plan import SERVICE, Plan
-from stormcellar.harness.plugin.client_functions import Functions
-from stormcellar.harness.plugin.session import Function, FunctionSession
 from stormcellar.harness.report.checked_file import render_check
 from stormcellar.harness.report.fault_table import ledger_table
-from stormcellar.harness.report.summary import FAILED, RunSummary
 from stormcellar.harness.run_dir import RunDir, create_run_dir
 from stormcellar.harness.run_plan import run_plan
+from stormcellar.harness.simulator.programs.cluster import ProgramCluster
+from stormcellar.harness.systems.function_session import Function, FunctionSession
 from stormcellar.harness.systems.late_calls import LateCalls
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.traits import Adapts

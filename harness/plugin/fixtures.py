@@ -30,6 +30,7 @@ from stormcellar.checkers.verdict import Checker, Status
 from stormcellar.duration import parse_seconds
 from stormcellar.harness import run_dir
 from stormcellar.harness.catalog import workload_of
+from stormcellar.harness.client_functions import Functions, check_judgeable
 from stormcellar.harness.cluster.base import ClusterError, check_nodes
 from stormcellar.harness.cluster.containers.cluster import READY_S, ContainerService
 from stormcellar.harness.cluster.local.command_line import CommandLine
@@ -43,12 +44,11 @@ from stormcellar.harness.plugin.chaos_run import (
     SimulatedService,
     run_chaos,
 )
-from stormcellar.harness.plugin.client_functions import Functions, check_judgeable
-from stormcellar.harness.plugin.session import Function
 from stormcellar.harness.plugin.terminal_summary import RUNS, WIDTH
 from stormcellar.harness.run_dir import ArtifactsError
 from stormcellar.harness.runner.recorder import RecorderError
 from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.function_session import Function
 from stormcellar.harness.systems.lookup import facts
 from stormcellar.harness.systems.running_database import name_of
 

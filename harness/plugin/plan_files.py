@@ -9,9 +9,9 @@ import pytest
 
 from stormcellar.harness import catalog
 from stormcellar.harness.fuzz.campaign import PLAN_SUFFIX
-from stormcellar.harness.fuzz.single_run import play
 from stormcellar.harness.plan_defaults import complete
 from stormcellar.harness.plan_file import read_plan_file
+from stormcellar.harness.trial import play
 
 
 class PlanFile(pytest.File):

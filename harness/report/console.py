@@ -18,12 +18,12 @@ from rich.table import Table
 
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.escape import brief
+from stormcellar.harness.analysis.performance import OUTCOMES, QUANTILES, OperationStats, operation_stats
+from stormcellar.harness.analysis.summary import RunSummary, judged
 from stormcellar.harness.plan import replay_command
 from stormcellar.harness.report import counterexample, timeline
 from stormcellar.harness.report.checked_file import STYLES
 from stormcellar.harness.report.fault_table import ledger_table
-from stormcellar.harness.report.performance import OUTCOMES, QUANTILES, OperationStats, operation_stats
-from stormcellar.harness.report.summary import RunSummary, judged
 from stormcellar.terminal import Text, joined
 
 LATENCY_COLUMNS: Final = (tuple(QUANTILES), ("p50 ms", "p99 ms"), ("p50 ms",), ())

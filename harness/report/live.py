@@ -25,13 +25,13 @@ from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.linear import Progress as SearchProgress
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.analysis.analyze import FunctionChecker
-from stormcellar.harness.analysis.fault_ledger import FaultEntry, ledger
 from stormcellar.harness.analysis.live_anomaly_process import Follower
+from stormcellar.harness.analysis.performance import OUTCOMES
 from stormcellar.harness.cluster.base import NodeState
 from stormcellar.harness.fault import RequestedFault
+from stormcellar.harness.fault_ledger import FaultEntry, ledger
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.report.fault_table import describe
-from stormcellar.harness.report.performance import OUTCOMES
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.observer import CHECKING, RUNNING, Observer
 from stormcellar.terminal import Text

@@ -9,10 +9,10 @@ from stormcellar.checkers.history import NEMESIS, Op, Operation, pair
 from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.models import show
 from stormcellar.escape import one_line
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
+from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.report.counterexample import Counterexample
 from stormcellar.harness.report.fault_table import describe
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.traces.exchange import Sent, Traced, exchange, read_traces
 from stormcellar.harness.traces.otlp import KINDS

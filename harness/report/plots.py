@@ -17,10 +17,10 @@ from typing import Final, NamedTuple
 from stormcellar.checkers.history import Op, Operation, pair
 from stormcellar.checkers.stats import quantile
 from stormcellar.escape import for_html
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
+from stormcellar.harness.analysis.performance import OUTCOMES, throughput
+from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.report.html.data import clock_moves
-from stormcellar.harness.report.performance import OUTCOMES, throughput
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.runner.node_status import StatusSample
 
 WIDTH: Final = 1000

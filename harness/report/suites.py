@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from stormcellar.checkers.verdict import Verdict
+from stormcellar.harness.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.plan import replay_command
-from stormcellar.harness.report.summary import FAILED, RunSummary
 
 RUN: Final = "run"
 """The case for the run itself, which fails if the run was not completed."""

@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 from rich.console import Console
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
-from stormcellar.harness.report import performance
+from stormcellar.harness.analysis import performance
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.terminal import Text, joined
 
 LABEL_CHARS: Final = 10

@@ -7,7 +7,7 @@ from typing import Any, Protocol, runtime_checkable
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Cluster
-from stormcellar.harness.cluster.sim.world import World
+from stormcellar.harness.simulator.world.world import World
 from stormcellar.harness.workload import Workload
 
 

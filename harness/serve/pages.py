@@ -12,10 +12,10 @@ from urllib.parse import quote, urlencode
 
 from stormcellar.checkers.history import HistoryError
 from stormcellar.escape import for_html
-from stormcellar.harness.commands.compare import rows, sentences
+from stormcellar.harness.analysis.summary import describe_plan
 from stormcellar.harness.compare import runs
+from stormcellar.harness.compare.words import rows, sentences
 from stormcellar.harness.plan import Plan, PlanError, replay_command
-from stormcellar.harness.report.summary import describe_plan
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.serve.paths import FILES_MAX, Name
 

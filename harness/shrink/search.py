@@ -14,10 +14,10 @@ from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.transactions.accesses import is_transaction
 from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.harness import catalog
-from stormcellar.harness.fuzz.single_run import play
 from stormcellar.harness.plan import PlanError
 from stormcellar.harness.report.counterexample import Counterexample, Step, counterexamples
 from stormcellar.harness.shrink.edits import Case, sooner, with_needed_faults, with_nodes
+from stormcellar.harness.trial import play
 
 ROUNDS_MAX: Final = 4
 BEGINNING_S: Final = 5.0

@@ -30,17 +30,7 @@ class Finder:
     ) -> ModuleSpec | None:
         if name.partition(".")[0] not in OLD_NAMES or not self._is_ours(name, path):
             return None
-        from importlib.util import find_spec  # takes milliseconds
-
-        new = find_spec(f"stormcellar.{name}")
-        if new is None:
-            return None
-        return ModuleSpec(
-            name,
-            _Loader(new),  # type: ignore[arg-type]
-            origin=new.origin,
-            is_package=new.submodule_search_locations is not None,
-        )
+        return alias_spec(name, f"stormcellar.{name}")
 
     def _is_ours(self, name: str, path: Sequence[str] | None) -> bool:
         parent = sys.modules.get(name.rpartition(".")[0])
@@ -55,6 +45,21 @@ class Finder:
         return parent is not None or _is_for_submodule(name)
 
 
+def alias_spec(old: str, new: str) -> ModuleSpec | None:
+    """Returns a spec that imports the module `new` under the name `old`, or None if `new` does not exist."""
+    from importlib.util import find_spec  # takes milliseconds
+
+    found = find_spec(new)
+    if found is None:
+        return None
+    return ModuleSpec(
+        old,
+        _Loader(found),  # type: ignore[arg-type]
+        origin=found.origin,
+        is_package=found.submodule_search_locations is not None,
+    )
+
+
 class _Loader:
     """Gives the module of the new name instead of a second copy."""
 
@@ -62,10 +67,12 @@ class _Loader:
         self._new = new
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        return import_module(self._new.name)
+        module = import_module(self._new.name)
+        self._own_spec = module.__spec__
+        return module
 
     def exec_module(self, module: ModuleType) -> None:
-        module.__spec__ = self._new  # the import system has set it to that of the old name
+        module.__spec__ = self._own_spec  # the import system has replaced it with the old name's
 
     def get_code(self, name: str) -> CodeType | None:
         """For `python -m store`."""

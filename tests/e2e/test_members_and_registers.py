@@ -9,9 +9,9 @@ import pytest
 
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.cluster.node_config import PACE
-from stormcellar.harness.cluster.sim.cluster import SimOptions
-from stormcellar.harness.cluster.sim.network import NetworkOptions
 from stormcellar.harness.plan import Plan, node_names
+from stormcellar.harness.simulator.world.cluster import SimOptions
+from stormcellar.harness.simulator.world.network import NetworkOptions
 from tests.support.judged import judged
 
 LOSSY = SimOptions(core=PACE, spares=1, network=NetworkOptions(loss_fraction=0.01, duplicate_fraction=0.05))

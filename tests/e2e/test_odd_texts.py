@@ -11,13 +11,13 @@ from xml.etree import ElementTree
 import pytest
 
 from stormcellar.checkers.history import Op
+from stormcellar.harness.analysis.summary import as_json
 from stormcellar.harness.commands.output import print_json
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.plugin.chaos_run import _text
 from stormcellar.harness.report.console import render
 from stormcellar.harness.report.html import page
 from stormcellar.harness.report.plots import plots
-from stormcellar.harness.report.summary import as_json
 from stormcellar.harness.runner.node_status import StatusSample
 from stormcellar.terminal import Console
 from tests.harness.compare.test_runs import recorded

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from stormcellar.harness import atomic_write
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
 from stormcellar.harness.atomic_write import write_atomically
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.plan import Plan, PlanError
 from stormcellar.harness.run_dir import (
     ArtifactsError,

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness import catalog
-from stormcellar.harness.analysis.fault_ledger import ledger
 from stormcellar.harness.fault import FaultSpec
+from stormcellar.harness.fault_ledger import ledger
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.run import execute

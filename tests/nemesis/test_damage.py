@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.analysis.fault_ledger import ledger
 from stormcellar.harness.fault import FaultSpec
+from stormcellar.harness.fault_ledger import ledger
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.generator import Generator, Pending
 from stormcellar.nemesis.base import Fault

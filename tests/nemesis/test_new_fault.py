@@ -11,9 +11,9 @@ from stormcellar.checkers.faults import FaultTimeline
 from stormcellar.checkers.history import Op, Operation
 from stormcellar.harness import catalog
 from stormcellar.harness.analysis.expected_availability import Timeline
-from stormcellar.harness.analysis.fault_ledger import ledger
 from stormcellar.harness.cluster.base import Cluster, Evidence, Pause
 from stormcellar.harness.fault import Effect, FaultSpec, HostNeed
+from stormcellar.harness.fault_ledger import ledger
 from stormcellar.harness.plan import Plan, replay_command
 from stormcellar.harness.report.live import LiveState
 from stormcellar.nemesis.amounts import FRACTION

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.analysis.expected_availability import Timeline
 from stormcellar.harness.cluster.base import Cluster, Evidence, NodeState
-from stormcellar.harness.cluster.sim.cluster import SimCluster
 from stormcellar.harness.fault import FaultSpec
+from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.nemesis.base import nemesis_op
 from stormcellar.nemesis.processes import RestartFault, restart_in_turn, storm
 from stormcellar.nemesis.targets import nodes_of

@@ -8,11 +8,11 @@ from pathlib import Path
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.harness import catalog
 from stormcellar.harness.analysis.analyze import analyze
-from stormcellar.harness.cluster.sim.cluster import SimCluster, SimOptions
-from stormcellar.harness.cluster.sim.host import MakeMachine
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.run import execute
+from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
+from stormcellar.harness.simulator.world.host import MakeMachine
 from stormcellar.harness.workload import Workload
 from stormcellar.store.core.node import Node
 

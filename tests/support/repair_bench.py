@@ -6,10 +6,10 @@ from collections.abc import Callable
 from typing import Any
 
 from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.cluster.sim.cluster import SimCluster, SimOptions
-from stormcellar.harness.cluster.sim.disk import SimDisk
-from stormcellar.harness.cluster.sim.network import NetworkOptions
-from stormcellar.harness.cluster.sim.world import SECOND
+from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
+from stormcellar.harness.simulator.world.disk import SimDisk
+from stormcellar.harness.simulator.world.network import NetworkOptions
+from stormcellar.harness.simulator.world.world import SECOND
 from stormcellar.store.core.machine import Persist
 from stormcellar.store.core.messages import Body, Cell, DataRecord, Record, Response, Status
 from stormcellar.store.core.node import Node

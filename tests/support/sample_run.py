@@ -5,9 +5,9 @@ from random import Random
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
+from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.report.summary import RunSummary
 
 S = 1_000_000_000
 

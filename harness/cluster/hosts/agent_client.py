@@ -17,14 +17,14 @@ import trio
 from msgspec import Struct
 
 from stormcellar.harness.agent.server import GOODBYE, LINE_BYTES_MAX
-from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.cluster.hosts.agent_bundle import (
+from stormcellar.harness.agent_bundle import (
     PROGRAM,
     STATE_DIR,
     deliver,
     inspect_host,
     this_machine,
 )
+from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.real_nodes import Background
 from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.ssh.errors import ConnectionLost, OutputTooLong, RemoteError

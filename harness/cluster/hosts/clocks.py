@@ -15,9 +15,9 @@ from typing import Final
 import msgspec
 import trio
 
+from stormcellar.harness.agent_bundle import this_machine
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.base import ClusterError, Evidence, Lost, NotSent
-from stormcellar.harness.cluster.hosts.agent_bundle import this_machine
 from stormcellar.harness.cluster.hosts.clock_evidence import (
     BEYOND,
     EXACT_MS,

@@ -10,11 +10,11 @@ from typing import Final
 
 import trio
 
+from stormcellar.harness.agent_bundle import sharing_a_kernel
 from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.base import ClusterError, NotSent, Session, listed
 from stormcellar.harness.cluster.hosts.addresses import Choice, choices, interfaces
-from stormcellar.harness.cluster.hosts.agent_bundle import sharing_a_kernel
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient, limited
 from stormcellar.harness.cluster.hosts.host_providers import HostProvider
 from stormcellar.harness.cluster.hosts.hosted_nodes import knock

@@ -9,12 +9,12 @@ from typing import Any, Final
 from stormcellar.checkers.faults import CLOCK_AMOUNTS, ENDED, STARTED
 from stormcellar.checkers.linear.draw.axis import Band
 from stormcellar.escape import for_html
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
+from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.report.counterexample import Counterexample
 from stormcellar.harness.report.fault_table import describe, shorten
 from stormcellar.harness.report.html.data import nodes_of
 from stormcellar.harness.report.html.network import Unheard, network
-from stormcellar.harness.report.summary import RunSummary
 
 STATES: Final = {
     **dict.fromkeys(CLOCK_AMOUNTS, "wrong clock"),

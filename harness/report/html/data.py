@@ -16,11 +16,11 @@ import msgspec
 
 from stormcellar.checkers.history import Operation, pair
 from stormcellar.escape import printable
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
+from stormcellar.harness.analysis.performance import OUTCOMES
+from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.report.counterexample import counterexamples
 from stormcellar.harness.report.fault_table import describe, evidence_of
-from stormcellar.harness.report.performance import OUTCOMES
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.runner.node_status import StatusSample
 from stormcellar.json_text import json_text
 

@@ -8,10 +8,10 @@ from importlib import resources
 from typing import Final
 
 from stormcellar.checkers.linear.draw.page import document
+from stormcellar.harness.analysis.performance import operation_stats
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.report.html import parts
 from stormcellar.harness.report.html.data import packed, page_data
-from stormcellar.harness.report.performance import operation_stats
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.runner.node_status import StatusSample
 from stormcellar.harness.traces.exchange import Traced
 

@@ -17,7 +17,9 @@ from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.transactions.draw_svg import evidence, image
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief, for_html
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
+from stormcellar.harness.analysis.performance import OUTCOMES, QUANTILES, OperationStats
+from stormcellar.harness.analysis.summary import RunSummary, judged
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.plan import replay_command
 from stormcellar.harness.report import counterexample
 from stormcellar.harness.report.counterexample import Counterexample
@@ -25,8 +27,6 @@ from stormcellar.harness.report.fault_table import describe, effect_of, evidence
 from stormcellar.harness.report.html.active_faults import bands, network_during, partition
 from stormcellar.harness.report.html.data import shown
 from stormcellar.harness.report.html.sequence import sequence
-from stormcellar.harness.report.performance import OUTCOMES, QUANTILES, OperationStats
-from stormcellar.harness.report.summary import RunSummary, judged
 from stormcellar.harness.traces.exchange import Traced
 from stormcellar.json_text import json_text
 

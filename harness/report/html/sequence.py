@@ -11,11 +11,11 @@ from typing import Final
 from stormcellar.checkers.linear.draw.axis import Band
 from stormcellar.checkers.linear.draw.text import shortened
 from stormcellar.escape import for_html, one_line
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
+from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.report.counterexample import Step
 from stormcellar.harness.report.html.active_faults import active_faults
 from stormcellar.harness.report.html.data import nodes_of
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.traces.exchange import Sent, Traced, exchange
 from stormcellar.harness.traces.recorder import CLIENTS
 

@@ -11,11 +11,11 @@ import trio
 from stormcellar.harness.cluster.base import Lost, NotSent
 from stormcellar.harness.cluster.membership import ASK_S
 from stormcellar.harness.cluster.node_config import TIMING, node_config
-from stormcellar.harness.cluster.sim.cluster import SimCluster
-from stormcellar.harness.cluster.sim.conditions import parse_conditions
-from stormcellar.harness.cluster.sim.network import NetworkOptions
-from stormcellar.harness.cluster.store_session import CONNECT_LIMIT_S, PACKAGE, StoreSession
 from stormcellar.harness.plan import STORE_OFFERS, Plan, PlanError
+from stormcellar.harness.simulator.world.cluster import SimCluster
+from stormcellar.harness.simulator.world.conditions import parse_conditions
+from stormcellar.harness.simulator.world.network import NetworkOptions
+from stormcellar.harness.systems.store_session import CONNECT_LIMIT_S, PACKAGE, StoreSession
 from stormcellar.harness.systems.traits import Traits
 from stormcellar.store.client.connection import Dial
 from stormcellar.store.config import Timing

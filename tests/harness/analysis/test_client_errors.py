@@ -10,9 +10,9 @@ from stormcellar.checkers.formats import read_history, write_jsonl
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.stats import client_exceptions
 from stormcellar.harness.analysis.client_errors import SENTENCES_MAX, client_errors, hidden_errors
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
 from stormcellar.harness.calls import RETURNED_FALSE
 from stormcellar.harness.cli import main
+from stormcellar.harness.fault_ledger import FaultEntry
 
 BUG = "exception: KeyError: 'value' (client.py, line 12)"
 REFUSAL = "refusal: lib.ReadOnlyError: READONLY (client.py, line 9)"

@@ -12,10 +12,10 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness import catalog
 from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.analysis.liveness import judge
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.majority import nodes_away
 from stormcellar.harness.plan import Plan, PlanError, node_names
 from stormcellar.harness.plan_defaults import complete
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.run import execute
 

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.recovery import FaultFreePeriod
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
 from stormcellar.harness.analysis.recovery import coordinator, fault_free_periods
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.plan import Plan
 from stormcellar.nemesis.compose import FAULTS, Nemesis
 

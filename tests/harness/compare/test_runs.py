@@ -13,11 +13,11 @@ import pytest
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness import cli
+from stormcellar.harness.analysis.summary import RunSummary, as_json
 from stormcellar.harness.commands import compare
-from stormcellar.harness.compare import runs
+from stormcellar.harness.compare import runs, words
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.recorded_plan import save
-from stormcellar.harness.report.summary import RunSummary, as_json
 from stormcellar.harness.run_dir import RunDir
 from tests.harness.compare.test_significance import some_run
 from tests.support.sample_run import ENTRIES, WRONG_HISTORY, history, valid_verdict
@@ -63,8 +63,8 @@ def test_plan_differences_ignore_provenance(tmp_path: Path) -> None:
 
 def test_sentences_explain_invalid_run(tmp_path: Path) -> None:
     a, b = two(tmp_path)
-    assert compare.sentences(runs.compare(a, b))[0] == "B is invalid: no"
-    assert compare.sentences(runs.compare(a, a))[0] == "The plans are the same."
+    assert words.sentences(runs.compare(a, b))[0] == "B is invalid: no"
+    assert words.sentences(runs.compare(a, a))[0] == "The plans are the same."
 
 
 def test_divergence_is_first_different_event() -> None:
@@ -87,8 +87,8 @@ def test_compare_run_without_results(tmp_path: Path) -> None:
     found = runs.compare(run, run)
     assert (found.a.status, found.a.checkers, found.a.faults) == (None, {}, {})
     assert found.divergence is None
-    assert "The plans are the same." in compare.sentences(found)
-    assert compare.SIGNIFICANCE not in compare.sentences(found)
+    assert "The plans are the same." in words.sentences(found)
+    assert words.SIGNIFICANCE not in words.sentences(found)
 
 
 def test_compare_run_with_itself(tmp_path: Path) -> None:

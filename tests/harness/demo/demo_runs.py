@@ -11,14 +11,14 @@ from typing import Any, NamedTuple
 from stormcellar.checkers.compose import check_all
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.analysis.fault_ledger import ledger
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.demo import cap, pacelc, quorum, services, traces, transactions
 from stormcellar.harness.demo.base import Conditions, Shown
 from stormcellar.harness.demo.runs import DemoOfRuns, Part
 from stormcellar.harness.demo.table import Rows
 from stormcellar.harness.fault import RequestedFault
+from stormcellar.harness.fault_ledger import ledger
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.run_dir import RunDir
 
 SEED = 1

@@ -11,9 +11,9 @@ import pytest
 import stormcellar.systems
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness import cli
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.demo import systems
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.systems import requirements
 

@@ -17,9 +17,9 @@ import trio
 
 from stormcellar.harness import cli
 from stormcellar.harness.agent.command import PATH
+from stormcellar.harness.agent_bundle import Machine
 from stormcellar.harness.catalog import host_needs
 from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.cluster.hosts.agent_bundle import Machine
 from stormcellar.harness.doctor.examine import CheckRow, examine, preflight
 from stormcellar.harness.doctor.system import examine_hosts
 from stormcellar.harness.fault import FaultSpec, HostNeed

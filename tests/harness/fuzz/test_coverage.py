@@ -3,7 +3,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from stormcellar.harness.fuzz.campaign import RAREST, Coverage
-from stormcellar.harness.fuzz.single_run import Result
+from stormcellar.harness.trial import Result
 
 
 def coverage(by_seed: Iterable[tuple[int, dict[str, bool]]]) -> Coverage:

@@ -9,10 +9,10 @@ from rich.console import Console
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.analysis.summary import reason_for
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.report.checked_file import render_check
 from stormcellar.harness.report.console import render
-from stormcellar.harness.report.summary import reason_for
 from tests.support.golden import assert_golden
 from tests.support.sample_run import invalid_verdict, summary, valid_verdict
 

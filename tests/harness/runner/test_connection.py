@@ -9,9 +9,9 @@ import trio
 
 from stormcellar.harness.calls import Call
 from stormcellar.harness.cluster.base import NotSent
-from stormcellar.harness.cluster.sim.cluster import SimCluster
 from stormcellar.harness.runner.connection import ClientConnection
 from stormcellar.harness.runner.interpreter_sim import _Connection
+from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.store.core.messages import Body, Done, Response
 
 PUT = Call("write", "k", (b"v",), "one")

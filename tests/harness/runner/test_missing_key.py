@@ -10,10 +10,10 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.models import MODELS
 from stormcellar.checkers.stats import client_exceptions
 from stormcellar.harness.calls import Refused
+from stormcellar.harness.client_functions import Functions
 from stormcellar.harness.plugin import Node
-from stormcellar.harness.plugin.client_functions import Functions
-from stormcellar.harness.plugin.session import FunctionSession
 from stormcellar.harness.runner.operation import perform
+from stormcellar.harness.systems.function_session import FunctionSession
 
 
 class StatusCode(Enum):

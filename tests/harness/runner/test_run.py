@@ -14,12 +14,12 @@ from stormcellar.harness import catalog
 from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.cli import main
 from stormcellar.harness.cluster.base import ClusterError, NodeState, NotSent, Session
-from stormcellar.harness.cluster.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.run import execute
 from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.runner.stalls import STALL_MIN_S, describe_stalls
+from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
 from stormcellar.store.core.machine import Effect, Input
 from stormcellar.store.core.node import Node
 

@@ -9,7 +9,7 @@ import pytest
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness import catalog
-from stormcellar.harness.analysis.fault_ledger import FaultEntry, ledger
+from stormcellar.harness.fault_ledger import FaultEntry, ledger
 from stormcellar.harness.plan import Plan, node_names
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.observer import Observer

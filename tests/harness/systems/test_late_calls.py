@@ -9,8 +9,8 @@ import trio.testing
 
 from stormcellar.harness.calls import Call
 from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.plugin.session import FunctionSession
 from stormcellar.harness.systems.client_session import ClientSession
+from stormcellar.harness.systems.function_session import FunctionSession
 from stormcellar.harness.systems.late_calls import LATE_MAX, LateCalls
 from stormcellar.systems import Client, Node
 from tests.support.command import eventually

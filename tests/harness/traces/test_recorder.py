@@ -14,9 +14,9 @@ from opentelemetry.proto_json.trace.v1.trace import Span, TracesData
 
 from stormcellar.checkers.history import Operation, pair
 from stormcellar.harness import catalog
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.plan import SETTINGS
 from stormcellar.harness.plan_defaults import complete
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.run_dir import RunDir, start_run_dir
 from stormcellar.harness.run_plan import run_plan
 from stormcellar.harness.traces.recorder import operation_id

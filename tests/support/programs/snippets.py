@@ -6,12 +6,12 @@ import os
 import sys
 from pathlib import Path
 
-from stormcellar.harness.cluster.programs.cluster import DELAYS, preload_library
-from stormcellar.harness.cluster.programs.fork_server import ForkServer
-from stormcellar.harness.cluster.programs.host import Program, ProgramHost
-from stormcellar.harness.cluster.programs.wires import Station, Wires
-from stormcellar.harness.cluster.sim.network import Network
-from stormcellar.harness.cluster.sim.world import MS, SECOND, World
+from stormcellar.harness.simulator.programs.cluster import DELAYS, preload_library
+from stormcellar.harness.simulator.programs.fork_server import ForkServer
+from stormcellar.harness.simulator.programs.host import Program, ProgramHost
+from stormcellar.harness.simulator.programs.wires import Station, Wires
+from stormcellar.harness.simulator.world.network import Network
+from stormcellar.harness.simulator.world.world import MS, SECOND, World
 
 ADDRESS = "10.0.0.1"
 

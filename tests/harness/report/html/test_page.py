@@ -16,12 +16,12 @@ import pytest
 from stormcellar.checkers.convergence import Convergence
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.analysis.fault_ledger import FaultEntry
+from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.plan import SERVICE, Plan
 from stormcellar.harness.report.html import page
 from stormcellar.harness.report.html.data import page_data
 from stormcellar.harness.report.plots import plots
-from stormcellar.harness.report.summary import RunSummary
 from stormcellar.harness.runner.node_status import StatusSample
 from tests.support.sample_run import ENTRIES, EXPLANATION, WRONG, WRONG_HISTORY, history, told, valid_verdict
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from stormcellar.harness.cluster.sim.cluster import SimCluster, SimOptions
-from stormcellar.harness.cluster.sim.network import NetworkOptions
-from stormcellar.harness.cluster.sim.world import SECOND
+from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
+from stormcellar.harness.simulator.world.network import NetworkOptions
+from stormcellar.harness.simulator.world.world import SECOND
 from stormcellar.store.core.messages import Report, Status
 from stormcellar.store.core.options import Options
 

@@ -1,0 +1,171 @@
+"""Client functions as a workload: `read(node, key)`, `write(node, key, value)`, one for each kind of
+operation.
+
+After all faults are undone everything is read once more, as the last fault may have lost data.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Mapping, Sequence, Set
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.models import MODELS, Counter, Model, frozen
+from stormcellar.checkers.verdict import Checker
+from stormcellar.harness.calls import Call
+from stormcellar.harness.generators import each_node, limit, sequence, time_limit
+from stormcellar.harness.generators.final import AskAll, Drain
+from stormcellar.harness.generators.generator import Generator
+from stormcellar.harness.generators.keyed import UNIQUE, Keyed
+from stormcellar.harness.systems.function_session import Function
+from stormcellar.harness.workload import Steps, Workload
+
+CONTAINS: Final = "contains"
+REMOVE: Final = "remove"
+BARE: Final = frozenset(
+    {
+        *("read", "get", "delete", "dequeue", "pop", "delete-min", "fetch-and-increment", "read-prefix"),
+        *("acquire", "release"),
+    }
+)
+CAS: Final = "cas"
+KNOWN: Final = UNIQUE | BARE | {CAS, CONTAINS, REMOVE}
+READS: Final = frozenset({"read", "get", "read-prefix", CONTAINS})
+WITHOUT_RESULT: Final = frozenset({REMOVE, "delete"})
+"""Operations whose result cannot be wrong, like those in `UNIQUE`."""
+
+TAKES: Final = ("dequeue", "pop", "delete-min")
+TAKING_S: Final = 10
+"""The time limit for emptying queues."""
+MORE: Final = 100
+"""The number of final operations if there is nothing to read or to take."""
+
+
+class Functions(Workload):
+    """`functions` by the `f` of their operations."""
+
+    def __init__(
+        self,
+        functions: Mapping[str, Function],
+        model: Model | None,
+        generator: Generator | None,
+        checkers: Sequence[Checker] = (),
+    ) -> None:
+        """Raises ValueError. Without a generator each kind of operation is equally frequent."""
+        if not functions:
+            raise ValueError("there are no operations")
+        for f, function in functions.items():
+            if not callable(function):
+                raise ValueError(f"the operation {f!r} is {function!r}; it is a function of a node and a key")
+            if model is not None and f not in model.operations:
+                known = ", ".join(sorted(model.operations))
+                raise ValueError(f"{model.name} has no operation {f!r}; it has {known}")
+            if generator is None:
+                _check_asked(f, function, model)
+        self.name = "functions"
+        self.functions = dict(functions)
+        self._checkers = list(checkers)
+        self._model = model
+        self._generator = generator
+        ours = model is not None and type(model) is MODELS.get(model.name)
+        self._untold = model.operations - model.answers if model is not None and ours else frozenset()
+
+    def generator(self, seed: int) -> Generator:
+        return self._generator or self._keyed(seed)
+
+    def final_generator(self, history: Sequence[Op]) -> Generator | None:
+        """Reads everything through every node, or else takes everything out, or else sends `MORE`
+        operations."""
+        asked = [op for op in history if op.type == "invoke"]
+        questions = self._questions(asked)
+        if questions:
+            return each_node(AskAll(questions))
+        take = next((f for f in TAKES if f in self.functions), None)
+        if take is not None:
+            keys = dict.fromkeys([op.key for op in asked])
+            return time_limit(TAKING_S, sequence(*[Drain(key, take) for key in keys]))
+        if self._generator is not None:  # it starts again, and must not write a value twice
+            return limit(MORE, self._generator) if all(op.value is None for op in asked) else None
+        answered = sum(op.type == "ok" for op in history)
+        return limit(MORE, replace(self._keyed(len(asked)), count=len(asked), answered=answered))
+
+    def _keyed(self, seed: int) -> Keyed:
+        return Keyed(tuple(sorted(self.functions)), seed, amount=_amount(self._model))
+
+    def _questions(self, asked: Sequence[Op]) -> list[Op]:
+        """A read without a value of every key, if there is such an operation; otherwise all read-only
+        operations, and `contains` for every element."""
+        read = next((op.f for op in asked if op.value is None and self.is_read_only(op)), None)
+        questions: dict[tuple[str, str | None, str], Op] = {}
+        for op in asked:
+            if read is not None:
+                question = Op(f=read, key=op.key)
+            elif self.is_read_only(op):
+                question = Op(f=op.f, key=op.key, value=op.value)
+            elif CONTAINS in self.functions and op.f in UNIQUE:
+                question = Op(f=CONTAINS, key=op.key, value=[op.value, None])
+            else:
+                continue
+            questions[question.f, question.key, repr(question.value)] = question
+        return list(questions.values())
+
+    def checkers(self) -> list[Checker]:
+        return self._checkers
+
+    def steps(self, op: Op) -> Steps:
+        answered = yield Call(op.f, op.key, tuple(_given(op.f, op.value, self._model)))
+        if op.f == CONTAINS:
+            return [op.value[0], answered]
+        if op.f == "read" and answered is None and isinstance(self._model, Counter):
+            return 0
+        told = op.value is None and op.f not in self._untold
+        return answered if told else op.value
+
+    def is_read_only(self, op: Op) -> bool:
+        """Whether an invocation changes nothing, whatever its answer. The removal of a value changes nothing
+        if it finds none, but only the answer shows that."""
+        return op.f in READS if self._model is None else self._model.unanswered(op.f, op.value) is None
+
+
+def _given(f: str, value: Any, model: Model | None) -> list[Any]:
+    """The function's arguments after the node and the key."""
+    if value is None or _amount(model) is not None:
+        return []
+    if f == CONTAINS:
+        return list(value[:1])
+    return list(value) if f == CAS else [value]
+
+
+def _amount(model: Model | None) -> int | None:
+    """That of each `add` of a counter, if it is always the same, and so no argument."""
+    return model.amount if isinstance(model, Counter) else None
+
+
+def _check_asked(f: str, function: Function, model: Model | None) -> None:
+    """Raises ValueError if `f` needs a generator, or `function` does not accept its arguments."""
+    if f not in KNOWN:
+        known = ", ".join(sorted(KNOWN))
+        raise ValueError(f"the operation {f!r} needs a generator; without one there are {known}")
+    sample = {CAS: [None, 1], CONTAINS: [1, None]}.get(f, None if f in BARE else _amount(model) or 1)
+    wrong = None if model is None else model.malformed(f, frozen(sample))
+    if wrong is not None:
+        raise ValueError(f"the operation {f!r} needs a generator, because of its values: {wrong}")
+    values = {CAS: ("expected", "new")}.get(f, ("value",) * len(_given(f, sample, model)))
+    arguments = ("node", "key", *values)
+    try:
+        inspect.signature(function).bind(*arguments)
+    except TypeError as error:
+        raise ValueError(f"the operation {f!r} is called with ({', '.join(arguments)}): {error}") from None
+    except ValueError:
+        pass  # a function that was not written in Python may have no signature
+
+
+def check_judgeable(fs: Set[str]) -> None:
+    """Raises ValueError if no result of these operations could be wrong."""
+    if fs <= READS:
+        raise ValueError(f"no violation could be found: {', '.join(sorted(fs))} changes nothing")
+    if fs <= UNIQUE | WITHOUT_RESULT:
+        raise ValueError(f"no violation could be found: {', '.join(sorted(fs))} reads nothing")

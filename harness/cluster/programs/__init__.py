@@ -1,1 +1,0 @@
-"""Users' Python programs in the simulator: `harness/simulated/` is inside their processes."""

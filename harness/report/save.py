@@ -1,0 +1,30 @@
+"""Writes the results and the report of an analyzed run into its directory."""
+
+from __future__ import annotations
+
+from stormcellar.harness.analysis.summary import RunSummary, as_json
+from stormcellar.harness.atomic_write import write_atomically
+from stormcellar.harness.report.counterexample import counterexamples
+from stormcellar.harness.report.html import page
+from stormcellar.harness.report.plots import plots
+from stormcellar.harness.run_dir import ArtifactsError, RunDir, read_lines
+from stormcellar.harness.runner.node_status import StatusSample
+from stormcellar.harness.traces.exchange import read_traces
+
+
+def save(summary: RunSummary) -> str | None:
+    """Writes the ledger, the results and the report into the run directory. Returns an error message if that
+    fails, as the verdict is worth printing all the same."""
+    run_dir = RunDir(summary.run_dir)
+    try:
+        run_dir.write_faults(summary.entries)
+        run_dir.write_results(as_json(summary))
+        status_samples = read_lines(run_dir.status_samples, StatusSample)
+        involved = {step.start for example in counterexamples(summary.verdict) for step in example.steps}
+        traces = read_traces(run_dir.traces, involved or range(10))
+        write_atomically(run_dir.report, page(summary, status_samples, traces).encode())
+        for name, drawn in plots(summary, status_samples).items():
+            write_atomically(run_dir.path / name, drawn.encode())
+    except ArtifactsError as error:
+        return str(error)
+    return None

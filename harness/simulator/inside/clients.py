@@ -1,0 +1,131 @@
+"""The process of all simulated clients. They are the same as on a real cluster, under trio.
+
+The simulator sends requests over a connection of their own: a method of `Clients` with its arguments.
+"""
+
+from __future__ import annotations
+
+import pickle
+import ssl
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache
+from typing import Any, Final
+
+import trio
+
+from stormcellar.checkers.history import Op
+from stormcellar.harness.calls import Caller
+from stormcellar.harness.cluster.base import Session
+from stormcellar.harness.runner.client_threads import ClientThreads
+from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.function_session import Function, FunctionSession
+from stormcellar.harness.systems.late_calls import LateCalls
+from stormcellar.harness.systems.node import Node
+from stormcellar.harness.systems.running_database import RunningDatabase
+from stormcellar.harness.traces.recorder import traced_run
+from stormcellar.harness.workload import Workload
+from stormcellar.marks import declare
+
+PORT: Final = 1
+HEAD_BYTES: Final = 4
+
+
+class _InOrder:
+    """For trio, which otherwise draws the order of its tasks."""
+
+    def random(self) -> float:
+        return 1.0
+
+    def uniform(self, low: float, high: float) -> float:
+        return low
+
+
+def serve() -> None:
+    # httpx reads all certificates again for each request, which takes 30 ms of processor time.
+    ssl.create_default_context = cache(ssl.create_default_context)  # type: ignore[assignment]
+    trio._core._run._r = _InOrder()  # type: ignore[assignment]
+    trio.run(_serve)
+
+
+def framed(data: bytes) -> bytes:
+    """A message between the simulator and this process."""
+    return len(data).to_bytes(HEAD_BYTES, "little") + data
+
+
+def complete(buffer: bytearray) -> Iterator[bytes]:
+    """Takes all complete messages out of a buffer."""
+    while len(buffer) >= HEAD_BYTES:
+        end = HEAD_BYTES + int.from_bytes(buffer[:HEAD_BYTES], "little")
+        if len(buffer) < end:
+            return
+        yield bytes(buffer[HEAD_BYTES:end])
+        del buffer[:end]
+
+
+async def _serve() -> None:
+    [listener] = await trio.open_tcp_listeners(PORT)
+    stream = await listener.accept()
+    clients, buffer = Clients(), bytearray()
+    async with trio.open_nursery() as nursery:
+        async for data in stream:
+            buffer += data
+            for request in complete(buffer):
+                nursery.start_soon(clients.answer, stream, request)
+        nursery.cancel_scope.cancel()
+
+
+class Clients:
+    """`nodes` has the names of the cluster's nodes, for `ClientThreads`."""
+
+    nodes: tuple[str, ...]
+    name = "sim"
+
+    def __init__(self) -> None:
+        self._sending = trio.Lock()
+        self.mistakes: list[str] = []
+
+    def begin(
+        self, database: Database, nodes: Sequence[Node], functions: Mapping[str, Function] | None = None
+    ) -> None:
+        declare()
+        self._by_name = {node.name: node for node in nodes}
+        self.nodes = tuple(self._by_name)
+        self._running = RunningDatabase(database, nodes)
+        self._functions = functions
+        self._late = defaultdict[str, LateCalls](LateCalls)
+
+    def use(self, workload: Workload) -> None:
+        self._threads = ClientThreads(self, workload)  # type: ignore[arg-type]
+
+    async def connect(self, node: str) -> Caller | Session:
+        if self._functions is None:
+            return await self._running.connect(self._by_name[node])
+        return FunctionSession(self._by_name[node], self._functions, self.mistakes.append, self._late[node])
+
+    async def perform(self, thread: int, op: Op, timeout_s: float, run: str) -> tuple[Op, list[str]]:
+        """The completion, and what makes the run useless. `run`: see `traced_run`."""
+        traced_run.set(run)
+        return await self._threads.perform(thread, op, timeout_s), self.mistakes
+
+    async def once(self) -> None:
+        await self._running.once()
+
+    async def serves(self, node: str) -> bool:
+        return await self._running.serves(self._by_name[node])
+
+    def not_serving(self, nodes: Sequence[str]) -> str:
+        return self._running.not_serving(nodes)
+
+    async def roles(self, running: Sequence[str]) -> Mapping[str, tuple[str, ...]]:
+        return await self._running.roles(running)
+
+    async def answer(self, stream: trio.SocketStream, request: bytes) -> None:
+        number, method, arguments = pickle.loads(request)
+        try:
+            result = getattr(self, method)(*arguments)
+            answer: Any = await result if hasattr(result, "__await__") else result
+        except Exception as error:
+            answer = error
+        async with self._sending:
+            await stream.send_all(framed(pickle.dumps((number, answer))))

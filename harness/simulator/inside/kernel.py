@@ -1,0 +1,108 @@
+"""The operating system of a simulated process: its time, and its connection to the simulator.
+
+The process and the simulator take turns. Time stands still while the process computes, and passes when all
+its threads wait.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from typing import Any
+
+from stormcellar.harness.simulator.inside.link import Link
+
+FREE_TURNS = 100
+"""Turns of an event loop that take no time between two waits. Further ones take `TURN_NS`, so that a program
+that polls in a loop comes to an end."""
+TURN_NS = 10_000
+OWN_NAMES = frozenset({"", "localhost", "127.0.0.1", "0.0.0.0", "::", "::1"})
+
+
+class Kernel:
+    """`now`: virtual nanoseconds. `hosts`: the addresses of all hosts by name; `address`: that of this one.
+    `wall_offset`: the time since 1970 is ahead of `now` by this. `handlers`: the functions that take the
+    simulator's events, by kind."""
+
+    def __init__(self) -> None:
+        self.now = 0
+        self.wall_offset = 0
+        self.hosts: dict[str, str] = {}
+        self.address = ""
+        self.handlers: dict[str, Callable[..., None]] = {}
+        self.link: Link | None = None
+        self.c_wall: Any = None
+        """The wall clock of libraries in C, a `ctypes.c_longlong`."""
+        self._quiet_until = 0
+        """No event arrives before this time."""
+        self._actions: list[tuple[Any, ...]] = []
+        self._turns = 0
+        self.readings = 0
+        """Of the clock, since the last wait."""
+        self.take_marks: Callable[[], dict[str, bool]] = dict
+        """Returns what the harness is to know of `stormcellar.marks`. Marks alone cause no turn."""
+
+    def act(self, *action: Any) -> None:
+        """Asks the simulator for an action at the end of this turn: its kind and its values."""
+        self._actions.append(action)
+
+    def pass_time(self, until: int | None) -> None:
+        """Waits for the first event, or until the time `until`."""
+        self.readings = self._turns = 0
+        if until is not None and until < self._quiet_until and not self._actions:
+            self.now = max(self.now, until)
+            return
+        if self.link is None:
+            raise RuntimeError("a module waits while it is imported")
+        actions, self._actions = self._actions, []
+        try:
+            self.link.send((self.now, until, actions, self.take_marks()))
+            now, self.wall_offset, self._quiet_until, events = self.link.receive()
+        except (EOFError, ConnectionError):  # the simulator has ended
+            os._exit(1)
+        self.now = max(self.now, now)
+        if self.c_wall is not None:
+            self.c_wall.value = self.now + self.wall_offset
+        for kind, *values in events:
+            self.handlers[kind](*values)
+
+    def end(self, status: int) -> None:
+        """Sends the last actions, and the exit status."""
+        self.act("exit", status)
+        self.flush()
+
+    def flush(self) -> None:
+        """Sends the last actions."""
+        if self.link is not None:
+            self.link.send((self.now, None, self._actions, self.take_marks()))
+
+    def turn(self) -> None:
+        """Counts a turn of an event loop that does not wait."""
+        self._turns += 1
+        if self._turns > FREE_TURNS:
+            turns = self._turns
+            self.pass_time(self.now + TURN_NS)
+            self._turns = turns
+
+    def address_of(self, host: str | bytes | None) -> str:
+        """Raises `socket.gaierror` for a host outside of the simulation."""
+        name = host.decode() if isinstance(host, bytes) else host or ""
+        if name in OWN_NAMES or name == self.address:
+            return self.address
+        if name in self.hosts.values():
+            return name
+        if name not in self.hosts:
+            from socket import gaierror
+
+            known = ", ".join(self.hosts)
+            raise gaierror(-2, f"{name} is not in the simulation; its hosts are {known}")
+        return self.hosts[name]
+
+
+def error(number: int) -> OSError:
+    """The exception for an error number, of the class that Python uses for it."""
+    return OSError(number, os.strerror(number))
+
+
+kernel = Kernel()
+"""That of this process."""

@@ -1,0 +1,52 @@
+"""Ends a simulated process in the middle of its work, as SIGKILL does on a real machine."""
+
+from __future__ import annotations
+
+import ctypes
+import signal
+import sys
+from types import FrameType
+from typing import Any
+
+from stormcellar.harness.simulator.inside.files import preloaded
+from stormcellar.harness.simulator.inside.kernel import kernel
+from stormcellar.harness.simulator.inside.scheduler import scheduler
+
+
+class Countdown:
+    """Ends the process before this number of lines of Python have run."""
+
+    def __init__(self, lines: int) -> None:
+        self._left = lines
+
+    def trace(self, frame: FrameType, event: str, value: Any) -> Any:
+        if event == "line":
+            self._left -= 1
+            if self._left <= 0:
+                kernel.act("killed")
+                kernel.flush()
+                signal.raise_signal(signal.SIGKILL)
+        return self.trace
+
+    def arm(self) -> None:
+        """Begins to count in the present thread, also in functions that run already."""
+        frame: FrameType | None = sys._getframe()
+        while frame is not None:
+            frame.f_trace = self.trace
+            frame = frame.f_back
+        sys.settrace(self.trace)
+
+
+def install() -> None:
+    kernel.handlers["kill"] = _begin
+
+
+def _begin(lines: int, calls: int) -> None:
+    """The simulator's event: the process ends after some lines of Python, or some calls that change files."""
+    library = preloaded()
+    if calls and library is not None:
+        ctypes.c_int.in_dll(library, "sim_calls_left").value = calls
+    else:
+        countdown = Countdown(lines)
+        scheduler.trace, scheduler.on_resume = countdown.trace, countdown.arm
+        countdown.arm()

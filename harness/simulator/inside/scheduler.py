@@ -1,0 +1,144 @@
+"""The threads of a simulated process: one runs at a time, and hands over only when it waits.
+
+Which of several ready threads is next depends on priorities that the seed draws, as in probabilistic
+concurrency testing (Burckhardt and others, 2010): each order is possible with real threads, too.
+"""
+
+from __future__ import annotations
+
+import _thread
+import sys
+from collections.abc import Callable
+from heapq import heappop, heappush
+from typing import Any
+
+from stormcellar.harness.simulator.inside.kernel import kernel
+from stormcellar.harness.simulator.inside.priority import priority_of
+
+new_lock = _thread.allocate_lock
+"""That of Python, before it is replaced."""
+
+
+class Strand:
+    """A thread. It runs while its `gate` is open. `waits` counts its waits, so that late timers are
+    recognized."""
+
+    __slots__ = ("at_end", "gate", "is_ready", "number", "stopped_in", "waits")
+
+    def __init__(self, number: int) -> None:
+        self.number = number
+        self.gate = new_lock()
+        self.gate.acquire()
+        self.is_ready = False
+        self.waits = 0
+        self.stopped_in = -1
+        """The last span of time in which `preemption.py` stopped it."""
+        self.at_end: list[Callable[[], None]] = []
+
+
+class Scheduler:
+    def __init__(self) -> None:
+        self.current = self.main = Strand(0)
+        self._ready: list[Strand] = []
+        self._timers: list[tuple[int, int, int, Strand]] = []
+        self.on_resume: Callable[[], None] | None = None
+        """Called by each thread that goes on."""
+        self.trace: Callable[..., Any] | None = None
+        """The trace function of new threads."""
+        self._count = 0
+        self._strands = 1
+
+    def wake(self, strand: Strand) -> None:
+        if not strand.is_ready:
+            strand.is_ready = True
+            self._ready.append(strand)
+
+    def wait(self, until: int | None = None) -> None:
+        """Lets others run until this thread is woken, or until a time. It may return earlier."""
+        me = self.current
+        if until is not None:
+            self._count += 1
+            heappush(self._timers, (until, self._count, me.waits, me))
+        self._hand_over(me)
+        me.waits += 1
+
+    def give_way(self) -> None:
+        """Lets the others run that are ready."""
+        if self._ready:
+            me = self.current
+            chosen = self._take()
+            self.wake(me)
+            self._switch(me, chosen)
+            me.waits += 1
+
+    def sleep(self, seconds: float) -> None:
+        until = kernel.now + int(seconds * 1e9)
+        while True:
+            self.wait(until)
+            if kernel.now >= until:
+                return
+
+    def start(self, run: Callable[[], None]) -> Strand:
+        """Begins a thread, which calls `run`."""
+        strand = Strand(self._strands)
+        self._strands += 1
+
+        def body() -> None:
+            strand.gate.acquire()
+            sys.settrace(self.trace)
+            try:
+                run()
+            finally:
+                for act in strand.at_end:
+                    act()
+                self._end(strand)
+
+        self.wake(strand)
+        start_thread(body, ())
+        return strand
+
+    def _end(self, strand: Strand) -> None:
+        """Others may still try to wake it, so it counts as ready from now on."""
+        if strand.is_ready:
+            self._ready.remove(strand)
+        strand.is_ready = True
+        self._hand_over(None)
+
+    def _hand_over(self, me: Strand | None) -> None:
+        while not self._ready:
+            self._pass_time()
+        self._switch(me, self._take())
+
+    def _switch(self, me: Strand | None, chosen: Strand) -> None:
+        if chosen is me:
+            return
+        self.current = chosen
+        chosen.gate.release()
+        if me is not None:
+            me.gate.acquire()
+            if self.on_resume is not None:
+                self.on_resume()
+
+    def _take(self) -> Strand:
+        """The ready thread with the highest priority."""
+        at = 0
+        if len(self._ready) > 1:
+            at = max(range(len(self._ready)), key=lambda at: priority_of(self._ready[at].number, kernel.now))
+        strand = self._ready.pop(at)
+        strand.is_ready = False
+        return strand
+
+    def _pass_time(self) -> None:
+        timers = self._timers
+        while timers and timers[0][2] != timers[0][3].waits:
+            heappop(timers)
+        kernel.pass_time(timers[0][0] if timers else None)
+        while timers and timers[0][0] <= kernel.now:
+            _, _, waits, strand = heappop(timers)
+            if strand.waits == waits:
+                self.wake(strand)
+
+
+start_thread = _thread.start_new_thread
+scheduler = Scheduler()
+"""That of this process."""

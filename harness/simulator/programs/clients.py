@@ -1,0 +1,77 @@
+"""The simulator's connection to the process of all clients (`harness/simulator/inside/clients.py`)."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import cloudpickle
+
+from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.simulator.inside.clients import PORT, complete, framed
+from stormcellar.harness.simulator.programs.host import Program, ProgramHost
+from stormcellar.harness.simulator.programs.process import Process
+from stormcellar.harness.simulator.world.world import SECOND, Future, World
+
+CONNECTION: Final = -1
+READY_S: Final = 60.0
+"""For all nodes to serve."""
+
+
+class NoAnswer(Exception):
+    """The clients did not answer in time."""
+
+
+class ClientsHost(ProgramHost):
+    _world: World
+
+    def open(self, program: Program) -> None:
+        self._clients = self.begin(program)
+        self._asked = 0
+        self._waiting: dict[int, Future[Any]] = {}
+        self._received = bytearray()
+        self._early: list[bytes] | None = []
+        """The requests until the process listens."""
+
+    async def ask(self, method: str, *arguments: Any, timeout_s: float = READY_S) -> Any:
+        """The result of a method of `Clients`. Raises its exception, and `NoAnswer`."""
+        self._asked += 1
+        number = self._asked
+        answer: Future[Any] = Future(self._world)
+        self._waiting[number] = answer
+        data = framed(cloudpickle.dumps((number, method, arguments), 5))
+        if self._early is None:
+            self._clients.post("data", CONNECTION, data)
+        else:
+            self._early.append(data)
+        self._world.at(self._world.now + int(timeout_s * SECOND), answer.fail, NoAnswer(method))
+        try:
+            return await answer
+        finally:
+            del self._waiting[number]
+
+    def act(self, process: Process, at: int, kind: str, values: tuple[Any, ...]) -> None:
+        if kind == "listen" and values == (PORT,):
+            process.post("accepted", PORT, CONNECTION, ("harness", 0))
+            for data in self._early or ():
+                process.post("data", CONNECTION, data)
+            self._early = None
+        elif kind == "data" and values[0] == CONNECTION:
+            self._received += values[1]
+            if values[2]:
+                process.post("room", CONNECTION)
+            self._world.at(at, self._take)
+        else:
+            super().act(process, at, kind, values)
+
+    def _take(self) -> None:
+        """Passes on all complete answers, in the order of their requests, as that of their arrival depends on
+        the version of Python."""
+        answers = [cloudpickle.loads(answer) for answer in complete(self._received)]
+        for number, answer in sorted(answers, key=lambda pair: pair[0]):
+            if future := self._waiting.get(number):
+                future.fail(answer) if isinstance(answer, Exception) else future.resolve(answer)
+
+    def ended(self, process: Process, status: int) -> None:
+        super().ended(process, status)
+        for future in self._waiting.values():
+            future.fail(ClusterError("the process of the clients has ended"))

@@ -1,0 +1,357 @@
+"""The cluster `sim` for databases whose nodes are Python programs. The same class runs on real clusters."""
+
+from __future__ import annotations
+
+import os
+import pkgutil
+import subprocess
+import sys
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from functools import cache, partial
+from pathlib import Path
+from shutil import rmtree
+from tempfile import TemporaryDirectory, mkdtemp
+from typing import Any, Final, cast
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import Op
+from stormcellar.harness.calls import Caller
+from stormcellar.harness.cluster.base import (
+    ClusterError,
+    Evidence,
+    Power,
+    Session,
+    listed,
+)
+from stormcellar.harness.cluster.deaths import Deaths
+from stormcellar.harness.simulator.inside import program as programs
+from stormcellar.harness.simulator.programs.clients import READY_S, ClientsHost, NoAnswer
+from stormcellar.harness.simulator.programs.fork_server import ForkServer
+from stormcellar.harness.simulator.programs.host import Program, ProgramHost, last_line
+from stormcellar.harness.simulator.programs.process import Process
+from stormcellar.harness.simulator.programs.wires import Station, Wires
+from stormcellar.harness.simulator.world.conditions import USUAL, Conditions
+from stormcellar.harness.simulator.world.host_faults import HostFaults
+from stormcellar.harness.simulator.world.network import Network, NetworkOptions, Packet
+from stormcellar.harness.simulator.world.network_faults import NetworkFaults
+from stormcellar.harness.simulator.world.world import MS, SECOND, ShuffledWorld, World
+from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.node import Node
+from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase
+from stormcellar.harness.traces.messages import MessageTraces
+from stormcellar.harness.traces.recorder import TraceRecorder, traced_run
+from stormcellar.harness.workload import Workload
+from stormcellar.store.core.machine import FromPeer
+
+CLIENTS: Final = "clients"
+CLIENTS_MODULE: Final = "stormcellar.harness.simulator.inside.clients"
+PORT: Final = 8000
+"""For services that get their port by the command line."""
+DELAYS: Final = NetworkOptions(delay_min_us=100, delay_mean_us=300)
+POLL_S: Final = 0.05
+GRACE_S: Final = 1.0
+"""The time after its timeout in which an operation may still complete by itself."""
+STOP_LIMIT_S: Final = 10.0
+"""The time within which a node must end after SIGTERM."""
+DOOM_NS: Final = 50 * MS
+CALLS_EXPONENT: Final = 4
+"""The most calls of the system that change files, until a process ends, as a power of 2."""
+LINES_EXPONENT: Final = 14
+"""The same for lines of Python."""
+
+
+class ProgramCluster(HostFaults[ProgramHost], NetworkFaults):
+    """Implements `Cluster`, `Kill`, `Stop`, `Pause`, `Partition`, `ClientPartition`, `Packets`, `Distances`,
+    `Clock`, `Strobe`, `Drift`, `Disk`, `Power` and `Roles`."""
+
+    name = "sim"
+    abilities: Collection[type] = ()
+    """The protocols that the run's faults need."""
+    functions: Mapping[str, Callable[..., Any]] | None = None
+    """Client functions, in place of the database's clients."""
+
+    def __init__(
+        self,
+        database: Database,
+        nodes: tuple[str, ...],
+        seed: int,
+        ready_s: float = READY_S,
+        cwd: Path | None = None,
+        conditions: Conditions = USUAL,
+    ) -> None:
+        """Without `cwd`, programs run in their node's directory."""
+        self._conditions = conditions
+        self.database = database
+        self.nodes = nodes
+        self._ready_s = ready_s
+        self._cwd = cwd
+        self.begin(seed)
+
+    def begin(self, seed: int) -> None:
+        """Makes a new world for a run."""
+        self.world = ShuffledWorld(seed) if self._conditions.order == "drawn" else World(seed)
+        self._dooms = self.world.random("kills")
+        self._tears = self.world.random("tears")
+        self._deaths = Deaths()
+        self._mistakes: list[str] = []
+        self._servers: dict[str, ForkServer] = {}
+        """By interpreter."""
+        self._hosts: dict[str, ProgramHost] = {}
+        self._traces: MessageTraces | None = None
+        self._scratch: Path | None = None
+        """A directory to be removed at the end."""
+        # `secret` is random otherwise.
+        self.database.__dict__["secret"] = f"{self.world.random('secret').getrandbits(128):032x}"
+
+    # Cluster -----------------------------------------------------------------------------------------
+
+    def trace(self, traces: TraceRecorder) -> None:
+        self._traces = MessageTraces(traces, lambda: self.world.now)
+
+    async def setup(self, run_dir: Path) -> None:
+        if sys.platform != "linux":
+            raise ClusterError("programs are simulated on Linux only; --cluster local runs them here")
+        self._logs = run_dir.absolute() / "nodes"  # noqa: ASYNC240 -- reads no disk
+        self._scratch = Path(mkdtemp(prefix="stormcellar-"))  # LD_PRELOAD allows no spaces in paths
+        addresses = {name: f"10.0.0.{number}" for number, name in enumerate((*self.nodes, CLIENTS), 1)}
+        self._synced = self._logs / "synced"  # on the file system of `data`, as links need
+        homes, port = self._logs / "data", self.database.port or PORT
+        described = [
+            Node(name, addresses[name], port, str(homes / name), addresses[name]) for name in self.nodes
+        ]
+        self._running_database = RunningDatabase(self.database, described)
+        try:
+            for node in described:
+                self._running_database.write_files(node)
+        except OSError as error:
+            raise ClusterError(f"the simulated nodes cannot be prepared: {error}") from None
+        self._make_hosts(described, addresses)
+        for node in described:
+            await self._prepare(node)
+            self._hosts[node.name].keep_files()
+        env = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+        log = self._logs / f"{CLIENTS}.log"
+        server = self._server(sys.executable)
+        server.load([CLIENTS_MODULE], env)  # or the clients import it, and then the server for the nodes
+        self._clients.open(Program("", server, CLIENTS, env, os.getcwd(), log))
+        await self._clients.ask("begin", self.database, described, self.functions)
+        await self.start(self.nodes)
+        waiting = [name for name in self.nodes if not await self._answers(name, self._ready_s)]
+        if self._deaths:
+            raise ClusterError(next(iter(self._deaths.values())))
+        if waiting:
+            lacks = await self._clients.ask("not_serving", waiting)
+            raise ClusterError(f"nodes do not serve after {self._ready_s:g} s: {lacks}")
+        await self._clients.ask("once", timeout_s=PREPARE_S)
+
+    def _make_hosts(self, nodes: Sequence[Node], addresses: Mapping[str, str]) -> None:
+        stations = {name: Station(name, address, name == CLIENTS) for name, address in addresses.items()}
+        delays = self._conditions.network(DELAYS)
+        self._network = Network(self.world, delays, dict.fromkeys(self.nodes, _arrive))
+        wires = Wires(self.world, self._network, {s.address: s for s in stations.values()}, self._traces)
+        common = self.world, wires, addresses, self._deaths.add
+        for node in nodes:
+            kept = str(self._synced / node.name) if Power in self.abilities else ""
+            programs = partial(self._programs, node)
+            self._hosts[node.name] = ProgramHost(*common, stations[node.name], programs, node.home, kept)
+        self._clients = ClientsHost(*common, stations[CLIENTS], lambda: (), os.getcwd())
+
+    async def connect(self, node: str) -> Caller | Session:
+        raise NotImplementedError("operations are performed in the process of the clients")
+
+    async def performer(self, workload: Workload) -> Callable[[int, Op, float], Awaitable[Op]]:
+        """The function that performs a client thread's operation within a timeout."""
+        await self._clients.ask("use", workload)
+        return self._perform
+
+    async def _perform(self, thread: int, op: Op, timeout_s: float) -> Op:
+        try:
+            completion: Op
+            completion, self._mistakes = await self._clients.ask(
+                "perform", thread, op, timeout_s, traced_run.get(), timeout_s=timeout_s + GRACE_S
+            )
+            return completion
+        except NoAnswer:
+            return replace(
+                op, type="info", error=f"indeterminate: no answer within {timeout_s + GRACE_S:g} s"
+            )
+
+    def unexpected_deaths(self) -> list[str]:
+        return [*self._deaths.unexpected(), *self._mistakes[:1]]
+
+    def stayed_down(self) -> dict[str, str]:
+        return self._deaths.stayed_down()
+
+    def notes(self) -> list[str]:
+        """Includes what this machine does not allow."""
+        lacks = []
+        if not all(server.has_fixed_addresses for server in self._servers.values()):
+            lacks.append("personality(2) is forbidden here, so the order of objects in sets may differ")
+        if not all(server.is_preloaded for server in self._servers.values()):
+            lacks.append("there is no C compiler, so syncs and clocks of libraries in C are real")
+        return [*self._deaths.notes, *lacks]
+
+    async def teardown(self) -> None:
+        for host in (*self._hosts.values(), *([self._clients] if self._hosts else [])):
+            host.kill()
+        for server in self._servers.values():
+            server.close()
+        if self._scratch is not None:
+            rmtree(self._scratch, ignore_errors=True)
+            rmtree(self._synced, ignore_errors=True)
+
+    @property
+    def role_names(self) -> tuple[str, ...]:
+        return RunningDatabase(self.database, ()).role_names
+
+    async def roles(self) -> Mapping[str, tuple[str, ...]]:
+        running = [name for name, state in self.states().items() if state == "up"]
+        roles: Mapping[str, tuple[str, ...]] = await self._clients.ask("roles", running)
+        return roles
+
+    # Nodes -------------------------------------------------------------------------------------------
+
+    def _programs(self, node: Node) -> list[Program]:
+        describe = self._running_database.describe
+        commands = describe(self.database.commands, node)
+        return [
+            self._program(node, "" if len(commands) == 1 else name, words) for name, words in commands.items()
+        ]
+
+    def _program(self, node: Node, name: str, command: str | Sequence[str]) -> Program:
+        """Raises `ClusterError` for a program that is not in Python."""
+        words = programs.words(command)
+        if (found := programs.split(words)) is None:
+            raise ClusterError(f"{words[0]} is no Python program; --cluster local runs it")
+        interpreter, arguments = found
+        env = {**os.environ, **self._running_database.describe(self.database.environment, node)}
+        log = self._logs / (f"{node.name}-{name}.log" if name else f"{node.name}.log")
+        return Program(name, self._server(interpreter), arguments, env, str(self._cwd or node.home), log)
+
+    def _server(self, interpreter: str) -> ForkServer:
+        if interpreter not in self._servers:
+            self._servers[interpreter] = ForkServer(interpreter, self._preload())
+        return self._servers[interpreter]
+
+    def _preload(self) -> dict[str, str]:
+        """The environment that loads `preload.c`. Without a C compiler, some faults do not reach SQLite."""
+        if not (library := preload_library()):
+            return {}
+        path = Path(f"{self._scratch}/preload.so")
+        if not path.exists():  # processes that run have it in their memory, and must not see it change
+            path.write_bytes(library)
+        return {"LD_PRELOAD": str(path)}
+
+    async def _prepare(self, node: Node) -> None:
+        """Runs the commands that make the node's first data, one after the other."""
+        host = self._hosts[node.name]
+        for number, command in enumerate(self._running_database.describe(self.database.prepare, node)):
+            program = self._program(node, f"prepare-{number}", command)
+            process = host.begin(program)
+            process.is_stopping = True
+            await self._until_ended([process], int(PREPARE_S * SECOND))
+            host.kill()
+            if process.status != 0:
+                ended = (
+                    f"ended with status {process.status}" if process.status else f"ran for {PREPARE_S:g} s"
+                )
+                raise ClusterError(f"{process.name} {ended}: {last_line(program.log)}")
+
+    # Faults ------------------------------------------------------------------------------------------
+
+    async def start(self, nodes: tuple[str, ...]) -> Evidence:
+        evidence = await super().start(nodes)
+        self._deaths.recovered(host.name for host in self._running(nodes))
+        return evidence
+
+    async def stop(self, nodes: tuple[str, ...]) -> Evidence:
+        """Kills a node that does not end within `STOP_LIMIT_S`; the fault then had no effect."""
+        struck = self._running(nodes)
+        self._deaths.strike(host.name for host in struck)
+        processes = [process for host in struck for process in host.processes.values()]
+        for process in processes:
+            process.terminate()
+        await self._until_ended(processes, int(STOP_LIMIT_S * SECOND))
+        late = [process.name for process in processes if process.is_running]
+        for host in struck:
+            host.kill()
+        ended = [
+            f"{process.name} (exit status {process.status})"
+            for process in processes
+            if process.status is not None
+        ]
+        return Evidence(bool(struck) and not late, f"ended after SIGTERM: {listed(ended)}")
+
+    async def kill(self, nodes: tuple[str, ...]) -> Evidence:
+        """Ends the processes while they handle a message, or at the latest after `DOOM_NS`."""
+        struck = self._running(nodes)
+        self._deaths.strike(host.name for host in struck)
+        processes = [process for host in struck for process in host.processes.values()]
+        for process in processes:
+            if self._dooms.random() < 0.5:
+                process.doom(0, int(2 ** self._dooms.uniform(0, CALLS_EXPONENT)))
+            else:
+                process.doom(int(2 ** self._dooms.uniform(0, LINES_EXPONENT)), 0)
+        await self._until_ended(processes, DOOM_NS)
+        working = [process.name for process in processes if not process.is_running]
+        for host in struck:
+            host.kill()
+        refusing = [host.name for host in struck if not await self._accepts(host.name)]
+        took_effect = bool(struck) and len(refusing) == len(struck)
+        return Evidence(
+            took_effect, f"refuse connections: {listed(refusing)}; killed at work: {listed(working)}"
+        )
+
+    async def _until_ended(self, processes: Sequence[Process], limit_ns: int) -> None:
+        until = self.world.now + limit_ns
+        while any(process.is_running for process in processes) and self.world.now < until:
+            await self.world.sleep(MS)
+
+    async def power_off(self, nodes: tuple[str, ...]) -> Evidence:
+        self._deaths.strike(host.name for host in self._running(nodes))
+        lost = {host.name: host.lose_power(self._surviving) for host in self._running(nodes)}
+        refusing = [name for name in lost if not await self._accepts(name)]
+        return Evidence(
+            bool(lost) and refusing == list(lost),
+            f"without power: {listed(lost)}; {sum(lost.values())} bytes lost",
+        )
+
+    def _surviving(self, length: int) -> int:
+        """The number of bytes that survive of those written since the last sync."""
+        return self._tears.randint(0, length) if self._conditions.unsynced == "torn" else 0
+
+    # Used by the faults ------------------------------------------------------------------------------
+
+    async def _accepts(self, node: str, client: bool = False) -> bool:
+        return bool(self._hosts[node].station.listeners) and not (
+            client and self._network.drops_clients(node)
+        )
+
+    async def _answers(self, node: str, within_s: float) -> bool:
+        until = self.world.now + int(within_s * SECOND)
+        while self._hosts[node].state() == "up":
+            if await self._clients.ask("serves", node):
+                return True
+            if self.world.now >= until:
+                return False
+            await self.sleep(POLL_S)
+        return False
+
+
+def _arrive(event: FromPeer) -> None:
+    cast(Packet, event.message).arrive()
+
+
+@cache
+def preload_library() -> bytes:
+    """`preload.c` as a library; empty without a C compiler."""
+    source = pkgutil.get_data("stormcellar.harness.simulator.inside", "preload.c") or b""
+    with TemporaryDirectory(prefix="stormcellar-") as directory:
+        library = Path(directory, "preload.so")
+        words = ["cc", "-O2", "-shared", "-fPIC", "-x", "c", "-o", str(library), "-", "-ldl"]
+        try:
+            subprocess.run(words, input=source, check=True, capture_output=True)
+        except (OSError, subprocess.CalledProcessError):
+            return b""
+        return library.read_bytes()

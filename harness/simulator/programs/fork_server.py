@@ -1,0 +1,88 @@
+"""Starts simulated processes, by a Python process that has loaded their libraries."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import stormcellar
+from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.simulator.inside.link import Link
+
+SOURCES: Final = Path(stormcellar.__file__).parent.parent
+START: Final = (
+    "import sys; sys.path.append(sys.argv[1]); from stormcellar.harness.simulator.inside.start import main; "
+    "main(int(sys.argv[2]))"
+)
+FIXED_ADDRESSES: Final = 0x0040000
+"""ADDR_NO_RANDOMIZE of personality(2)."""
+STUCK_S: Final = 60.0
+"""Real time in which a process must wait, or end."""
+
+
+class ForkServer:
+    """`python`: the interpreter of the programs. `has_fixed_addresses`: False where the system does not allow
+    it, so that programs may iterate over sets of objects in another order each time."""
+
+    def __init__(self, python: str = sys.executable, env: Mapping[str, str] = {}) -> None:
+        ours, theirs = socket.socketpair()
+        self.is_preloaded = "LD_PRELOAD" in env
+        fix: Callable[[int], int] = getattr(ctypes.CDLL(None), "personality", lambda persona: -1)
+        self.has_fixed_addresses = fix(FIXED_ADDRESSES) != -1
+        try:
+            self._process = subprocess.Popen(
+                [python, "-S", "-P", "-c", START, str(SOURCES), str(theirs.fileno())],
+                pass_fds=[theirs.fileno()],
+                env={**os.environ, **env, "PYTHONHASHSEED": "0"},
+                stdin=subprocess.DEVNULL,
+            )
+        except OSError as error:
+            raise ClusterError(f"cannot run {python}: {error.strerror}") from None
+        finally:
+            if self.has_fixed_addresses:
+                fix(0)
+        theirs.close()
+        self._socket = ours
+        self._link = Link(ours)
+        self._loaded: set[str] = set()
+        self._pending: tuple[list[str], Mapping[str, str]] | None = None
+
+    def start(self, order: Mapping[str, Any]) -> tuple[int, Link]:
+        """The process id, and the connection to the process, which waits for its first turn."""
+        if self._pending is not None:
+            self._link.send(("import", self._pending))
+            self._link.receive()
+            self._pending = None
+        self._link.send(("start", dict(order)))
+        try:
+            _, fds, _, _ = socket.recv_fds(self._socket, 1, 1)
+            pid = self._link.receive()
+        except (EOFError, ConnectionError):
+            fds = []
+        if not fds:
+            raise ClusterError("the interpreter of the simulated programs has ended")
+        own = socket.socket(fileno=fds[0])
+        own.settimeout(STUCK_S)
+        return pid, Link(own)
+
+    def status(self, pid: int) -> int:
+        """The exit status of a process that has ended; negative for a signal."""
+        self._link.send(("status", pid))
+        status: int = self._link.receive()
+        return status
+
+    def load(self, modules: Sequence[str], env: Mapping[str, str]) -> None:
+        """Imports the libraries of a process with this environment before all later ones."""
+        if new := [name for name in modules if name not in self._loaded]:
+            self._loaded.update(new)
+            self._pending = new, env
+
+    def close(self) -> None:
+        self._socket.close()
+        self._process.wait()

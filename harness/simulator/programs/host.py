@@ -1,0 +1,196 @@
+"""A simulated host that runs users' programs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from stormcellar.harness.cluster.base import NodeState
+from stormcellar.harness.simulator.inside.files import keep_all, lose_unsynced
+from stormcellar.harness.simulator.programs.fork_server import ForkServer
+from stormcellar.harness.simulator.programs.process import Process
+from stormcellar.harness.simulator.programs.wires import Station, Wires
+from stormcellar.harness.simulator.world.clock import WallClock
+from stormcellar.harness.simulator.world.disk import DiskState
+from stormcellar.harness.simulator.world.network import Network
+from stormcellar.harness.simulator.world.world import World
+
+FIRST_PID = 100
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    """`arguments`: those of the interpreter."""
+
+    name: str
+    server: ForkServer
+    arguments: Sequence[str] | str
+    env: Mapping[str, str]
+    cwd: str
+    log: Path
+
+
+class ProgramHost:
+    """`programs` returns the node's programs at each start. `on_death` gets the sentence with the reason when
+    one of them has ended by itself."""
+
+    def __init__(
+        self,
+        world: World,
+        wires: Wires,
+        hosts: Mapping[str, str],
+        on_death: Callable[[str, str], object],
+        station: Station,
+        programs: Callable[[], Sequence[Program]],
+        home: str,
+        kept: str = "",
+    ) -> None:
+        """`hosts`: the addresses of all hosts by name. `kept`: the directory for synced data; empty without
+        power failures."""
+        self.name = station.name
+        self.clock = WallClock()
+        self.disk = DiskState()
+        self.station = station
+        self.processes: dict[str, Process] = {}
+        self._world = world
+        self._wires = wires
+        self._hosts = dict(hosts)
+        self._programs = programs
+        self._on_death = on_death
+        self._home = home
+        self._kept = kept
+        self._last_pid = FIRST_PID
+
+    def state(self) -> NodeState:
+        if not self.processes:
+            return "down"
+        return "paused" if any(process.is_paused for process in self.processes.values()) else "up"
+
+    def start(self, network: Network | None = None) -> None:
+        self.station.is_on = True
+        for program in self._programs():
+            self.begin(program)
+
+    def keep_files(self) -> None:
+        """Counts all files as synced, if power failures may come."""
+        if self._kept:
+            keep_all(Path(self._home), Path(self._kept))
+
+    def begin(self, program: Program) -> Process:
+        self._last_pid += 1
+        rng = self._world.random(f"{self.name} process {self._last_pid}")
+        order = {
+            "argv": program.arguments if isinstance(program.arguments, str) else list(program.arguments),
+            "env": dict(program.env),
+            "cwd": program.cwd,
+            "log": str(program.log),
+            "pid": self._last_pid,
+            "address": self.station.address,
+            "hosts": self._hosts,
+            "seed": rng.getrandbits(62),
+            "priorities": rng.getrandbits(62),
+            "home": self._home,
+            "kept": self._kept,
+            "disk": (self.disk.full, self.disk.slowness),
+        }
+        name = self.name if program.name == "" else f"{self.name} ({program.name})"
+        process = self.processes[program.name] = Process(self._world, program.server, self, name, order)
+        return process
+
+    # `Owner` of its processes ------------------------------------------------------------------------
+
+    def wall_offset(self) -> int:
+        return self.clock.read(self._world.now) - self._world.now
+
+    def act(self, process: Process, at: int, kind: str, values: tuple[Any, ...]) -> None:
+        wires, station = self._wires, self.station
+        match kind:
+            case "data":
+                wires.data(process, at, *values)
+            case "connect":
+                wires.connect(station, process, at, *values)
+            case "close":
+                wires.close(process, at, *values)
+            case "reset":
+                wires.close(process, at, values[0], "reset")
+            case "shut":
+                wires.shut(process, at, *values)
+            case "listen":
+                station.listeners[values[0]] = process
+            case "unlisten":
+                station.listeners.pop(values[0], None)
+            case "receive":
+                station.receivers[values[0]] = process
+            case "datagram":
+                wires.datagram(station, at, *values)
+
+    def ended(self, process: Process, status: int) -> None:
+        if process.is_stopping:
+            self._disconnect(process)
+            return
+        self._forget(process)
+        self._on_death(self.name, f"{process.name} ended with status {status}: {last_line(process.log)}")
+
+    def killed(self, process: Process) -> None:
+        """It counts as running until `kill` or `terminate`, which report it."""
+        self._disconnect(process)
+
+    # Faults ------------------------------------------------------------------------------------------
+
+    def kill(self) -> None:
+        """Ends the processes without warning; the files stay."""
+        for process in list(self.processes.values()):
+            process.kill()
+            self._forget(process)
+
+    def pause(self) -> bool:
+        running = [process for process in self.processes.values() if not process.is_paused]
+        for process in running:
+            process.pause()
+        return bool(running)
+
+    def resume(self) -> int:
+        return sum([process.resume() for process in self.processes.values()])
+
+    def log(self, text: str) -> None:
+        """Its programs have logs of their own."""
+
+    def fill(self, full: bool) -> None:
+        self.disk.full = full
+        self._tell_disk()
+
+    def slow(self, factor: float) -> None:
+        self.disk.slowness = factor
+        self._tell_disk()
+
+    def _tell_disk(self) -> None:
+        for process in self.processes.values():
+            process.post("disk", self.disk.full, self.disk.slowness)
+
+    def lose_power(self, surviving: Callable[[int], int]) -> int:
+        """Ends the processes, of which others hear nothing more; returns the number of lost bytes.
+        `surviving`: see `lose_unsynced`."""
+        self.station.is_on = False
+        self.kill()
+        return lose_unsynced(Path(self._home), Path(self._kept), surviving)
+
+    def _forget(self, process: Process) -> None:
+        self.processes = {name: other for name, other in self.processes.items() if other is not process}
+        self._disconnect(process)
+
+    def _disconnect(self, process: Process) -> None:
+        for ports in (self.station.listeners, self.station.receivers):
+            for port in [port for port, owner in ports.items() if owner is process]:
+                del ports[port]
+        self._wires.end(process)
+
+
+def last_line(log: Path) -> str:
+    """The last line that a program has written."""
+    try:
+        lines = log.read_text(errors="replace").strip().splitlines()
+    except OSError:
+        lines = []
+    return lines[-1] if lines else "it has written nothing"

@@ -1,0 +1,21 @@
+"""Tells whether the nodes of a database are Python programs, which the simulator can run."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from stormcellar.harness.simulator.inside.program import split, words
+from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.node import Node
+
+
+def is_python(system: Any) -> bool:
+    """False also if its command lines cannot be made for a sample of nodes."""
+    if not isinstance(system, Database):
+        return False
+    nodes = [Node(f"n{i}", f"10.0.0.{i}", system.port, f"/n{i}", f"10.0.0.{i}") for i in (1, 2, 3)]
+    try:
+        commands = list(system.commands(nodes[0], nodes).values())
+    except Exception:  # user code; the run reports it
+        return False
+    return bool(commands) and all(split(words(command)) is not None for command in commands)

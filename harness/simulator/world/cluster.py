@@ -1,0 +1,216 @@
+"""The cluster `sim`: nodes, disks, clocks and network simulated in one process, in virtual time.
+
+The same seed gives the same run, byte for byte. Its coroutines run in `world`, or through `world.complete`.
+Evidence comes from probes: connections, status requests, messages over links, reads of clocks. A healing took
+effect only if there was something to undo and a probe shows that it is undone.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from stormcellar.harness.cluster.base import (
+    ClusterError,
+    Evidence,
+    NotSent,
+    listed,
+)
+from stormcellar.harness.cluster.membership import ROLES, StoreMembership, ask, spare_names
+from stormcellar.harness.cluster.node_config import buckets
+from stormcellar.harness.simulator.world.disk import DiskOptions
+from stormcellar.harness.simulator.world.host import Host, MakeMachine
+from stormcellar.harness.simulator.world.host_faults import HostFaults, probed
+from stormcellar.harness.simulator.world.network import Network, NetworkOptions
+from stormcellar.harness.simulator.world.network_faults import NetworkFaults
+from stormcellar.harness.simulator.world.session import SimSession
+from stormcellar.harness.simulator.world.world import MS, SECOND, ShuffledWorld, World
+from stormcellar.harness.traces.recorder import SimulatedSpans, TraceRecorder
+from stormcellar.marks import declare
+from stormcellar.store.core.messages import Status
+from stormcellar.store.core.node import Node
+from stormcellar.store.core.options import QUIET, Options
+from stormcellar.store.core.ownership.layout import first_layout
+from stormcellar.store.core.traced_node import TracedNode
+
+CONNECT_LIMIT_NS: Final = SECOND
+ROT_ONE_IN: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class SimOptions:
+    network: NetworkOptions = field(default_factory=NetworkOptions)
+    disk: DiskOptions = field(default_factory=DiskOptions)
+    core: Options = QUIET
+    """The intervals of the nodes' protocols."""
+    spares: int = 0
+    """Nodes that are no members at first."""
+    shuffled: bool = False
+    """Whether the seed draws the order of simultaneous events."""
+
+
+class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership):
+    """Implements `Cluster`, `Kill`, `Stop`, `Pause`, `Partition`, `ClientPartition`, `Packets`, `Distances`,
+    `Clock`, `Strobe`, `Drift`, `Power`, `Rot`, `Disk`, `Membership` and `Roles`. Raises ValueError for nodes
+    and a replication that make no ring, and `ClusterError` for an unknown node."""
+
+    name = "sim"
+    role_names = ROLES
+    _start_ns = 200 * MS
+
+    def __init__(
+        self,
+        nodes: tuple[str, ...],
+        replication: int,
+        seed: int,
+        options: SimOptions = SimOptions(),
+        make: MakeMachine = Node,
+    ) -> None:
+        self.nodes = nodes
+        self.world = ShuffledWorld(seed) if options.shuffled else World(seed)
+        first = first_layout(nodes, replication, buckets=buckets(replication))
+        self._hosts = {
+            node: Host(self.world, node, first, make, options.disk, options.core) for node in nodes
+        }
+        self.spares = spare_names(nodes, options.spares)
+        joining = replace(options.core, seeds=nodes)
+        for node in self.spares:
+            self._hosts[node] = Host(self.world, node, None, make, options.disk, joining)
+        receivers = {node: host.receive for node, host in self._hosts.items()}
+        self._network = Network(self.world, options.network, receivers)
+        self._clients = 0
+        self._rotted = False
+        self._log_dir: Path | None = None
+
+    def trace(self, traces: TraceRecorder) -> None:
+        for node, host in self._hosts.items():
+            assert isinstance(host.make, type)
+            traced = type(TracedNode.__name__, (TracedNode, host.make), {})
+            host.make = partial(traced, SimulatedSpans(traces, node))
+
+    async def setup(self, run_dir: Path) -> None:
+        declare(of_store=True)
+        log_dir = run_dir / "nodes"
+        try:
+            log_dir.mkdir(parents=True, exist_ok=True)
+        except OSError as error:
+            raise ClusterError(f"cannot write node logs to {log_dir}: {error.strerror}") from None
+        self._log_dir = log_dir
+        evidence = await self.start(self.nodes)
+        if not evidence.took_effect:
+            raise ClusterError(f"the simulated cluster does not start: {evidence.detail}")
+        waiting = await self.until_all_serve()
+        if waiting:
+            raise ClusterError(f"nodes have no part in the simulated cluster: {listed(waiting)}")
+
+    async def connect(self, node: str) -> SimSession:
+        return await self._connect(node, client=True)
+
+    async def _connect(self, node: str, client: bool) -> SimSession:
+        """As a client, or for a probe from the node's own host, which no partition affects."""
+        host = self._host(node)
+        await self.world.sleep(self._network.client_delay_ns())
+        if client and self._network.drops_clients(node):
+            await self.world.sleep(CONNECT_LIMIT_NS)
+            raise NotSent(f"{node} did not answer in time")
+        if host.process is None:
+            await self.world.sleep(self._network.client_delay_ns())
+            raise NotSent(f"{node} refused the connection")
+        self._clients += 1
+        session = SimSession(host.process, self._clients, client)
+        await self.world.sleep(self._network.client_delay_ns())
+        return session
+
+    @property
+    def messages(self) -> int:
+        """The number of messages between nodes until now."""
+        return self._network.messages
+
+    def peek_status(self, node: str) -> dict[str, Any] | None:
+        """The status of `node`, read without an event in the simulation."""
+        process = self._host(node).process
+        return None if process is None else process.status()
+
+    def clock_ms(self, node: str) -> float:
+        """The offset of its wall clock from the true time."""
+        return self._host(node).clock.offset_ms(self.world.now)
+
+    def unexpected_deaths(self) -> list[str]:
+        """Always none: an error in a node's core is raised, and ends the simulation."""
+        return []
+
+    async def teardown(self) -> None:
+        for host in self._hosts.values():
+            host.stop()
+            if self._log_dir is not None:
+                host.write_log(self._log_dir / f"{host.name}.log")
+
+    async def kill(self, nodes: tuple[str, ...]) -> Evidence:
+        losses = {host.name: host.kill() for host in self._running(nodes)}
+        broken, lost = (sum(loss[part] for loss in losses.values()) for part in (0, 1))
+        return await self._refusal(list(losses), f"{broken} requests broken, {lost} records lost")
+
+    async def power_off(self, nodes: tuple[str, ...]) -> Evidence:
+        """As `kill`, which loses unsynced data in the simulation, too."""
+        return await self.kill(nodes)
+
+    async def stop(self, nodes: tuple[str, ...]) -> Evidence:
+        broken = {host.name: host.terminate() for host in self._running(nodes)}
+        return await self._refusal(list(broken), f"{sum(broken.values())} requests broken, nothing lost")
+
+    async def _refusal(self, names: list[str], losses: str) -> Evidence:
+        refusing = [name for name in names if not await self._accepts(name)]
+        return probed("refuse connections", refusing, names, f"; {losses}")
+
+    async def rot(self, nodes: tuple[str, ...]) -> Evidence:
+        """Damages a tenth of the keys, each on one node only."""
+        damaged = {key for host in self._hosts.values() for key in host.disk.rotten}
+        parts = []
+        for host in self._named(nodes):
+            keys = [*host.disk.readable("v/"), *host.disk.readable("p/")]
+            hit = host.rot([key for key in keys if key not in damaged][::ROT_ONE_IN])
+            damaged.update(hit)
+            parts.append(f"{host.name} {len(hit)}")
+        self._rotted = bool(damaged)
+        return Evidence(bool(damaged), f"records damaged: {listed(parts)}")
+
+    async def survey(self) -> Evidence:
+        left = sum(len(host.disk.rotten) for host in self._hosts.values())
+        mended, self._rotted = self._rotted and left == 0, left > 0
+        return Evidence(mended, f"records damaged: {left}")
+
+    async def begin(self, node: str, afresh: bool) -> None:
+        host = self._host(node)
+        if afresh:
+            await self.end(node)
+            host.wipe()
+        if host.process is None:
+            await self.world.sleep(self._start_ns)
+            host.start(self._network)
+
+    async def end(self, node: str) -> None:
+        host = self._host(node)
+        if host.process is not None:
+            host.kill()
+
+    def address(self, node: str) -> str:
+        return node
+
+    async def _accepts(self, node: str, client: bool = False) -> bool:
+        try:
+            session = await self._connect(node, client)
+        except NotSent:
+            return False
+        await session.close()
+        return True
+
+    async def _answers(self, node: str, within_s: float) -> bool:
+        response = await ask(partial(self._connect, client=False), node, Status(), within_s)
+        return response is not None
+
+    def _host(self, node: str) -> Host:
+        return self._named([node])[0]

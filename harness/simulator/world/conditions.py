@@ -1,0 +1,73 @@
+"""The conditions of a simulated world that hold for a whole run (`--world`)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+
+from stormcellar.harness.settings import PlanError
+from stormcellar.harness.simulator.world.cluster import SimOptions
+from stormcellar.harness.simulator.world.disk import DiskOptions
+from stormcellar.harness.simulator.world.network import NetworkOptions
+from stormcellar.store.core.options import Options
+
+ALLOWED: Final = {
+    "latency": "the least delay of messages between nodes, from 0 to 1000 ms",
+    "jitter": "the mean of their further, random delay, from 0 to 1000 ms",
+    "loss": "the part of them that is lost, from 0 to 0.5",
+    "duplicate": "the part of them that arrives twice, from 0 to 1",
+    "order": "scheduled or drawn: the order of simultaneous events",
+    "unsynced": "lost or torn: what a crash does to writes without a sync",
+}
+Delay = Annotated[float, msgspec.Meta(ge=0, le=1000)]
+
+
+class Conditions(msgspec.Struct, frozen=True):
+    """By the names in `ALLOWED`. None: as usual in the cluster."""
+
+    latency: Delay | None = None
+    jitter: Delay | None = None
+    loss: Annotated[float, msgspec.Meta(ge=0, le=0.5)] | None = None
+    duplicate: Annotated[float, msgspec.Meta(ge=0, le=1)] | None = None
+    order: Literal["scheduled", "drawn"] = "scheduled"
+    unsynced: Literal["lost", "torn"] | None = None
+
+    def network(self, usual: NetworkOptions) -> NetworkOptions:
+        """`usual`, with these conditions."""
+        asked: dict[str, Any] = {
+            "delay_min_us": None if self.latency is None else round(self.latency * 1000),
+            "delay_mean_us": None if self.jitter is None else round(self.jitter * 1000),
+            "loss_fraction": self.loss,
+            "duplicate_fraction": self.duplicate,
+        }
+        return replace(usual, **{name: value for name, value in asked.items() if value is not None})
+
+    def options(self, network: NetworkOptions, core: Options, spares: int) -> SimOptions:
+        """Those of the bundled store's cluster. `network`: the usual one."""
+        return SimOptions(
+            self.network(network),
+            DiskOptions(torn=self.unsynced != "lost"),
+            core=core,
+            spares=spares,
+            shuffled=self.order == "drawn",
+        )
+
+
+USUAL: Final = Conditions()
+
+
+def parse_conditions(settings: Iterable[str]) -> Conditions:
+    """`settings`: each NAME=VALUE. Raises `PlanError`."""
+    found: dict[str, Any] = {}
+    for setting in settings:
+        name, _, value = setting.partition("=")
+        if name not in ALLOWED:
+            raise PlanError(f"--world is {setting}; allowed: {', '.join(ALLOWED)}, each with =VALUE")
+        try:
+            found[name] = getattr(msgspec.convert({name: value}, Conditions, strict=False), name)
+        except msgspec.ValidationError:
+            raise PlanError(f"--world is {setting}; allowed: {ALLOWED[name]}") from None
+    return Conditions(**found)
