@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 import trio
+from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import (
@@ -140,8 +141,9 @@ def execute(
 
 def _traces(plan: Plan, cluster: Cluster, run_dir: RunDir) -> TraceRecorder:
     """Raises `RecorderError`."""
+    options = repr(replace(plan, argv=(), versions={}))
     try:
-        traces = TraceRecorder(run_dir.traces, plan.seed if plan.cluster in SIMULATED else None)
+        traces = TraceRecorder(run_dir.traces, options if plan.cluster in SIMULATED else None)
     except OSError as error:
         raise RecorderError(f"the traces {run_dir.traces} cannot be written: {error.strerror}") from error
     if isinstance(cluster, Traceable):

@@ -74,9 +74,11 @@ class OpenSpan:
 
 
 class TraceRecorder:
-    """Writes `path`. `seed` None: the run takes real time, and its ids are random."""
+    """Writes `path`. The ids follow from `seed`. A simulated run passes its whole plan, because a
+    collector would otherwise mix runs that differ only in, for example, their level. With None the ids are
+    random, as for a run in real time."""
 
-    def __init__(self, path: Path, seed: int | None) -> None:
+    def __init__(self, path: Path, seed: int | str | None) -> None:
         self.run = token_hex(8) if seed is None else sha256(f"{seed}".encode()).hexdigest()[:16]
         self.origin_ns = 0
         """The time at which the clock of the spans' callers was 0."""

@@ -22,7 +22,7 @@ from stormcellar.store.core.messages import VALUE_BYTES_MAX
 from stormcellar.store.net.address import is_loopback
 from stormcellar.store.web.messages import HttpReply, HttpRequest, Refusal
 from stormcellar.store.web.routes import Routes, split_path
-from stormcellar.trace_context import HEADER, parse, traceparent
+from stormcellar.trace_context import HEADER, known_part, traceparent
 
 CONNECTIONS_MAX: Final = 256
 """A further connection replaces the one that has waited longest for a request."""
@@ -102,8 +102,7 @@ class HttpServer:
                 if request is None:
                     return
                 self._check_client(request)
-                given = request.headers.get(HEADER, "")
-                traceparent.set(given if parse(given) else "")
+                traceparent.set(known_part(request.headers.get(HEADER, "")))
                 reply = await self._routes.reply(request)
             except Refusal as refusal:
                 reply = refusal.reply

@@ -11,7 +11,7 @@ from opentelemetry.proto_json.trace.v1.trace import Span, TracesData
 
 from stormcellar.store.config import NodeConfig
 from stormcellar.store.core.messages import Get
-from stormcellar.trace_context import TraceContext, parse, traceparent
+from stormcellar.trace_context import TraceContext, known_part, parse, traceparent
 from tests.support.http_client import ask
 from tests.support.runtimes import Nodes
 
@@ -63,3 +63,11 @@ def test_invalid_traceparent() -> None:
     assert parse(valid) == ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331")
     for text in ("", valid[:-1], valid.upper(), valid + "\n", f"00-{'0' * 32}-b7ad6b7169203331-01"):
         assert parse(text) is None
+
+
+def test_versions_of_traceparent() -> None:
+    fields = "0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
+    for text in (f"00-{fields}", f"01-{fields}", f"cc-{fields}-what-the-future-adds"):
+        assert known_part(text) == f"00-{fields}"
+    for text in (f"ff-{fields}", f"00-{fields}-more", f"01-{fields}more"):
+        assert (parse(text), known_part(text)) == (None, "")

@@ -91,6 +91,13 @@ def test_same_traces_for_same_seed(traced: RunSummary) -> None:
     assert first == second
 
 
+def test_other_options_give_other_ids() -> None:
+    runs = [run(level=level, faults=(), time_limit_s=0.1) for level in ("linearizable", "one")]
+    first, second = ({each.span.trace_id for each in spans(summary)} for summary in runs)
+    assert first
+    assert first.isdisjoint(second)
+
+
 def test_transactions_belong_to_their_operation() -> None:
     found = spans(run(workload="list-append", faults=(), time_limit_s=1.0))
     assert_connected(found)
