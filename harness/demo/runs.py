@@ -96,8 +96,10 @@ class DemoOfRuns:
 
     def assemble(self, plan: Plan, name: str) -> Pieces:
         """Raises KeyError for another name than those of the parts."""
-        labels = {part.name: part.labels for part in self.parts}[name]
-        cluster = catalog.CLUSTERS[plan.cluster].make(plan)
+        _, labels, settings = {part.name: part for part in self.parts}[name]
+        # `harness analyze` comes here with a recorded plan, and must not import the system that it names.
+        system = {"system": Plan().system, **self.settings, **settings}["system"]
+        cluster = catalog.CLUSTERS[plan.cluster].make(msgspec.structs.replace(plan, system=system))
         faults = self.faults(labels, plan) or catalog.faults_for(plan.fault_specs, plan.nodes, cluster)
         return Pieces(self.workload(labels, plan), faults, cluster)
 
