@@ -22,6 +22,7 @@ from typing import Any, Final
 
 import trio
 
+from stormcellar.install_command import EXTRAS, install_command
 from stormcellar.store import interrupt
 from stormcellar.store.config import NodeConfig
 from stormcellar.store.core.messages import NODES_MAX
@@ -77,8 +78,8 @@ def serve(config: NodeConfig, orphans_end: bool) -> int:
     if not _may_open(FILES_NEEDED):
         _log.error("a node needs %d open files, and the limit (ulimit -Hn) is lower", FILES_NEEDED)
         return EXIT_NOT_STARTED
-    if config.traces is not None and not find_spec("opentelemetry.exporter"):
-        _log.error("key 'traces' needs OpenTelemetry's SDK: pip install 'stormcellar[traces]'")
+    if config.traces is not None and not _has_telemetry():
+        _log.error("key 'traces' needs OpenTelemetry's SDK: %s", install_command(EXTRAS["traces"]))
         return EXIT_NOT_STARTED
     with ExitStack() as opened:
         try:
@@ -176,6 +177,13 @@ def _say_ready(name: str, runtime: Runtime) -> None:
             os.write(sys.stdout.fileno(), line.encode())  # unbuffered, so nothing can fail at exit
     except OSError as error:
         _log.warning("cannot write the ready line to stdout: %s", plain_reason(error))
+
+
+def _has_telemetry() -> bool:
+    try:
+        return all(map(find_spec, ("opentelemetry.sdk", "opentelemetry.exporter.otlp.json.file")))
+    except ModuleNotFoundError:  # a parent package is missing
+        return False
 
 
 def _may_open(files: int) -> bool:

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import importlib
 import os
-import shutil
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from functools import partial
-from importlib.util import find_spec
 from typing import Any, Final
 
 from stormcellar.harness.cluster.base import ClusterError
@@ -20,6 +18,7 @@ from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.ssh.errors import RemoteError
 from stormcellar.harness.systems import requirements
 from stormcellar.harness.systems.lookup import SystemClass
+from stormcellar.install_command import install_words
 
 _INSTALL: Final = r"""
 set -e
@@ -98,11 +97,7 @@ async def _missing_there(kind: Any, programs: Sequence[str], connection: Connect
 def install_libraries(found: SystemClass) -> None:
     """In this program's environment. The output goes to standard error. Raises `ClusterError`."""
     if missing := requirements.missing_libraries(*found):
-        uv = shutil.which("uv")
-        if find_spec("pip") or uv is None:
-            _call([sys.executable, "-m", "pip", "install", *missing])
-        else:  # uv makes environments without pip
-            _call([uv, "pip", "install", "--python", sys.executable, *missing])
+        _call(install_words(missing))
         importlib.invalidate_caches()
 
 

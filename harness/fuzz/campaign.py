@@ -29,6 +29,7 @@ from stormcellar.harness.plan import Plan, PlanError
 from stormcellar.harness.plan_file import read_plan_file
 from stormcellar.harness.runner.signals import SIGNALS
 from stormcellar.harness.trial import Result
+from stormcellar.install_command import EXTRAS, install_command
 
 POLL_S: Final = 0.5
 AT_ONCE: Final = 32
@@ -154,7 +155,7 @@ def on_dask(address: str) -> Iterator[Executor]:
     try:
         from distributed import Client
     except ImportError:
-        raise PlanError("--dask needs the library distributed: pip install 'stormcellar[dask]'") from None
+        raise PlanError(f"--dask needs the library distributed: {install_command(EXTRAS['dask'])}") from None
     try:
         client: Any = Client(address)  # type: ignore[no-untyped-call]
     except (OSError, ValueError) as error:

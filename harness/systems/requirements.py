@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -14,6 +13,7 @@ from typing import Any, Final
 
 from stormcellar.harness.agent.command import PATH
 from stormcellar.harness.settings import PlanError
+from stormcellar.install_command import install_command
 
 _DISTRIBUTION: Final = re.compile(r"[A-Za-z0-9._-]+")
 _VERSION: Final = re.compile(r"\d+(?:\.\d+)+")
@@ -89,7 +89,7 @@ def check_programs(name: str, kind: Any) -> None:
 
 
 def pip_install(libraries: Sequence[str]) -> str:
-    return shlex.join([sys.executable, "-m", "pip", "install", *libraries])
+    return install_command(libraries)
 
 
 def apt_install(kind: Any) -> str:

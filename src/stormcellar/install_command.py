@@ -1,0 +1,36 @@
+"""The command that adds libraries to the environment in which Stormcellar runs.
+
+It names the libraries themselves, never an extra such as `stormcellar[dask]`. No package index has
+Stormcellar, so that name could install a stranger's package.
+"""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Sequence
+from importlib.util import find_spec
+from pathlib import Path
+from shutil import which
+from typing import Final
+
+EXTRAS: Final = {
+    "dask": ("distributed>=2025.1",),
+    "traces": ("opentelemetry-sdk>=1.45", "opentelemetry-exporter-otlp-json-file>=0.66b1"),
+}
+"""The libraries of optional features, as in pyproject.toml."""
+
+
+def install_words(libraries: Sequence[str]) -> list[str]:
+    """Uses pipx or uv for the environments that they made, because those may have no pip."""
+    prefix = Path(sys.prefix)
+    if (prefix / "pipx_metadata.json").exists() and which("pipx"):
+        return ["pipx", "inject", prefix.name, *libraries]
+    if not find_spec("pip") and which("uv"):
+        return ["uv", "pip", "install", "--python", sys.executable, *libraries]
+    return [sys.executable, "-m", "pip", "install", *libraries]
+
+
+def install_command(libraries: Sequence[str]) -> str:
+    """The same command, quoted for a shell."""
+    return shlex.join(install_words(libraries))
