@@ -101,12 +101,15 @@ vagrant-box:
 vagrant-test: wheels vagrant-box
 	$(BIN)/harness run --cluster vagrant --faults partition,clock,kill
 
+# A copy without symbolic links, such as an unpacked zip file, cannot be installed in editable mode.
+EDITABLE := $(if $(wildcard src/stormcellar/harness/__init__.py),-e)
+
 # The lock files carry versions and hashes only; the dev lock is a superset of the other.
-.venv/run.stamp: requirements.lock pyproject.toml
+.venv/run.stamp: requirements.lock pyproject.toml src/_stormcellar_old_names.py
 	$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is needed, this is " + sys.version.split()[0]) if sys.version_info < (3, 11) else None'
 	test -x $(BIN)/python || $(PYTHON) -m venv .venv
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r requirements.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation $(EDITABLE) .
 	touch $@
 
 .venv/dev.stamp: .venv/run.stamp requirements-dev.lock

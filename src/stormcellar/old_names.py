@@ -1,9 +1,9 @@
 """Import names of earlier releases: `harness.plugin` for `stormcellar.harness.plugin`, and so on, with the
 same objects.
 
-`stormcellar_old_names.pth` calls `install` whenever Python starts, also for programs that never use
-stormcellar. So this module imports little, a module or folder of the user's always wins, and the name of a
-folder alone (`import store`) is not found.
+`_stormcellar_old_names.py` loads this module when any program of the environment imports one of these names,
+even a program that never uses stormcellar. So this module imports little, a module or folder of the user's
+always wins, and the name of a folder alone (`import store`) is not found.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from types import CodeType, ModuleType
 
 OLD_NAMES = frozenset({"store", "harness", "nemesis", "checkers", "workloads"})
+TRIGGER = "_stormcellar_old_names"
 IMPORT_SYSTEM = ("importlib", "importlib.util", "importlib._bootstrap", "_frozen_importlib")
 
 
@@ -38,7 +39,7 @@ class Finder:
             return True
         if parent is not None and getattr(parent, "__file__", None) is not None:
             return False  # a package of the user's, which is complete; a folder without `__init__.py` is not
-        specs = (finder.find_spec(name, path) for finder in sys.meta_path if finder is not self)
+        specs = (finder.find_spec(name, path) for finder in sys.meta_path if not _is_for_old_names(finder))
         other = next((spec for spec in specs if spec is not None), None)
         if other is not None:
             return parent is None and _is_our_folder(other, name)
@@ -80,6 +81,10 @@ class _Loader:
         return code
 
 
+def _is_for_old_names(finder: object) -> bool:
+    return getattr(finder, "__module__", None) in (__name__, TRIGGER)
+
+
 def _is_our_folder(spec: ModuleSpec, name: str) -> bool:
     """Whether the module is that of this distribution, found in the working directory."""
     ours = os.path.join(os.path.dirname(__file__), name, "__init__.py")
@@ -94,12 +99,12 @@ def _is_for_submodule(name: str) -> bool:
         caller = frame.f_globals.get("__name__", "")
         if str(frame.f_locals.get("name", "")).startswith(f"{name}.") and caller in IMPORT_SYSTEM:
             return True
-        if caller not in (__name__, *IMPORT_SYSTEM):
+        if caller not in (__name__, TRIGGER, *IMPORT_SYSTEM):
             return caller in ("pkgutil", "runpy")
     return False
 
 
 def install() -> None:
-    """May be called again: Python can read a `.pth` file twice."""
+    """Called by the `.pth` file of older editable installs, possibly twice."""
     if not any(isinstance(finder, Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, Finder())

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shutil
+import site
 import subprocess
 import sys
 import tarfile
@@ -10,8 +12,11 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.real
+
 ROOT = Path(__file__).resolve().parents[2]
 FOLDERS = ("store", "harness", "nemesis", "checkers", "workloads")
+STARTUP_FILES = ("_stormcellar_old_names.py", "stormcellar_old_names.pth", "stormcellar_old_names.start")
 DOCUMENTED = """
 from checkers.formats import read_history, to_edn, write_jsonl
 from checkers.history import Op
@@ -56,9 +61,14 @@ def wheel(built: Path) -> zipfile.ZipFile:
 
 
 def sources() -> set[str]:
-    kinds = ("py", "css", "js", "html", "c", "typed")
+    kinds = ("py", "css", "js", "html", "c")
     files = [path for folder in FOLDERS for kind in kinds for path in (ROOT / folder).rglob(f"*.{kind}")]
     return {f"stormcellar/{path.relative_to(ROOT)}" for path in files}
+
+
+def contents(wheel: zipfile.ZipFile) -> dict[str, int]:
+    """The checksum of each file. RECORD is left out, because it lists them in any order."""
+    return {file.filename: file.CRC for file in wheel.infolist() if not file.filename.endswith("/RECORD")}
 
 
 def run_python(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
@@ -67,7 +77,7 @@ def run_python(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
 
 def test_wheel_has_one_package(wheel: zipfile.ZipFile) -> None:
     tops = {name.split("/")[0] for name in wheel.namelist() if ".dist-info/" not in name}
-    assert tops == {"stormcellar", "stormcellar_old_names.pth"}
+    assert tops == {"stormcellar", *STARTUP_FILES}
 
 
 def test_wheel_has_every_source_file(wheel: zipfile.ZipFile) -> None:
@@ -78,14 +88,71 @@ def test_source_distribution_builds_same_wheel(built: Path, wheel: zipfile.ZipFi
     with tarfile.open(next(built.glob("*.tar.gz"))) as archive:
         archive.extractall(tmp_path)
     (folder,) = tmp_path.iterdir()
-    allowed = {"src", "README.md", "pyproject.toml", "PKG-INFO", ".gitignore"}
+    allowed = {*FOLDERS, "src", "README.md", "pyproject.toml", "hatch_build.py", "PKG-INFO", ".gitignore"}
     assert {path.name for path in folder.iterdir()} <= allowed
     done = run_python(folder, "-m", "hatchling", "build", "-t", "wheel", "-d", str(tmp_path / "again"))
     assert done.returncode == 0, done.stderr
     again = zipfile.ZipFile(next((tmp_path / "again").glob("*.whl")))
-    assert {file.filename: file.CRC for file in again.infolist()} == {
-        file.filename: file.CRC for file in wheel.infolist()
-    }
+    assert contents(again) == contents(wheel)
+
+
+@pytest.fixture(scope="module")
+def without_links(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A copy of the sources in which each link is a file with its target, as pip unpacks a zip file."""
+    copy = tmp_path_factory.mktemp("zip")
+    for name in (*FOLDERS, "src"):
+        shutil.copytree(ROOT / name, copy / name, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
+    for name in ("README.md", "pyproject.toml", "hatch_build.py", ".gitignore"):
+        shutil.copy(ROOT / name, copy)
+    for name in FOLDERS:
+        (copy / "src/stormcellar" / name).unlink()
+        (copy / "src/stormcellar" / name).write_text(f"../../{name}")
+    return copy
+
+
+def test_same_wheel_without_links(without_links: Path, wheel: zipfile.ZipFile, tmp_path: Path) -> None:
+    done = run_python(without_links, "-m", "hatchling", "build", "-t", "wheel", "-d", str(tmp_path))
+    assert done.returncode == 0, done.stderr
+    assert contents(zipfile.ZipFile(next(tmp_path.glob("*.whl")))) == contents(wheel)
+
+
+def test_editable_without_links_is_refused(without_links: Path, tmp_path: Path) -> None:
+    done = run_python(without_links, "-m", "hatchling", "build", "-t", "wheel:editable", "-d", str(tmp_path))
+    assert done.returncode == 1
+    assert "Install without -e" in done.stderr
+
+
+def test_installed_wheel_is_typed(wheel: zipfile.ZipFile, tmp_path: Path) -> None:
+    python, packages = empty_environment(tmp_path)
+    wheel.extractall(packages)
+    (tmp_path / "mine.py").write_text("from stormcellar.marks import sometimes\nreveal_type(sometimes)\n")
+    done = run_python(tmp_path, "-m", "mypy", "--python-executable", str(python), "mine.py")
+    assert 'Revealed type is "def (' in done.stdout, done.stdout
+
+
+def empty_environment(folder: Path) -> tuple[Path, Path]:
+    """The Python and the site-packages of a new virtual environment."""
+    assert run_python(folder, "-m", "venv", "--without-pip", "venv").returncode == 0
+    return folder / "venv/bin/python", Path(site.getsitepackages([str(folder / "venv")])[0])
+
+
+def test_moved_clone_leaves_python_quiet(wheel: zipfile.ZipFile, tmp_path: Path) -> None:
+    python, packages = empty_environment(tmp_path)
+    wheel.extractall(packages, STARTUP_FILES)
+    (tmp_path / "store.py").write_text("")
+    code = "import sys, store; assert '_stormcellar_old_names' in sys.modules"
+    done = subprocess.run([python, "-c", code], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_other_programs_import_no_stormcellar(tmp_path: Path) -> None:
+    done = run_python(tmp_path, "-c", "import json, sys; assert 'stormcellar' not in sys.modules")
+    assert done.returncode == 0, done.stderr
+
+
+def test_start_file_does_what_pth_does(wheel: zipfile.ZipFile) -> None:
+    module, function = wheel.read("stormcellar_old_names.start").decode().strip().split(":")
+    assert wheel.read("stormcellar_old_names.pth").decode() == f"import {module}; {module}.{function}()\n"
 
 
 def test_wheel_has_commands(wheel: zipfile.ZipFile) -> None:

@@ -19,7 +19,7 @@ from tests.support.command import eventually
 ROOT = Path(__file__).resolve().parents[3]
 GUIDE = (ROOT / "docs/pytest.md").read_text()
 OURS = (
-    *("-p", "no:anyio", "-p", "no:chaos", "-p", "no:cacheprovider"),
+    *("-p", "no:anyio", "-p", "no:trio", "-p", "no:chaos", "-p", "no:cacheprovider"),
     *("-p", "stormcellar.harness.pytest_plugin"),
 )
 """The plugin by its module, whether or not this environment has it as an entry point."""
@@ -61,7 +61,7 @@ def test_plugin_imports_nothing_without_option(pytester: pytest.Pytester) -> Non
         "    roots = ('stormcellar', 'harness', 'store', 'trio', 'rich')\n"
         "    ours = {name for name in sys.modules if name.split('.')[0] in roots}\n"
         "    assert ours == {'stormcellar', 'stormcellar.old_names', 'stormcellar.harness',"
-        " 'stormcellar.harness.pytest_plugin'}"
+        " 'stormcellar.harness.moved', 'stormcellar.harness.pytest_plugin'}"
     )
     pytester.runpytest_subprocess(*OURS).assert_outcomes(passed=1)
 
