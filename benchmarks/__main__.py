@@ -13,6 +13,7 @@ from benchmarks import (
     faults,
     gossip,
     linear,
+    porcupine,
     repair,
     report,
     ring,
@@ -23,6 +24,7 @@ from benchmarks import (
 
 BENCHMARKS = {
     "linear": linear.table,
+    "porcupine": porcupine.table,
     "checkers": checkers.table,
     "transactions": transactions.table,
     "collections": collections.table,

@@ -1,8 +1,7 @@
 """CPU seconds of linearizability checks: recorded histories with known verdicts, and large generated ones.
 
-The peers' figures are from a 2-core machine of the same kind: Porcupine at 55508eb (CPU), Knossos 0.3.16 in a
-warm JVM (wall), each on the recorded files; "do not finish" is the behaviour of a general search, not a
-measurement. Generated histories depend only on their seed.
+This measures the checker alone, inside one process. `porcupine.py` compares whole processes with a peer.
+Generated histories depend only on their seed.
 """
 
 from __future__ import annotations
@@ -23,25 +22,20 @@ from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import MODELS, FailedCas
 
 CORPORA: Final = "STORMCELLAR_CORPORA"
-UNFINISHED: Final = "do not finish"
-UNIQUE: Final = f"Porcupine, Knossos: {UNFINISHED}"
-MILLION: Final = "15 s for 1,000,000"
 SIZES: Final = (10_000, 100_000, 1_000_000)
 
 
 class Work(NamedTuple):
-    """Histories to check, with the figures of other checkers and the target time."""
+    """The histories of one row."""
 
     name: str
     load: Callable[[], list[tuple[list[Op], str, FailedCas, str]]]
     """Histories, each with its model, the meaning of a failed cas, and the expected verdict."""
-    peers: str
-    aim: str
 
 
 def table() -> Table:
     result = Table(title="Linearizability: CPU seconds, reading the files not counted")
-    for heading in ("work", "operations", "verdict", "CPU s", "peers", "aim"):
+    for heading in ("work", "operations", "verdict", "CPU s"):
         result.add_column(heading, justify="right" if heading in ("operations", "CPU s") else "left")
     for work in _recorded():
         result.add_row(*_measured(work))
@@ -52,7 +46,7 @@ def table() -> Table:
     return result
 
 
-def _measured(work: Work) -> tuple[str, str, str, str, str, str]:
+def _measured(work: Work) -> tuple[str, str, str, str]:
     operations, right, verdicts, cpu_s = 0, 0, [], 0.0
     for history, model, failed_cas, expected in work.load():
         checker = Linearizable(MODELS[model](), failed_cas=failed_cas, steps=50_000_000)
@@ -65,7 +59,7 @@ def _measured(work: Work) -> tuple[str, str, str, str, str, str]:
     summary = verdicts[0] if len(verdicts) == 1 else f"{right} of {len(verdicts)} right"
     if len(verdicts) == 1 and not right and summary != "unknown":
         summary += " (WRONG)"
-    return work.name, f"{operations:,}", summary, f"{cpu_s:.2f}", work.peers, work.aim
+    return work.name, f"{operations:,}", summary, f"{cpu_s:.2f}"
 
 
 def _recorded() -> Iterator[Work]:
@@ -82,40 +76,30 @@ def _recorded() -> Iterator[Work]:
             if file.startswith(prefix)
         ]
 
-    etcd = "Porcupine 1.61 s for 103 logs"
-    knossos = "Knossos 4.0 s (wgl), 17 s (competition) for 121 files"
-    yield Work("etcd logs", partial(load, "porcupine/jepsen/"), etcd, "0.1 s for 103")
+    yield Work("etcd logs", partial(load, "porcupine/jepsen/"))
     for name in ("c10-ok", "c10-bad", "c50-ok"):
-        peers = {"c10-ok": "Porcupine 0.002 s", "c10-bad": "Porcupine 0.001 s"}.get(name, "Porcupine 0.61 s")
-        yield Work(f"kv {name}", partial(load, f"porcupine/kv/{name}"), peers, "as Porcupine")
-    yield Work("Knossos' registers and mutex", partial(load, "knossos/"), knossos, "0.1 s")
+        yield Work(f"kv {name}", partial(load, f"porcupine/kv/{name}"))
+    yield Work("Knossos' registers and mutex", partial(load, "knossos/"))
 
 
 def _generated() -> Iterator[Work]:
-    def work(
-        name: str, model: str, make: Callable[[], list[Op]], peers: str, aim: str, expected: str = "valid"
-    ) -> Work:
-        return Work(name, lambda: [(make(), model, "ignore", expected)], peers, aim)
+    def work(name: str, model: str, make: Callable[[], list[Op]], expected: str = "valid") -> Work:
+        return Work(name, lambda: [(make(), model, "ignore", expected)])
 
-    name = "kv, 10 keys, 50 clients"
-    for note, exchanged, expected, peer, aim in (
-        ("", False, "valid", "c50-ok", "0.61 s"),
-        (", two appends exchanged in each", True, "invalid", "c50-bad", "0.09 s"),
-    ):
-        make = partial(histories.appends, 10, 50, 2000, 1, exchanged)
-        yield work(name + note, "kv", make, f"Porcupine on {peer}: {aim}", aim, expected)
+    appends = partial(histories.appends, 10, 50, 2000, 1)
+    yield work("kv, 10 keys, 50 clients", "kv", partial(appends, False))
+    yield work("the same, two appends exchanged in each", "kv", partial(appends, True), "invalid")
     unique, deleted, few = histories.register(None), histories.deleted_register(), histories.register(5)
     registers = [
-        ("one register, unique values, 1 % crashed", unique, 0.01, SIZES, UNIQUE, MILLION),
-        ("the same, 1 in 7 writes is a delete", deleted, 0.01, SIZES[1:2], UNIQUE, "2 s"),
-        ("one register, 5 values, 0.1 % crashed", few, 0.001, SIZES[1:2], UNFINISHED, "15 s"),
+        ("one register, unique values, 1 % crashed", unique, 0.01, SIZES),
+        ("the same, 1 in 7 writes is a delete", deleted, 0.01, SIZES[1:2]),
+        ("one register, 5 values, 0.1 % crashed", few, 0.001, SIZES[1:2]),
     ]
-    for name, mix, crashed, sizes, peers, aim in registers:
+    for name, mix, crashed, sizes in registers:
         for size in sizes:
-            yield work(name, "register", partial(histories.recorded, mix, size, 10, crashed), peers, aim)
+            yield work(name, "register", partial(histories.recorded, mix, size, 10, crashed))
         for size in sizes:
-            stale = partial(_stale, mix, size, crashed)
-            yield work("the same, one stale read", "register", stale, peers, aim, "invalid")
+            yield work("the same, one stale read", "register", partial(_stale, mix, size, crashed), "invalid")
     collections: list[tuple[str, Callable[[], histories.Mix], str, histories.Change]] = [
         ("fifo-queue", histories.fifo_queue, "dequeue", lambda value: value - 1_000),
         ("set", histories.grow_only_set, "contains", lambda value: [value[0], not value[1]]),
@@ -123,9 +107,9 @@ def _generated() -> Iterator[Work]:
     ]
     for model, new_mix, f, change in collections:
         make = partial(_large, new_mix)
-        yield work(model, model, make, "exponential", "5 s")
+        yield work(model, model, make)
         wrong = partial(_with_wrong_answer, new_mix, f, change)
-        yield work(f"{model}, one wrong answer", model, wrong, "exponential", "5 s", "invalid")
+        yield work(f"{model}, one wrong answer", model, wrong, "invalid")
 
 
 def _large(mix: Callable[[], histories.Mix]) -> list[Op]:

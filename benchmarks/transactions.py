@@ -9,10 +9,8 @@ from __future__ import annotations
 
 import os
 import shlex
-import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import product
@@ -21,6 +19,8 @@ from random import Random
 from typing import Any, Final, NamedTuple
 
 from rich.table import Table
+
+from benchmarks.whole_process import measure
 
 CLIENTS: Final = 20
 KEYS: Final = 10
@@ -31,7 +31,7 @@ SIZES: Final = (1_000, 10_000, 100_000, 1_000_000)
 LONG_READS_MAX: Final = 10_000
 """Transactions, for histories whose reads return thousands of elements."""
 TIMEOUT_S: Final = 180
-"""A program that takes longer is not asked for longer histories of the same kind."""
+"""A program that takes more CPU time is not asked for longer histories of the same kind."""
 TOO_SLOW: Final = f"over {TIMEOUT_S} s"
 PEERS: Final = {"Elle": "ELLE", "AWDIT": "AWDIT", "Porcupine": "PORCUPINE"}
 """The variable that holds the peer's command line. `{file}` in it stands for the history's name without its
@@ -78,20 +78,8 @@ def _measured(command: str, name: Path, kind: str) -> str:
     """CPU seconds, peak memory and exit code. Empty without a command."""
     if not command:
         return ""
-    words = shlex.split(command.format(file=name, kind=kind))
-    began = time.monotonic()
-    child = subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    while True:
-        pid, status, usage = os.wait4(child.pid, os.WNOHANG)
-        if pid:
-            child.returncode = os.waitstatus_to_exitcode(status)
-            cpu_s = usage.ru_utime + usage.ru_stime
-            return f"{cpu_s:.1f} ({usage.ru_maxrss / 1e6:.1f}) {child.returncode}"
-        if time.monotonic() - began > TIMEOUT_S:
-            child.kill()
-            child.wait()
-            return TOO_SLOW
-        time.sleep(0.01)
+    usage = measure(shlex.split(command.format(file=name, kind=kind)), TIMEOUT_S)
+    return usage.exceeded or f"{usage.cpu_s:.1f} ({usage.memory_mb / 1000:.1f}) {usage.exit_code}"
 
 
 def history(kind: str, size: int, is_torn: bool = False, seed: int = 1) -> list[Step]:
