@@ -10,6 +10,7 @@
                              stalls.jsonl       stalls of the harness, if any (harness/runner/stalls.py)
                              processors.jsonl   shortages of processor time (harness/runner/processors.py)
                              nodes/             logs and data of the nodes
+                             lab/               the log and the consoles of virtual machines made for the run
     runs/latest              a symbolic link to the newest run
 
 A part of a demo has runs/demo-<name>/<part>/<time>/, a test of the pytest plugin runs/pytest/<test>/<time>/.

@@ -2,15 +2,20 @@
 # Runs a command among Debian VMs on a machine without a libvirtd, and without hardware virtualisation if need be.
 # Usage: lab.sh COMMAND [ARGUMENT...], as root. The command's STORMCELLAR_HOSTS is the file for `--nodes-file`; its
 # exit code is lab.sh's. With no command: a shell. With --check: only whether it can start.
+# STORMCELLAR_LOGS: an existing directory for the machines' consoles and libvirt's logs.
 #
 # Network, processes and mounts are namespaces of the lab's own: a libvirtd with its settings and images in memory,
 # over which the machine's own are never seen. They end with the first process in them, which ends with this one;
 # so nothing is left, however it ends. But new machines are saved with their memory, and later labs continue them.
+# This script makes the namespaces, and starter/ starts the machines in them.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/stormcellar/vagrant
 box=$cache/debian12.box
 lab=/run/stormcellar # in the lab's own /run
+logs=/run/stormcellar-logs
+python=${STORMCELLAR_PYTHON:-$here/../.venv/bin/python}
+command -v "$python" >/dev/null || python=python3
 
 fail() { echo "$0: $1" >&2; exit 2; }
 
@@ -27,85 +32,29 @@ check() {
     [ -e "$here/store.tar.gz" ] || fail "the store is not packed for the hosts: make wheels does it"
 }
 
-saved_file() { # its name depends on all that the machines are made of
-    version=$(
-        {
-            echo "$here ${STORMCELLAR_MEMORY_MIB-}"
-            [ ! -e /dev/kvm ] || echo kvm
-            grep -m 1 '^flags' /proc/cpuinfo
-            qemu-system-x86_64 --version
-            libvirtd --version
-            cat "$box" "$here"/*.sh "$here/Vagrantfile" "$here/packages.txt" "$here/store.tar.gz"
-        } | sha256sum | head -c 16
-    )
-    echo "$cache/saved-${STORMCELLAR_NODES-3}-$version.tar"
-}
-
-start_libvirtd() {
+cover_directories() { # so that the machine's own libvirt is never seen; starter/libvirt.py covers the others
     mount -t sysfs sysfs /sys # this network's interfaces
-    for directory in /run /etc/libvirt /var/lib/libvirt /var/cache/libvirt /var/log/libvirt; do
-        mount -t tmpfs -o mode=755 tmpfs "$directory"
-    done
-    mkdir -p "$lab"
-    [ ! -e "$save" ] || tar --extract --file "$save" --directory /
-    ip link set lo up
-    cat >/etc/libvirt/qemu.conf <<-'END'
-		user = "root"
-		group = "root"
-		security_driver = "none"
-		stdio_handler = "file"
-		cgroup_controllers = []
-		namespaces = []
-		remember_owner = 0
-	END
-    cat >/etc/libvirt/libvirtd.conf <<-'END'
-		unix_sock_group = "root"
-		unix_sock_rw_perms = "0700"
-		auth_unix_ro = "none"
-		auth_unix_rw = "none"
-	END
-    setsid libvirtd >"$lab/libvirtd.log" 2>&1 </dev/null &
-    until [ -S /run/libvirt/libvirt-sock ]; do
-        kill -0 $! 2>/dev/null || fail "libvirtd did not start: $(tail -n 1 "$lab/libvirtd.log")"
-        sleep 0.1
-    done
-}
-
-start_hosts() {
-    export VAGRANT_HOME="$lab/vagrant" VAGRANT_DOTFILE_PATH="$lab/machines" VAGRANT_CWD="$here"
-    export VAGRANT_CHECKPOINT_DISABLE=1 VAGRANT_DEFAULT_PROVIDER=libvirt STORMCELLAR_BOX=stormcellar/debian12
-    export STORMCELLAR_HOSTS="$lab/hosts"
-    if [ -e "$STORMCELLAR_HOSTS" ]; then
-        echo "continuing the machines in $save"
-        virsh net-list --all --name | xargs -n 1 virsh net-start
-    else
-        vagrant --no-tty box add --name "$STORMCELLAR_BOX" "$box"
-        vagrant --no-tty up
-        vagrant ssh-config >"$STORMCELLAR_HOSTS"
-        save_hosts || echo "the machines were not saved, so the next lab makes its own"
-    fi
-    continue_hosts || { rm -f "$save"; fail "the saved machines did not continue, and were deleted: try again with new ones"; }
-}
-
-save_hosts() { # and stops them
-    virsh list --name | xargs -n 1 -P 0 virsh managedsave || return
     (
-        flock --nonblock 9 || exit
-        rm -f "${save%-*}-"*
-        if tar --create --file "$cache/saved.part" --exclude box.img --exclude libvirtd.log --directory / \
-            etc/libvirt var/lib/libvirt var/cache/libvirt "${lab#/}"; then
-            mv "$cache/saved.part" "$save"
-        else
-            rm "$cache/saved.part"
-            exit 1
-        fi
-    ) 9<"$cache"
+        cd "${STORMCELLAR_LOGS:-.}" # which may be below /run, and then has no other name afterwards
+        mount -t tmpfs -o mode=755 tmpfs /run
+        mkdir "$logs"
+        [ -z "${STORMCELLAR_LOGS:-}" ] || mount --no-canonicalize --bind . "$logs"
+    )
+    mkdir -p "$logs/libvirt"
+    mount --bind "$logs/libvirt" /var/log/libvirt
+    ip link set lo up
 }
 
-continue_hosts() { # whose clocks stood still
-    virsh list --inactive --name | xargs -r -n 1 -P 0 virsh start &&
-        sed -n 's/^Host //p' "$STORMCELLAR_HOSTS" |
-        xargs -I HOST -P 0 ssh -F "$STORMCELLAR_HOSTS" HOST sudo busybox hwclock --hctosys --utc
+start_machines() {
+    export VAGRANT_HOME="$lab/vagrant" VAGRANT_DOTFILE_PATH="$lab/machines" VAGRANT_CWD="$here"
+    export VAGRANT_CHECKPOINT_DISABLE=1 VAGRANT_DEFAULT_PROVIDER=libvirt LIBVIRT_DEFAULT_URI=qemu:///system
+    export STORMCELLAR_BOX=stormcellar/debian12 STORMCELLAR_CONSOLES="$logs"
+    export STORMCELLAR_HOSTS="$lab/hosts" STORMCELLAR_KNOWN_HOSTS="$lab/known_hosts"
+    PYTHONPATH=$here "$python" -B -P -m starter "$box" && return
+    [ -z "${STORMCELLAR_LOGS:-}" ] || exit 2
+    kept=$(mktemp -d -t stormcellar-lab-XXXXXX)
+    cp -r "$logs/." "$kept"
+    fail "the machines did not start; their consoles are in $kept"
 }
 
 check
@@ -113,9 +62,8 @@ check
 if [ "${1:-}" = --inside ]; then # also started so by harness/netns/script.py, in namespaces of its own
     shift
     trap 'exit 130' INT TERM
-    save=$(saved_file)
-    start_libvirtd
-    start_hosts >&2 # standard output is the command's
+    cover_directories
+    start_machines >&2 # standard output is the command's
     "${@:-${SHELL:-sh}}" && code=0 || code=$?
     exit $code # not the shell's last command, which it would become: this process is the lab
 fi

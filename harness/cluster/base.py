@@ -35,6 +35,10 @@ class ClusterError(Failed):
     """An operation of the cluster failed; the message names the node and the reason."""
 
 
+class DiagnosedError(ClusterError):
+    """A failure whose deadlines allowed for the load, so a shortage of processor time does not explain it."""
+
+
 class NotSent(Exception):
     """The request was not sent, so it had no effect."""
 
@@ -77,6 +81,14 @@ SILENT_CLIENTS: Final = "raise --concurrency or --rate, so that clients use thes
 
 def listed(names: Iterable[str]) -> str:
     return ", ".join(names) or "none"
+
+
+def by_step(steps: Mapping[str, str]) -> list[tuple[str, str]]:
+    """Groups the hosts that are at the same step, as in `[("n1, n3", "booting"), ("n2", "ready")]`."""
+    return [
+        (listed(name for name in steps if steps[name] == step), step)
+        for step in dict.fromkeys(steps.values())
+    ]
 
 
 def check_nodes(names: Iterable[str], nodes: Sequence[str]) -> None:
@@ -129,6 +141,12 @@ def client_nodes(cluster: Cluster) -> tuple[str, ...]:
 class Noting(Protocol):
     def notes(self) -> list[str]:
         """Sentences for the report about harmless incidents."""
+
+
+@runtime_checkable
+class Starting(Protocol):
+    def steps(self) -> Mapping[str, str]:
+        """What each host is doing during `setup`, such as "booting"."""
 
 
 @runtime_checkable

@@ -7,10 +7,11 @@ import os
 import shlex
 import shutil
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from stormcellar.escape import print_error
+from stormcellar.harness.cluster.base import by_step
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
 from stormcellar.harness.netns import lab
 from stormcellar.harness.netns.layout import DEFAULT_NAME, HOSTS_MAX, RUNTIME, LabError, directory_of
@@ -62,11 +63,15 @@ def _name(text: str) -> str:
 def _up(args: argparse.Namespace, words: Sequence[str]) -> int:
     count = args.hosts or (MACHINES_DEFAULT if args.vagrant else HOSTS_DEFAULT)
     if args.vagrant:
-        log = directory_of(args.name, RUNTIME) / "log"
-        print(f"new virtual machines take minutes to start; their progress is in {log}", file=sys.stderr)
-    made = lab.up(args.name, count, machines=args.vagrant)
+        logs = directory_of(args.name, RUNTIME) / "logs"
+        print(f"new virtual machines take minutes to start; their logs are in {logs}", file=sys.stderr)
+    made = lab.up(args.name, count, machines=args.vagrant, on_progress=_print_steps)
     print(f"lab {made.name} is up: {', '.join(host.name for host in made.hosts)}")
     return 0
+
+
+def _print_steps(steps: Mapping[str, str]) -> None:
+    print("; ".join(f"{names}: {step}" for names, step in by_step(steps)), file=sys.stderr)
 
 
 def _down(args: argparse.Namespace, words: Sequence[str]) -> int:

@@ -7,7 +7,9 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Mapping
+import tempfile
+import time
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
@@ -28,17 +30,21 @@ from stormcellar.harness.netns.layout import (
     directory_of,
     layout_of,
 )
+from stormcellar.harness.netns.progress import read_progress
 from stormcellar.harness.netns.state import State
 from stormcellar.harness.ssh.host import Host
 
 READY_LIMIT_S: Final = 20.0
 """For all hosts to answer; on an idle machine it takes half a second."""
-MACHINES_READY_LIMIT_S: Final = 1800.0
-"""The same for virtual machines; five emulated ones share two busy processors."""
+MACHINES_READY_LIMIT_S: Final = 3600.0
+"""For any virtual machine to reach its next step. This is only a last resort, because `vagrant/starter/`
+gives each step a deadline that allows for the load."""
 BUSY_LIMIT_S: Final = 30.0
 """For another process to finish bringing the lab up or down."""
 _POLL_S: Final = 0.01
+_MACHINES_POLL_S: Final = 0.1
 _TOOLS: Final = {"ip": "iproute2", "mount": "mount", "nsenter": "util-linux", "unshare": "util-linux"}
+_ENVIRONMENT: Final = {"PATH": PATH, "LANG": "C.UTF-8"}
 _SSHD: Final = {"sshd": "openssh-server"}
 LAB_SCRIPT: Final = Path(__file__).resolve().parents[2] / "vagrant/lab.sh"
 """Starts virtual machines. Only checkouts have it, not the installed package."""
@@ -96,10 +102,16 @@ def up(
     runtime: Path = RUNTIME,
     lifetime_pipe: Pipe | None = None,
     machines: bool = False,
+    logs: Path | None = None,
+    on_progress: Callable[[Mapping[str, str]], None] = lambda steps: None,
 ) -> Lab:
     """Brings up a lab of `count` hosts, which stays until it is taken down. With a `lifetime_pipe` it ends
     when no process has the pipe's writing end any more. Removes leftovers of an earlier lab of that name.
-    `machines`: the hosts are virtual machines. Raises `LabError`, and then leaves nothing."""
+    Raises `LabError`, and then leaves nothing but logs.
+
+    With `machines` the hosts are virtual machines. Their consoles and the lab's log go into the directory
+    `logs`; without one they are in the lab's directory, and are copied to a temporary one if the start fails.
+    `on_progress` is called with the step of each machine whenever one changes."""
     _demand(_TOOLS if machines else _TOOLS | _SSHD)
     layout = layout_of(name, count, runtime, machines)
     with state.locked(name, runtime, wait_s=BUSY_LIMIT_S) as directory:
@@ -110,11 +122,12 @@ def up(
             _end(there, name)
             state.clear(directory)
             _write_files(layout)
-            init = _start(layout, lifetime_pipe)
-            lab = _lab(State(layout, init, ready=False))
-            _wait_until_ready(lab, init)
-            state.write(State(layout, init, ready=True))
-            return lab
+            if machines:
+                init = _start_machines(layout, lifetime_pipe, logs, on_progress)
+            else:
+                init = _start_hosts(layout, lifetime_pipe)
+            state.write(ready := State(layout, init, ready=True))
+            return _lab(ready)
         except BaseException:
             _end(state.read(directory), name)
             state.remove(directory)
@@ -225,20 +238,54 @@ def _write(path: Path, text: str, mode: int) -> None:
     path.chmod(mode)
 
 
-def _start(layout: LabLayout, lifetime_pipe: Pipe | None) -> Identity:
+def _start_hosts(layout: LabLayout, lifetime_pipe: Pipe | None) -> Identity:
+    argv = script.init_argv(layout, str(shutil.which("sshd", path=PATH)), lifetime_pipe is not None)
+    init = _start(layout, argv, _ENVIRONMENT, layout.log, lifetime_pipe)
+    _wait_for_hosts(_lab(State(layout, init, ready=False)), init)
+    return init
+
+
+def _start_machines(
+    layout: LabLayout,
+    lifetime_pipe: Pipe | None,
+    logs: Path | None,
+    on_progress: Callable[[Mapping[str, str]], None],
+) -> Identity:
+    if not LAB_SCRIPT.exists():
+        raise LabError("virtual machines need a checkout of Stormcellar, with its folder vagrant")
+    directory = (logs or layout.directory / "logs").absolute()
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise LabError(f"cannot write the lab's logs to {directory}: {error.strerror}") from None
+    env = {
+        **os.environ,
+        **_ENVIRONMENT,
+        "STORMCELLAR_NODES": str(len(layout.hosts)),
+        "STORMCELLAR_LOGS": str(directory),
+        "STORMCELLAR_PYTHON": sys.executable,
+    }
+    argv = script.machines_argv(layout, LAB_SCRIPT, lifetime_pipe is not None)
+    init = _start(layout, argv, env, directory / "lab.log", lifetime_pipe)
+    problem = _wait_for_machines(layout, init, directory, on_progress)
+    if not problem:
+        return init
+    message = f"lab {layout.name} cannot be set up: {problem}"
+    if not read_progress(directory).steps:  # no machine was attempted, so the logs have nothing to add
+        raise LabError(message)
+    if logs is None:
+        logs = Path(tempfile.mkdtemp(prefix="stormcellar-lab-"))
+        shutil.copytree(directory, logs, dirs_exist_ok=True)
+    raise LabError(f"{message}; the lab's log and the machines' consoles are in {logs}")
+
+
+def _start(
+    layout: LabLayout, argv: list[str], env: Mapping[str, str], log_path: Path, lifetime_pipe: Pipe | None
+) -> Identity:
     """Starts the namespace's init, and records it before it does anything."""
-    env = {"PATH": PATH, "LANG": "C.UTF-8"}
-    has_lifetime_pipe = lifetime_pipe is not None
-    if layout.machines:
-        if not LAB_SCRIPT.exists():
-            raise LabError("virtual machines need a checkout of Stormcellar, with its folder vagrant")
-        argv = script.machines_argv(layout, LAB_SCRIPT, has_lifetime_pipe)
-        env = {**os.environ, **env, "STORMCELLAR_NODES": str(len(layout.hosts))}
-    else:
-        argv = script.init_argv(layout, str(shutil.which("sshd", path=PATH)), has_lifetime_pipe)
     pipe = Pipe(*os.pipe()) if lifetime_pipe is None else lifetime_pipe
     try:
-        with layout.log.open("wb") as log:
+        with log_path.open("wb") as log:
             started = subprocess.run(
                 argv,
                 stdin=pipe.reading,
@@ -251,7 +298,7 @@ def _start(layout: LabLayout, lifetime_pipe: Pipe | None) -> Identity:
         try:
             init = identify(int(started.stdout))
         except (ValueError, ProcessLookupError):
-            raise LabError(_why_ended(layout)) from None
+            raise LabError(_why_ended(layout, log_path)) from None
         state.write(State(layout, init, ready=False))
         os.write(pipe.writing, b"go\n")
     finally:
@@ -260,35 +307,51 @@ def _start(layout: LabLayout, lifetime_pipe: Pipe | None) -> Identity:
     return init
 
 
-def _wait_until_ready(lab: Lab, init: Identity) -> None:
+def _wait_for_machines(
+    layout: LabLayout, init: Identity, logs: Path, on_progress: Callable[[Mapping[str, str]], None]
+) -> str:
+    """Returns what went wrong, if anything. The machines are ready when their keys have been written."""
+    steps: Mapping[str, str] = {}
+    changed = time.monotonic()
+    while layout.known_hosts.read_text().count("\n") < len(layout.hosts):
+        is_alive = state.is_alive(init)
+        progress = read_progress(logs)
+        if not is_alive:
+            return progress.failure or _end_of(logs / "lab.log") or "no output"
+        if progress.steps != steps:
+            steps, changed = progress.steps, time.monotonic()
+            on_progress(steps)
+        elif time.monotonic() - changed > MACHINES_READY_LIMIT_S:
+            doing = "".join(f", {name} is {step}" for name, step in steps.items())
+            return f"nothing has happened for {MACHINES_READY_LIMIT_S:g} s{doing}"
+        time.sleep(_MACHINES_POLL_S)
+    return ""
+
+
+def _wait_for_hosts(lab: Lab, init: Identity) -> None:
     silent = list(lab.hosts)
 
     def ready() -> bool:
-        while silent and _answers(lab.layout, silent[0]):
+        while silent and _answers(silent[0]):
             del silent[0]
         if silent and not state.is_alive(init):
-            raise LabError(_why_ended(lab.layout))
+            raise LabError(_why_ended(lab.layout, lab.layout.log))
         return not silent
 
-    if not wait_until(ready, MACHINES_READY_LIMIT_S if lab.layout.machines else READY_LIMIT_S, _POLL_S):
+    if not wait_until(ready, READY_LIMIT_S, _POLL_S):
         host = silent[0].name
-        own_log = lab.layout.directory / "hosts" / host / "log"
-        output = _end_of(lab.layout.log if lab.layout.machines else own_log) or "no output"
+        output = _end_of(lab.layout.directory / "hosts" / host / "log") or "no output"
         raise LabError(f"host {host} of lab {lab.name} does not answer: {output}")
 
 
-def _answers(layout: LabLayout, host: Host) -> bool:
-    """Virtual machines have all answered when their keys are known. Emulated ones are slow, and asking them
-    more often would keep them busy."""
-    if layout.machines:
-        return layout.known_hosts.read_text().count("\n") == len(layout.hosts)
+def _answers(host: Host) -> bool:
     with suppress(OSError), host.dial(host.address, host.port, 1.0) as sock:
         return sock.recv(4) == b"SSH-"
     return False
 
 
-def _why_ended(layout: LabLayout) -> str:
-    logs = (layout.log, *(layout.host_directory(host) / "log" for host in layout.hosts))
+def _why_ended(layout: LabLayout, own_log: Path) -> str:
+    logs = (own_log, *(layout.host_directory(host) / "log" for host in layout.hosts))
     output = next((output for log in logs if (output := _end_of(log))), "no output")
     return f"lab {layout.name} cannot be set up: {output}"
 

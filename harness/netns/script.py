@@ -73,13 +73,9 @@ def init_argv(layout: LabLayout, sshd: str, has_lifetime_pipe: bool) -> list[str
 def machines_argv(layout: LabLayout, lab_script: Path, has_lifetime_pipe: bool) -> list[str]:
     """The same for virtual machines. `lab_script` (`vagrant/lab.sh`) starts them, then runs a command that
     writes the key to enter them, and their own keys, to the lab's files."""
-    addresses = " ".join(host.address for host in layout.hosts)
-    ready = f"""
+    ready = """
         cat "$VAGRANT_HOME/insecure_private_key" >&4
-        until [ "$(echo "$keys" | grep -c .)" = {len(layout.hosts)} ]; do
-            keys=$(ssh-keyscan -T 60 -t ed25519 {addresses} 2>/dev/null | grep -v '^#')
-        done
-        echo "$keys" >&5
+        cat "$STORMCELLAR_KNOWN_HOSTS" >&5
         exec sleep infinity"""
     files = f"4>{quote(str(layout.identity))} 5>{quote(str(layout.known_hosts))}"
     lines = [

@@ -27,7 +27,7 @@ from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.analysis.analyze import FunctionChecker
 from stormcellar.harness.analysis.live_anomaly_process import Follower
 from stormcellar.harness.analysis.performance import OUTCOMES
-from stormcellar.harness.cluster.base import NodeState
+from stormcellar.harness.cluster.base import NodeState, by_step
 from stormcellar.harness.fault import RequestedFault
 from stormcellar.harness.fault_ledger import FaultEntry, ledger
 from stormcellar.harness.plan import Plan
@@ -109,6 +109,7 @@ class Live(Observer):
         self._phase = ""
         self._elapsed_s = 0.0
         self._nodes: Mapping[str, NodeState] = {}
+        self._steps: Mapping[str, str] = {}
         self._samples = deque([(0.0, 0)], maxlen=RATE_SAMPLES)
         self._anomaly = ""
         self.display = _Display(self.rows, console)
@@ -130,6 +131,10 @@ class Live(Observer):
 
     def restore_terminal(self) -> None:
         self._console.show_cursor()
+
+    def starting(self, steps: Mapping[str, str]) -> None:
+        """Shows what each host is doing, until the next phase."""
+        self._steps = steps
 
     def on_op(self, op: Op) -> None:
         """Counts one event of the history."""
@@ -155,7 +160,7 @@ class Live(Observer):
         if name == CHECKING:
             self._unfollow()
         self.display.finish(self._task)
-        self._phase = name
+        self._phase, self._steps = name, {}
         total = self._plan.time_limit_s if name == RUNNING else None
         self._task = self.display.add_task(name, total=total, detail="")
         self._print(f"{name} ...")
@@ -174,6 +179,7 @@ class Live(Observer):
         """What is known of the run now, as labels and texts."""
         if self._anomaly:
             yield "anomaly", self._anomaly
+        yield from by_step(self._steps)
         (since_s, before), state = self._samples[0], self._state
         rate = (state.completed - before) / max(self._elapsed_s - since_s, 1e-9)
         if self._phase != CHECKING and self._elapsed_s:

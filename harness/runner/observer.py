@@ -25,6 +25,9 @@ class Observer:
     def phase(self, name: str) -> None:
         """A new phase of the run begins."""
 
+    def starting(self, steps: Mapping[str, str]) -> None:
+        """Called several times a second while hosts start, with what each of them is doing."""
+
     def on_op(self, op: Op) -> None:
         """An event was added to the history."""
 

@@ -19,9 +19,11 @@ from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import (
     Cluster,
     ClusterError,
+    DiagnosedError,
     Measured,
     Noting,
     Restarted,
+    Starting,
     client_nodes,
 )
 from stormcellar.harness.fault import RequestedFault
@@ -217,6 +219,8 @@ class _Run:
             nursery.start_soon(self._watch_start, processors, nursery.cancel_scope)
             try:
                 await self.pieces.cluster.setup(self.run_dir.path)
+            except DiagnosedError:
+                raise
             except ClusterError as error:
                 if shortage := describe_shortages(processors.found, START_SHORT_S):
                     fewer = f"lower --nodes ({count}), or " if (count := len(self.plan.nodes)) > 1 else ""
@@ -228,8 +232,11 @@ class _Run:
         return is_ready
 
     async def _watch_start(self, processors: ProcessorMonitor, scope: trio.CancelScope) -> None:
-        """Measures shortages, and cancels the start when a stop is requested."""
+        """Shows the progress, measures shortages, and cancels the start when a stop is requested."""
+        cluster = self.pieces.cluster
+        steps = cluster.steps if isinstance(cluster, Starting) else dict[str, str]
         while not self._is_stopped(0.0):
+            self.observer.starting(steps())
             self._measure(processors, trio.current_time())
             await trio.sleep(STOP_POLL_S)
         scope.cancel()

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import subprocess
-import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from stormcellar.harness.agent.command import PACKAGES
+from vagrant.starter.settings import Machine
 
 ROOT = Path(__file__).resolve().parents[2]
 VAGRANT = ROOT / "vagrant"
@@ -50,30 +51,7 @@ TOOLS = [
 ]
 """Programs that `lab.sh` needs, which other machines lack."""
 
-MACHINE = {
-    "vagrant": """
-case $2 in
-    up) cat /proc/sys/kernel/random/uuid >/var/lib/libvirt/running ;;
-    *) echo 'Host n1' ;;
-esac""",
-    "virsh": """
-cd /var/lib/libvirt
-case "$*" in
-    'list --name') ls | grep -x running ;;
-    'list --inactive --name') ls | grep -x stopped ;;
-    managedsave*) mv running stopped ;;
-    start*) [ ! -e "$BROKEN" ] && mv stopped running ;;
-esac""",
-    "libvirtd": f"""
-[ $# = 0 ] || exit 0
-mkdir /run/libvirt
-exec {sys.executable} -c 'import socket; socket.socket(socket.AF_UNIX).bind("/run/libvirt/libvirt-sock")'""",
-    "ssh": """[ "$3 $5" = 'n1 busybox' ] && echo "$6" >>/run/clock""",
-}
-"""A machine that is a file: `vagrant up` makes it, with an identity."""
-
 Call = tuple[str, list[str], dict[str, Any]]
-Lab = Callable[..., subprocess.CompletedProcess[str]]
 
 
 def run(words: list[str], env: Mapping[str, str] = {}) -> subprocess.CompletedProcess[str]:
@@ -115,9 +93,13 @@ def test_hosts_get_programs_for_faults() -> None:
 
 def test_no_file_names_mirror() -> None:
     files = [
-        path for path in VAGRANT.rglob("*") if path.is_file() and not {"wheels", ".vagrant"} & set(path.parts)
+        path
+        for path in VAGRANT.rglob("*")
+        if path.is_file() and not {"wheels", ".vagrant", "__pycache__"} & set(path.parts)
     ]
-    assert [path.name for path in files if b"://" in path.read_bytes() and path.suffix != ".gz"] == []
+    assert [
+        path.name for path in files if re.search(b"://[^/]", path.read_bytes()) and path.suffix != ".gz"
+    ] == []
 
 
 @pytest.mark.needs("ruby")
@@ -140,6 +122,16 @@ class TestVagrantfile:
             assert {options["auto_config"] for _, _, options in named(calls, "network")} == {auto}
             isolated = named(calls, "management_network_mode=")
             assert isolated == ([] if auto else [("management_network_mode=", ["none"], {})])
+
+    def test_lab_sets_mac_and_console(self) -> None:
+        calls = calls_of(
+            VAGRANT / "Vagrantfile", {"STORMCELLAR_CONSOLES": "/logs", "STORMCELLAR_NODES": "11"}
+        )
+        machines = [Machine(number) for number in range(1, 12)]
+        macs = [args[0] for _, args, _ in named(calls, "management_network_mac=")]
+        assert macs == [machine.mac for machine in machines]
+        consoles = [options["source"]["path"] for _, _, options in named(calls, "serial")]
+        assert consoles == [f"/logs/{machine.console.name}" for machine in machines]
 
     @pytest.mark.parametrize("value", ["0", "100", "three", ""])
     def test_invalid_number_of_hosts(self, value: str) -> None:
@@ -175,57 +167,6 @@ class TestLab:
         assert (
             f"there is no box at {tmp_path}/stormcellar/vagrant/debian12.box: make vagrant-box" in done.stderr
         )
-
-
-@pytest.mark.needs("root")
-class TestSavedMachines:
-    @pytest.fixture
-    def lab(self, tmp_path: Path) -> Lab:
-        """Runs a lab whose command prints the machine's identity, and how its clock was set."""
-        shutil.copytree(VAGRANT, tmp_path / "vagrant", ignore=shutil.ignore_patterns("wheels", ".vagrant"))
-        cache = tmp_path / "stormcellar/vagrant"
-        cache.mkdir(parents=True)
-        for file in (tmp_path / "vagrant/store.tar.gz", cache / "debian12.box"):
-            file.write_text("first")
-        (tmp_path / "programs").mkdir()
-        path = programs(tmp_path / "programs", [], {**dict.fromkeys(TOOLS, ""), **MACHINE})
-        directories = "/etc/libvirt /var/lib/libvirt /var/cache/libvirt /var/log/libvirt"
-        script = f"""mount -t tmpfs tmpfs /etc && mount -t tmpfs tmpfs /var && mkdir -p {directories} &&
-            exec {tmp_path}/vagrant/lab.sh cat /var/lib/libvirt/running /run/clock"""
-
-        def run_lab(**env: str) -> subprocess.CompletedProcess[str]:
-            own = {
-                "PATH": f"{path}:{os.environ['PATH']}",
-                "XDG_CACHE_HOME": str(tmp_path),
-                "BROKEN": "",
-                **env,
-            }
-            return run(["unshare", "--mount", "sh", "-c", script], own)
-
-        return run_lab
-
-    def test_later_lab_continues_machines(self, lab: Lab, tmp_path: Path) -> None:
-        first, second = lab(), lab()
-        assert (first.returncode, first.stdout.split()[1:]) == (0, ["hwclock"]), first.stderr
-        assert second.stdout == first.stdout
-        assert lab(STORMCELLAR_NODES="4").stdout != first.stdout
-        assert lab().stdout == first.stdout
-        assert len([*tmp_path.glob("stormcellar/vagrant/saved*")]) == 2
-
-    @pytest.mark.parametrize("file", ["vagrant/store.tar.gz", "stormcellar/vagrant/debian12.box"])
-    def test_new_machines_after_change(self, file: str, lab: Lab, tmp_path: Path) -> None:
-        before = lab().stdout
-        (tmp_path / file).write_text("second")
-        after = lab().stdout
-        assert after.endswith("hwclock\n")
-        assert after != before
-        assert len([*tmp_path.glob("stormcellar/vagrant/saved*")]) == 1
-
-    def test_broken_save_is_deleted(self, lab: Lab, tmp_path: Path) -> None:
-        before = lab().stdout
-        assert lab(BROKEN=str(tmp_path)).returncode == 2
-        assert not [*tmp_path.glob("stormcellar/vagrant/saved*")]
-        assert lab().stdout != before
 
 
 class TestWheels:
@@ -281,8 +222,8 @@ class TestBox:
         assert "apt has no bookworm/main in its sources" in done.stderr
         assert not list(tmp_path.glob("a.box*"))
 
-    def test_box_is_built_for_missing_package(self, tmp_path: Path) -> None:
-        """The name of a package that is missing makes it look for a mirror, which there is not."""
+    def test_outdated_box_is_built_again(self, tmp_path: Path) -> None:
+        """A missing package or another recipe makes it look for a mirror, which there is not."""
         own = [
             name
             for file in ("packages.txt", "box/packages.txt")
@@ -292,9 +233,13 @@ class TestBox:
             "".join(f"{name}\n" for name in sorted({*own, "redis-server"}))
         )
         box = tmp_path / "a.box"
-        subprocess.run(["tar", "-cf", box, "-C", tmp_path, "packages.txt"], check=True)
+        recipe = "find . -type f -exec sha256sum {} + | LC_ALL=C sort | sha256sum"
+        (tmp_path / "recipe.txt").write_bytes(
+            subprocess.check_output(["sh", "-c", recipe], cwd=VAGRANT / "box")
+        )
+        subprocess.run(["tar", "-cf", box, "-C", tmp_path, "packages.txt", "recipe.txt"], check=True)
         tools = dict.fromkeys(["debootstrap", "qemu-img", "mkfs.ext4", "apt-get"], "")
-        found = ["dirname", "head", "tar", "cat", "tr", "sed", "sort"]
+        found = ["dirname", "head", "tar", "cat", "tr", "sed", "sort", "find", "sha256sum"]
         (tmp_path / "programs").mkdir()
         path = programs(tmp_path / "programs", found, {"id": "echo 0", **tools})
 
@@ -303,6 +248,8 @@ class TestBox:
             return run([str(VAGRANT / "box/build.sh"), str(box)], env).returncode
 
         assert [build(packages) for packages in ("", "redis-server", "redis-server etcd-server")] == [0, 0, 1]
+        subprocess.run(["tar", "-cf", box, "-C", tmp_path, "packages.txt"], check=True)
+        assert build("") == 1
 
     def test_emulator_arguments_but_cache(self, tmp_path: Path) -> None:
         path = programs(tmp_path, [], {"qemu-system-x86_64": 'for a; do echo "$a"; done'})

@@ -2,8 +2,8 @@
 # Builds a Debian 12 box for vagrant-libvirt from the mirror that this machine's own apt uses: a small system that
 # boots quickly even where the processor is emulated. Without udev, logind and consoles, with the kernel's modules.
 # Usage: build.sh BOX_FILE, as root. Takes a few minutes, and 1.5 GB beside BOX_FILE while it works.
-# STORMCELLAR_PACKAGES: Debian packages to add. A box that has all packages stays as it is; a new one has those of the
-# box that it replaces, too.
+# STORMCELLAR_PACKAGES: Debian packages to add. A box stays as it is if it has all packages and was built from the
+# files that are in this folder now. A new one also has the packages of the box that it replaces.
 set -eu
 umask 022
 here=$(cd "$(dirname "$0")" && pwd)
@@ -11,14 +11,22 @@ suite=bookworm
 
 fail() { echo "$0: $1" >&2; exit 1; }
 
-packages_in() { # BOX_FILE
-    [ ! -e "$1" ] || tar --extract --to-stdout --occurrence=1 --file "$1" packages.txt 2>/dev/null || true
+file_in() { # BOX_FILE NAME
+    [ ! -e "$1" ] || tar --extract --to-stdout --occurrence=1 --file "$1" "$2" 2>/dev/null || true
+}
+
+recipe() { # a checksum of this folder
+    (cd "$here" && find . -type f -exec sha256sum {} + | LC_ALL=C sort | sha256sum)
+}
+
+is_current() { # BOX_FILE
+    [ -e "$1" ] && [ "$(packages_for "$1")" = "$(file_in "$1" packages.txt)" ] && [ "$(recipe)" = "$(file_in "$1" recipe.txt)" ]
 }
 
 packages_for() { # BOX_FILE; one a line
     {
         cat "$here/packages.txt" "$here/../packages.txt"
-        packages_in "$1"
+        file_in "$1" packages.txt
         echo "${STORMCELLAR_PACKAGES:-}" | tr -s ' ,' '\n'
     } | sed '/^$/d' | LC_ALL=C sort -u
 }
@@ -96,6 +104,7 @@ build() { # BOX_FILE
     rm -rf "$work"
     mkdir -p "$work/box"
     packages_for "$1" >"$work/box/packages.txt"
+    recipe >"$work/box/recipe.txt"
     trap 'rm -rf "$work"' EXIT
     trap 'exit 130' INT TERM
     echo "debootstrap: $suite from $mirror"
@@ -106,13 +115,13 @@ build() { # BOX_FILE
     cp "$here/Vagrantfile" "$here/metadata.json" "$work/box/"
     echo "disk image"
     make_image
-    tar --create --file "$work/done" --directory "$work/box" packages.txt metadata.json Vagrantfile vmlinuz initrd box.img
+    tar --create --file "$work/done" --directory "$work/box" packages.txt recipe.txt metadata.json Vagrantfile vmlinuz initrd box.img
     mv "$work/done" "$1"
     echo "$1 ($(du -h "$1" | cut -f 1))"
 }
 
 [ $# -ge 1 ] || fail "which file is the box to be? usage: build.sh BOX_FILE"
-[ ! -e "$1" ] || [ "$(packages_for "$1")" != "$(packages_in "$1")" ] || exit 0
+! is_current "$1" || exit 0
 check
 if [ "${2:-}" != inside ]; then
     mkdir -p "$(dirname "$1")"

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Protocol
 
-from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.cluster.base import ClusterError, DiagnosedError
 from stormcellar.harness.cluster.membership import spare_names
 from stormcellar.harness.netns import lab
 from stormcellar.harness.netns.layout import LabError
@@ -48,22 +48,37 @@ class OwnLab:
 
     def __init__(self, name: str = "netns") -> None:
         self.name = name
+        self.logs: Path | None = None
+        """The directory for the lab's log and the consoles of virtual machines."""
+        self.steps: Mapping[str, str] = {}
+        """What each virtual machine is doing while `hosts` runs."""
         self._lab = ""
         self._lifetime_pipe: lab.Pipe | None = None
 
     def hosts(self, nodes: Sequence[str], spares: int) -> tuple[Host, ...]:
         pipe = lab.Pipe(*os.pipe())
         count = len(nodes) + spares
+        machines = self.name == VAGRANT
         try:
             lab.sweep(RUN_LABS)
             self._lab = f"{RUN_LABS}{secrets.token_hex(4)}"
-            made = lab.up(self._lab, count, lifetime_pipe=pipe, machines=self.name == VAGRANT).hosts
+            made = lab.up(
+                self._lab,
+                count,
+                lifetime_pipe=pipe,
+                machines=machines,
+                logs=self.logs,
+                on_progress=self._note,
+            ).hosts
         except LabError as error:
             pipe.close()
-            raise ClusterError(str(error)) from None
+            raise (DiagnosedError if machines else ClusterError)(str(error)) from None
         self._lifetime_pipe = pipe
         names = (*nodes, *spare_names(nodes, spares))
         return tuple([replace(host, name=name) for name, host in zip(names, made, strict=True)])
+
+    def _note(self, steps: Mapping[str, str]) -> None:
+        self.steps = steps
 
     def leave(self) -> None:
         try:

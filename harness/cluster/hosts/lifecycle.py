@@ -16,7 +16,7 @@ from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.base import ClusterError, NotSent, Session, listed
 from stormcellar.harness.cluster.hosts.addresses import Choice, choices, interfaces
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient, limited
-from stormcellar.harness.cluster.hosts.host_providers import HostProvider
+from stormcellar.harness.cluster.hosts.host_providers import HostProvider, OwnLab
 from stormcellar.harness.cluster.hosts.hosted_nodes import knock
 from stormcellar.harness.cluster.hosts.processes import Processes
 from stormcellar.harness.cluster.real_nodes import Background
@@ -79,6 +79,8 @@ class Lifecycle(Processes):
         self._is_traced = False
         self._failure = ""
         """The reason why the setup failed."""
+        self._step = ""
+        """What the setup is doing on all hosts, once it has them."""
         self._watching = Background()
         super().__init__()
 
@@ -87,11 +89,18 @@ class Lifecycle(Processes):
 
     async def setup(self, run_dir: Path) -> None:
         self._logs = run_dir / "nodes"
+        if isinstance(self._provider, OwnLab):
+            self._provider.logs = run_dir / "lab"
         try:
             await self._set_up()
         except ClusterError as error:
             self._failure = str(error)
             raise
+
+    def steps(self) -> Mapping[str, str]:
+        if not self._step and isinstance(self._provider, OwnLab):
+            return self._provider.steps
+        return dict.fromkeys(self._hosts, self._step)
 
     async def connect(self, node: str) -> Session | Caller:
         (wanted,) = self.named([node])
@@ -133,6 +142,7 @@ class Lifecycle(Processes):
             self._provider.hosts, self.nodes, self._spare_count, abandon_on_cancel=True
         )
         self._hosts = {host.name: host for host in hosts}
+        self._step = "being examined"
         all_nodes = tuple(self._hosts)
         self.spares = all_nodes[len(self.nodes) :]
         self._states = dict.fromkeys(all_nodes, "down")
@@ -143,13 +153,16 @@ class Lifecycle(Processes):
         if self._preflight is not None:
             await self._preflight(self._connections)
         await for_each(all_nodes, lambda node: self._connections[node].connect())
+        self._step = "starting the fault agent"
         await for_each(all_nodes, self._start_agent)
         self.shared_kernel = sharing_a_kernel({node: agent.hello.boot for node, agent in self.agents.items()})
         await self._make_sites()
         sites = tuple(self.sites.values())
+        self._step = f"setting up {self.system.name}"
         await self.prepare()
         await for_each(all_nodes, lambda node: self._set_up_system(node, sites))
         self._watching.start(self.watch)
+        self._step = f"starting {self.system.name}"
         await self.bring_up(self.nodes, FIRST_START_LIMIT_S)
         if waiting := await self.until_serving(self.nodes, FIRST_START_LIMIT_S):
             system = self.system

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -27,29 +29,26 @@ set -eu
 [ "$1" = --inside ]
 shift
 mount -t tmpfs tmpfs /run
-export VAGRANT_HOME=/run/vagrant
+export VAGRANT_HOME=/run/vagrant STORMCELLAR_KNOWN_HOSTS=/run/known_hosts
 mkdir /run/sshd /run/vagrant
 ip link set lo up
-SERVER=
 """
 MACHINES = """
 ssh-keygen -q -t ed25519 -N '' -f /run/host_key
 ssh-keygen -q -t ed25519 -N '' -f "$VAGRANT_HOME/insecure_private_key"
-for number in $(seq "$STORMCELLAR_NODES"); do ip address add "192.168.60.$((100 + number))/32" dev lo; done
-$SERVER "$(command -v sshd)" -f /dev/null -h /run/host_key -o UsePAM=no -o StrictModes=no -o PidFile=none \\
-    -o AuthorizedKeysFile="$VAGRANT_HOME/insecure_private_key.pub" &
+for number in $(seq "$STORMCELLAR_NODES"); do
+    ip address add "192.168.60.$((100 + number))/32" dev lo
+    echo "192.168.60.$((100 + number)) $(cat /run/host_key.pub)" >>/run/known_hosts
+done
+"$(command -v sshd)" -f /dev/null -h /run/host_key -o UsePAM=no -o StrictModes=no -o PidFile=none \\
+    -o AuthorizedKeysFile="$VAGRANT_HOME/insecure_private_key.pub"
+until ssh-keyscan -t ed25519 192.168.60.101 2>/dev/null | grep -q .; do sleep 0.05; done
 exec "$@"
 """
 
-SLOW_SERVER = """
-import socket, subprocess, sys, time
-with socket.create_server(("", 22)) as server:
-    while True:
-        connection, _ = server.accept()
-        time.sleep(1.2)
-        subprocess.Popen([*sys.argv[1:], "-i"], stdin=connection, stdout=connection)
-        connection.close()
-"""
+REPORT = """echo '{"steps": {"n1": "booting"}, "failure": "%s"}' >"$STORMCELLAR_LOGS/progress.json"\n"""
+FAILURE = "n1 failed while booting: no progress for 180 s"
+FAILING = REPORT % FAILURE + 'echo panic >"$STORMCELLAR_LOGS/n1.console.log"; echo details >&2; exit 2'
 
 
 @pytest.fixture
@@ -94,17 +93,36 @@ def test_lab_of_machines_by_command(
 
 
 @pytest.mark.parametrize("mark", [pytest.param(None, marks=real)])
-def test_machine_that_greets_slowly(
-    lab_script: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, mark: None
+def test_failed_run_keeps_logs(
+    lab_script: Callable[[str], Path],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capfd: pytest.CaptureFixture[str],
+    mark: None,
 ) -> None:
-    (tmp_path / "server.py").write_text(SLOW_SERVER)
-    lab_script(f"SERVER='{sys.executable} {tmp_path}/server.py'\n{MACHINES}")
-    monkeypatch.setattr(lab, "MACHINES_READY_LIMIT_S", 20.0)
-    name = f"test-machines-{os.getpid()}"
-    try:
-        assert [host.name for host in lab.up(name, 1, machines=True).hosts] == ["n1"]
-    finally:
-        lab.down(name)
+    lab_script(FAILING)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(
+        "stormcellar.harness.runner.run.describe_shortages", lambda *_: "processors were busy"
+    )
+    assert cli.main(["run", "--cluster", "vagrant", "--json"]) == 255
+    (failure,) = json.loads(capfd.readouterr().out)["failures"]
+    logs = Path(failure.rpartition(" are in ")[2])
+    assert FAILURE in failure
+    assert logs.resolve() == (tmp_path / "runs/latest/lab").resolve()
+    assert [(logs / name).read_text() for name in ("lab.log", "n1.console.log")] == ["details\n", "panic\n"]
+
+
+@pytest.mark.parametrize("mark", [pytest.param(None, marks=real)])
+def test_failed_lab_keeps_logs(
+    lab_script: Callable[[str], Path], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mark: None
+) -> None:
+    lab_script(FAILING)
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    with pytest.raises(LabError, match=FAILURE) as raised:
+        lab.up("blue", 1, tmp_path / "runtime", machines=True)
+    assert Path(str(raised.value).rpartition(" are in ")[2], "n1.console.log").read_text() == "panic\n"
+    assert not (tmp_path / "runtime").exists()
 
 
 @pytest.mark.parametrize("mark", [pytest.param(None, marks=real)])
@@ -118,12 +136,12 @@ def test_lab_for_run_reports_failure(lab_script: Callable[[str], Path], mark: No
 
 @pytest.mark.parametrize("mark", [pytest.param(None, marks=real)])
 def test_leave_while_machines_start(lab_script: Callable[[str], Path], tmp_path: Path, mark: None) -> None:
-    started = tmp_path / "started"
-    lab_script(f"touch {started}; sleep 600")
+    lab_script(REPORT % "" + "sleep 600")
     provider = OwnLab("vagrant")
+    provider.logs = tmp_path / "logs"
     with ThreadPoolExecutor(1) as thread:
         hosts = thread.submit(provider.hosts, ("n1",), 0)
-        eventually(started.exists)
+        eventually(lambda: provider.steps == {"n1": "booting"})
         provider.leave()
         with pytest.raises(ClusterError, match="cannot be set up"):
             hosts.result(timeout=30)

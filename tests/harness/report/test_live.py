@@ -311,3 +311,12 @@ def test_anomaly_is_printed_during_run(tmp_path):
             process = live._follower._process
         assert process.returncode is not None
     assert "  anomaly: key k: process 2 read 1" in console.file.getvalue()
+
+
+def test_steps_of_starting_hosts():
+    live = Live(plain(), Plan())
+    live.phase("starting nodes")
+    live.starting({"n1": "booting", "n2": "ready", "n3": "booting"})
+    assert live.line().endswith(" s; n1, n3: booting; n2: ready")
+    live.phase("running")
+    assert list(live.rows()) == []
