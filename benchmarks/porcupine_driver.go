@@ -43,6 +43,9 @@ var readers = map[string]func(string) event{
 		if err := json.Unmarshal([]byte(line), &op); err != nil {
 			log.Fatal(err)
 		}
+		if op.Type == "" {
+			op.Type = "invoke"
+		}
 		if value := string(op.Value); value != "" && value != "null" {
 			return event{string(op.Process), op.Type, op.F, "", value}
 		}

@@ -11,11 +11,12 @@ import gc
 import os
 import signal
 import sys
+from collections.abc import Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.support import tiers
+from tests.support import process_guard, tiers
 from tests.support.requirements import missing
 from tests.support.seeds import examples
 from tests.support.tiers import Tier
@@ -51,6 +52,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(process_guard)
     tiers.current = Tier(config.getoption("tier"))
     is_fresh = tiers.current is Tier.NIGHTLY
     settings.register_profile(
@@ -76,6 +78,19 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             item.add_marker(pytest.mark.skip(reason="; ".join(filter(None, reasons))))
     config.hook.pytest_deselected(items=[item for item in items if item not in kept])
     items[:] = [item for item in items if item in kept]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _forget_temporary_modules(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Many tests write a module such as `shop.py` and import it. A later test file with a module of the same
+    name would get the earlier one, depending on which worker runs it."""
+    path, known = sys.path[:], set(sys.modules)
+    yield
+    sys.path[:] = path
+    temporary = str(tmp_path_factory.getbasetemp())
+    for name in set(sys.modules) - known:
+        if str(getattr(sys.modules[name], "__file__", "")).startswith(temporary):
+            del sys.modules[name]
 
 
 def pytest_collection_finish() -> None:

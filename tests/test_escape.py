@@ -22,6 +22,7 @@ from stormcellar.escape import (
 from stormcellar.json_text import json_text, listed
 from stormcellar.terminal import Console, Text, joined
 from tests.support.odd_texts import ODD_TEXTS, ORDINARY_TEXTS, demand_text_only
+from tests.support.seeds import examples
 
 texts = (
     st.sampled_from(ODD_TEXTS) | st.text(st.characters()) | st.lists(st.sampled_from(ODD_TEXTS)).map("".join)
@@ -77,7 +78,7 @@ def test_markdown_has_no_effect(text: str) -> None:
     assert {token.type for token in block.children or ()} <= {"text", "text_special"}
 
 
-@settings(max_examples=30)
+@settings(max_examples=examples(30))
 @given(texts)
 def test_terminal_shows_only_text(text: str) -> None:
     console = Console(width=60, force_terminal=False)

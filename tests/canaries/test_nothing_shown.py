@@ -90,6 +90,7 @@ def part(verdict: Verdict, checker: str) -> Verdict:
     return next(part for part in verdict.parts if part.checker == checker)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 def test_run_with_ineffective_fault_is_vacuous(fault: str, tmp_path: Path) -> None:
     plan = replace(PLAN, faults=(fault,))
@@ -99,6 +100,7 @@ def test_run_with_ineffective_fault_is_vacuous(fault: str, tmp_path: Path) -> No
     assert part(untouched, "faults").parts[0].details["bit"] == 0
 
 
+@pytest.mark.slow
 def test_one_ineffective_fault_makes_run_vacuous(tmp_path: Path) -> None:
     class HalfTouched(SimCluster):
         kill = Untouched.kill

@@ -14,6 +14,7 @@ from stormcellar.checkers.carts import CartChecker, analyze_carts, out_of_order
 from stormcellar.checkers.formats import encode_line, read_history
 from stormcellar.checkers.history import HistoryError, Op, Operation, Type, pair
 from stormcellar.checkers.verdict import Status, Verdict
+from tests.support.seeds import examples
 
 S = 1_000_000_000
 Event = tuple[int, Type, str, Any]
@@ -241,7 +242,7 @@ def histories(draw: st.DrawFn) -> list[Op]:
     return history(events, copies(a=items))
 
 
-@settings(deadline=None, max_examples=200)
+@settings(deadline=None, max_examples=examples(200))
 @given(histories())
 def test_stale_reads_against_oracle(events: list[Op]) -> None:
     found = analyze_carts(events)
@@ -305,7 +306,7 @@ def changes(draw: st.DrawFn) -> list[Op]:
     return history(events, [(99, "invoke", "copies", None), (99, "ok", "copies", {"a": held})])
 
 
-@settings(deadline=None, max_examples=400)
+@settings(deadline=None, max_examples=examples(400))
 @given(changes())
 def test_lost_and_returned_items_against_oracle(events: list[Op]) -> None:
     found = analyze_carts(events)

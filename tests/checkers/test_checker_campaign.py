@@ -12,6 +12,7 @@ OF_ETCD = {Etcd.name, EtcdWithOthers.name}
 """Compared with a simulated store in test_revisions.py."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", [0, 1_250])
 def test_campaign_over_every_model(first: int) -> None:
     seen, surprises = compare(first, 1_250)
@@ -20,6 +21,7 @@ def test_campaign_over_every_model(first: int) -> None:
     assert surprises == []
 
 
+@pytest.mark.slow
 def test_campaign_finds_wrong_model(monkeypatch: pytest.MonkeyPatch) -> None:
     def step(self: Counter, state: State, f: str, value: Value) -> State | Illegal:
         return state + 1 if f == "add" else right(self, state, f, value)

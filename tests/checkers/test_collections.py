@@ -37,6 +37,7 @@ from stormcellar.checkers.verdict import Status
 from tests.support.histories import can_be_linearized
 from tests.support.linearization import verify
 from tests.support.objects import recorded
+from tests.support.seeds import examples
 
 CASES: list[tuple[FastPath, Model, str]] = [
     (fifo_queue, FifoQueue(), "enqueue dequeue"),
@@ -53,7 +54,7 @@ EXAMPLES = 150
 
 @pytest.mark.parametrize(("path", "model", "fs"), CASES, ids=IDS)
 def test_fast_paths_agree_with_brute_force(path: FastPath, model: Model, fs: str) -> None:
-    @settings(max_examples=EXAMPLES, deadline=None)
+    @settings(max_examples=examples(EXAMPLES), deadline=None)
     @given(st.randoms(use_true_random=True), st.integers(1, 7), st.integers(1, 5))
     def check(rng: Random, size: int, clients: int) -> None:
         crashes, lies = rng.choice([(0, 0.3), (0.2, 0.1), (0.4, 0.2)])
@@ -69,7 +70,7 @@ def test_fast_paths_agree_with_brute_force(path: FastPath, model: Model, fs: str
 def test_fast_paths_agree_on_prefixes(path: FastPath, model: Model, fs: str) -> None:
     """In a prefix, calls may be open although their answer is known."""
 
-    @settings(max_examples=EXAMPLES, deadline=None)
+    @settings(max_examples=examples(EXAMPLES), deadline=None)
     @given(st.randoms(use_true_random=True), st.integers(2, 7), st.data())
     def check(rng: Random, size: int, data: st.DataObject) -> None:
         crashes = rng.choice([0, 0.2])
@@ -142,7 +143,7 @@ def test_checker_uses_fast_paths(name: str) -> None:
 # Crashed removals of an unordered queue --------------------------------------------------------------
 
 
-@settings(max_examples=2 * EXAMPLES, deadline=None)
+@settings(max_examples=examples(2 * EXAMPLES), deadline=None)
 @given(st.randoms(use_true_random=True), st.integers(1, 7))
 def test_crashed_dequeue_takes_any_value(rng: Random, size: int) -> None:
     model = UnorderedQueue()

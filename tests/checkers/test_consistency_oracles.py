@@ -26,25 +26,26 @@ from tests.support.consistency import (
     small,
     smallest_k,
 )
+from tests.support.seeds import examples
 
 EXAMPLES = 200
 
 
-@settings(max_examples=EXAMPLES, deadline=None)
+@settings(max_examples=examples(EXAMPLES), deadline=None)
 @given(small())
 def test_sequential_consistency_against_oracle(history: list[Op]) -> None:
     said = Sequential().check(history).status
     assert said is right(is_sequential(history), bool(PossibleReadsFrom(history).certain.reads))
 
 
-@settings(max_examples=EXAMPLES, deadline=None)
+@settings(max_examples=examples(EXAMPLES), deadline=None)
 @given(small())
 def test_ordered_writes_against_oracle(history: list[Op]) -> None:
     said = Sequential(ordered=True).check(history).status
     assert said is right(reads_a_log(history), bool(PossibleReadsFrom(history).certain.reads))
 
 
-@settings(max_examples=EXAMPLES, deadline=None)
+@settings(max_examples=examples(EXAMPLES), deadline=None)
 @given(small(size=5))
 def test_causal_consistency_against_oracle(history: list[Op]) -> None:
     parts = {part.checker: part.status for part in Causal().check(history).parts}
@@ -55,7 +56,7 @@ def test_causal_consistency_against_oracle(history: list[Op]) -> None:
         assert status is right(is_causal(history, kind), bool(PossibleReadsFrom(history).certain.reads)), kind
 
 
-@settings(max_examples=EXAMPLES, deadline=None)
+@settings(max_examples=examples(EXAMPLES), deadline=None)
 @given(small())
 def test_session_guarantees_against_oracle(history: list[Op]) -> None:
     verdict = Sessions().check(history)
@@ -69,7 +70,7 @@ def test_session_guarantees_against_oracle(history: list[Op]) -> None:
             assert parts[NAMES[rule]] is right(sessions_hold(history, rules), bool(obliged[rule])), rule
 
 
-@settings(max_examples=EXAMPLES, deadline=None)
+@settings(max_examples=examples(EXAMPLES), deadline=None)
 @given(small(size=5, deletes=True))
 def test_ambiguous_reads_against_oracle(history: list[Op]) -> None:
     ways = list(renamings(history))
@@ -84,7 +85,7 @@ def test_ambiguous_reads_against_oracle(history: list[Op]) -> None:
         assert said is (Status.VALID if holds else Status.INVALID) or (holds and said is Status.VACUOUS), name
 
 
-@settings(max_examples=EXAMPLES, deadline=None)
+@settings(max_examples=examples(EXAMPLES), deadline=None)
 @given(small(size=5, keys="x", cas=False, deletes=True))
 def test_staleness_of_ambiguous_reads(history: list[Op]) -> None:
     assume(not PossibleReadsFrom(history).certain.thin_air)
@@ -96,7 +97,7 @@ def test_staleness_of_ambiguous_reads(history: list[Op]) -> None:
     assert best > 2 or low == high
 
 
-@settings(max_examples=EXAMPLES, deadline=None)
+@settings(max_examples=examples(EXAMPLES), deadline=None)
 @given(small(keys="x", cas=False))
 def test_staleness_against_oracle(history: list[Op]) -> None:
     assume(not PossibleReadsFrom(history).certain.thin_air)
@@ -116,7 +117,7 @@ def test_staleness_against_oracle(history: list[Op]) -> None:
     assert smallest_k(history, places) == 1
 
 
-@settings(max_examples=EXAMPLES, deadline=None)
+@settings(max_examples=examples(EXAMPLES), deadline=None)
 @given(small())
 def test_ladder_agrees_with_each_level(history: list[Op]) -> None:
     assume(PossibleReadsFrom(history).certain.reads)

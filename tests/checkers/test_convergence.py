@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.convergence import Convergence
 from stormcellar.checkers.history import HistoryError, Op, Type
 from stormcellar.checkers.verdict import Status, Verdict
+from tests.support.seeds import examples
 
 S = 1_000_000_000
 
@@ -201,7 +202,7 @@ def all_orders_say(events: list[Op]) -> bool:
     return False
 
 
-@settings(max_examples=300)
+@settings(max_examples=examples(300))
 @given(some_writes())
 def test_convergence_against_all_orders(events: list[Op]) -> None:
     status = Convergence(True).check(events).status

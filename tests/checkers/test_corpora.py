@@ -31,11 +31,13 @@ def public() -> list[str]:
     return [row.split("\t")[0] for row in names.read_text().splitlines()[1:]] if names.exists() else []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", public())
 def test_files_of_other_tools_are_read(file: str) -> None:
     assert read_history(Path(str(CORPORA), "public", file))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("file", "model", "expected"), listed())
 def test_verdicts_of_recorded_histories(file: str, model: str, expected: str) -> None:
     path = Path(str(CORPORA), file)

@@ -14,6 +14,7 @@ from stormcellar.checkers.history import HistoryError, Op, pair
 from stormcellar.checkers.monotonic import Monotonic
 from stormcellar.checkers.verdict import Status
 from tests.support.containers import at_last, events, recorded, small
+from tests.support.seeds import examples
 
 
 def correct(seed: int, down: bool = True, size: int = 60) -> list[Op]:
@@ -187,7 +188,7 @@ def any_answer(f: str) -> Any:
 AMOUNTS = st.sampled_from([("add", 1), ("add", 2), ("add", -1), ("read", None), ("read", None)])
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(small(AMOUNTS, any_answer))
 def test_counter_bounds_against_all_sums(history: list[Op]) -> None:
     operations = pair(history)
@@ -242,7 +243,7 @@ def test_increment_result_seen_before() -> None:
     assert Monotonic().check(by_three).details["worst"][0]["by"] == 1
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(150), deadline=None)
 @given(small(st.sampled_from([("read", None), ("increment", None)]), lambda f: st.integers(0, 4)))
 def test_monotonic_against_all_pairs(history: list[Op]) -> None:
     looks = [op for op in pair(history) if op.outcome == "ok"]

@@ -33,6 +33,7 @@ from stormcellar.checkers.models import ILLEGAL, MODELS, CasRegister, Kv, Model,
 from stormcellar.checkers.verdict import Status, Verdict
 from tests.support.histories import can_be_linearized, histories, history
 from tests.support.registers import Store, recorded
+from tests.support.seeds import examples
 
 STALE = "0(w1 0)w1 1(w2 2(r 1)w2 2)r2 3(w5 3?w5 4(c12 4)c12"
 EVIL = (
@@ -245,6 +246,7 @@ def test_linearization_by_key() -> None:
     assert len(elements(svg(verdict, events), "op")) == len(starts)
 
 
+@pytest.mark.slow
 def test_long_linearization_is_cut() -> None:
     events = recorded(Store(Random(3)), 900, 10, 1)
     verdict = Linearizable(CasRegister(), witness=True).check(events)
@@ -352,6 +354,7 @@ print(html(verdict, "x"), svg(verdict))
 """
 
 
+@pytest.mark.real
 def test_pictures_are_deterministic() -> None:
     outputs = [
         subprocess.run(
@@ -420,7 +423,7 @@ def longest(calls: Sequence[Call], model: Model, number: int) -> tuple[int, int]
     return fits, refuses
 
 
-@settings(deadline=None, max_examples=150)
+@settings(deadline=None, max_examples=examples(150))
 @given(histories(ASKED, [None, 1, 2], size=5))
 def test_partial_orders_are_legal_and_longest(events: list[Op]) -> None:
     model = CasRegister()
@@ -479,7 +482,7 @@ def test_difference_of_long_values() -> None:
 # Places -----------------------------------------------------------------------------------------------
 
 
-@settings(deadline=None, max_examples=150)
+@settings(deadline=None, max_examples=examples(150))
 @given(histories(ASKED, [None, 1, 2], size=6), st.booleans())
 def test_layout_without_overlaps(events: list[Op], timed: bool) -> None:
     if not timed:

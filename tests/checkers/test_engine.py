@@ -22,6 +22,7 @@ from stormcellar.checkers.models import FailedCas, Kv, Model, Register
 from tests.checkers.test_search import CASES, IDS, seen_by
 from tests.support.histories import can_be_linearized, histories, history
 from tests.support.linearization import verify
+from tests.support.seeds import examples
 
 EXAMPLES = 150
 WRITES = ([("read", None), ("write", 1), ("write", 2), ("write", 2)], [None, 1, 2])
@@ -42,7 +43,7 @@ def small_slices(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize(("model", "failed_cas", "alphabet"), ALL, ids=ALL_IDS)
 def test_witness_is_linearization(model: Model, failed_cas: FailedCas, alphabet: Any) -> None:
-    @settings(max_examples=EXAMPLES, deadline=None)
+    @settings(max_examples=examples(EXAMPLES), deadline=None)
     @given(histories(*alphabet, size=8))
     def check(events: list[Op]) -> None:
         calls = seen_by(model, failed_cas, events)
@@ -57,7 +58,7 @@ def test_witness_is_linearization(model: Model, failed_cas: FailedCas, alphabet:
 def test_sweep_agrees_with_brute_force(
     model: Model, failed_cas: FailedCas, alphabet: Any, small_slices: None
 ) -> None:
-    @settings(max_examples=EXAMPLES, deadline=None)
+    @settings(max_examples=examples(EXAMPLES), deadline=None)
     @given(histories(*alphabet, size=7))
     def check(events: list[Op]) -> None:
         calls = seen_by(model, failed_cas, events)
@@ -75,7 +76,7 @@ def test_sweep_agrees_with_brute_force(
     check()
 
 
-@settings(max_examples=3 * EXAMPLES, deadline=None)
+@settings(max_examples=examples(3 * EXAMPLES), deadline=None)
 @given(histories(*APPENDS, size=8))
 def test_lookahead_is_sound(events: list[Op]) -> None:
     calls = calls_of(pair(events), Kv(), "observe")
@@ -84,7 +85,7 @@ def test_lookahead_is_sound(events: list[Op]) -> None:
     assert plain.run(100_000) is looking.run(100_000)
 
 
-@settings(max_examples=2 * EXAMPLES, deadline=None)
+@settings(max_examples=examples(2 * EXAMPLES), deadline=None)
 @given(histories(*WRITES, size=8), st.integers(0, 8))
 def test_search_continues_sweep(events: list[Op], until: int) -> None:
     calls = calls_of(pair(events), Register(), "ignore")

@@ -80,6 +80,7 @@ def recorded(store: Replicated, fails_over: bool) -> list[Op]:
     return events
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reads_copies", "fails_over"), [(False, True), (True, False)])
 def test_reason_agrees_with_failover(reads_copies: bool, fails_over: bool) -> None:
     found = Counter[str]()

@@ -163,5 +163,6 @@ def fuzz(path: Path, seed: int, count: int) -> int:
     return read
 
 
+@pytest.mark.slow
 def test_damaged_files_never_crash(tmp_path: Path) -> None:
     assert 100 < fuzz(tmp_path / "h", 1, 1500) < 1400

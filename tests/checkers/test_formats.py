@@ -242,6 +242,7 @@ def test_missing_file(tmp_path: Path) -> None:
 MIB = 1 << 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("begin", "repeated"),
     [
@@ -267,6 +268,7 @@ def test_large_garbage_fails_early(tmp_path: Path, begin: str, repeated: str) ->
     assert time.process_time() - began < 10
 
 
+@pytest.mark.real
 def test_endless_operation_in_bounded_memory(tmp_path: Path) -> None:
     path = garbage(tmp_path, "[{:value [", "1 ")
     program = (
@@ -564,6 +566,7 @@ def test_jepsens_binary_names_the_edn_file(tmp_path: Path) -> None:
         read_history(tmp_path / "test.jepsen")
 
 
+@pytest.mark.slow
 def test_endless_packed_history(tmp_path: Path) -> None:
     pair = GOOD_JSON + '{"process":0,"type":"ok","f":"read"}\n'
     (tmp_path / "h.gz").write_bytes(gzip.compress(pair.encode() * 300_000))
@@ -573,6 +576,7 @@ def test_endless_packed_history(tmp_path: Path) -> None:
     assert time.process_time() - began < 5
 
 
+@pytest.mark.real
 def test_standard_input() -> None:
     program = "from stormcellar.checkers.formats import read_history; print(len(read_history('-')))"
     done = subprocess.run(

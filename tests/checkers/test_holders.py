@@ -71,6 +71,7 @@ def recorded(lock: LeasedLock, seed: int, clients: int = 4, steps: int = 120) ->
     return events
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("checker", [Locks(), Linearizable(Mutex())], ids=["owners", "mutex"])
 def test_two_holders_are_true(checker: Locks | Linearizable) -> None:
     found = 0

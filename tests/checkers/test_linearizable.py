@@ -312,6 +312,7 @@ def test_time_budget_used_up() -> None:
     assert verdict.details["undecided"][0]["reason"] == "the budget of 5 s is used up"
 
 
+@pytest.mark.slow
 def test_beginning_of_undecided_history_is_fine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(linearizable, "try_fast_paths", lambda *_: None)
     undecided = 0

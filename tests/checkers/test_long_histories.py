@@ -52,6 +52,7 @@ def test_linearization_of_long_history(make: Callable[[], list[Op]], model: Mode
         assert verify([by_start[start] for start in starts], mine, model) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_stale_read_among_few_values(seed: int) -> None:
     events = with_stale_read(few_values(seed))
@@ -84,6 +85,7 @@ def test_wrong_read_of_counter() -> None:
     assert len(verdict.details["operations"]) == 1
 
 
+@pytest.mark.slow
 def test_exchanged_appends() -> None:
     events = appends(4, 20, 800, 1, True)
     assert Linearizable(Kv()).check(appends(4, 20, 800, 1, False)).status is Status.VALID

@@ -14,6 +14,7 @@ from stormcellar.checkers.history import HistoryError, Op, Type
 from stormcellar.checkers.lost_updates import LostUpdates
 from stormcellar.checkers.verdict import Status, Verdict
 from tests.support.registers import Store, recorded
+from tests.support.seeds import examples
 
 Call = tuple[str, Any, Type]
 
@@ -167,7 +168,7 @@ def each_has_a_version(calls: list[Call]) -> bool:
     return any(len(set(chosen)) == len(updates) for chosen in product(*choices))
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(300), deadline=None)
 @given(some_updates())
 def test_lost_updates_against_all_origins(calls: list[Call]) -> None:
     assert (judged(*calls).status is not Status.INVALID) == each_has_a_version(calls)

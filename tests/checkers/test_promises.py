@@ -13,6 +13,7 @@ from stormcellar.checkers.history import Op, pair
 from stormcellar.checkers.promises import Promises, in_sessions
 from stormcellar.checkers.verdict import Status
 from tests.support.consistency import is_linearizable, reads_a_log, small
+from tests.support.seeds import examples
 
 ETCD = {"linearizable": "linearizable", "serializable": "sequential"}
 
@@ -48,7 +49,7 @@ def with_reads_of(history: list[Op], levels: tuple[str, ...], by_node: bool) -> 
     return [kept[at] for at in sorted(kept)]
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(mixed())
 def test_mixed_levels_against_oracle(history: list[Op]) -> None:
     verdict = Promises(ETCD, seconds=None).check(history)

@@ -17,6 +17,7 @@ from stormcellar.checkers.queues import TotalQueue
 from stormcellar.checkers.unique_ids import UniqueIds
 from stormcellar.checkers.verdict import Status
 from tests.support.containers import at_last, events, recorded, small
+from tests.support.seeds import examples
 
 
 def correct(seed: int, faulty: float = 0.2) -> list[Op]:
@@ -162,7 +163,7 @@ def any_answer(f: str) -> Any:
 ASKS = st.sampled_from([("enqueue", "unique"), ("enqueue", "unique"), ("dequeue", None), ("dequeue", None)])
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(small(ASKS, any_answer, size=8))
 def test_lost_values_against_all_matchings(history: list[Op]) -> None:
     operations = pair(history)
@@ -191,7 +192,7 @@ def test_lost_values_against_all_matchings(history: list[Op]) -> None:
     assert (verdict.status is not Status.INVALID) == right
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(small(ASKS, any_answer, size=8))
 def test_invalid_queue_is_not_linearizable(history: list[Op]) -> None:
     if TotalQueue().check(history).status is Status.INVALID:

@@ -17,6 +17,7 @@ from stormcellar.checkers.linear.search import Search, SearchResult
 from stormcellar.checkers.linear.sweep import Sweep
 from stormcellar.checkers.models import CasRegister, FailedCas, Kv, Model, Mutex, Register
 from tests.support.histories import can_be_linearized, histories, history
+from tests.support.seeds import examples
 
 REGISTER = ([("read", None), ("read", None), ("write", 1), ("write", 2), ("write", 3)], [None, 1, 2, 3])
 CAS = (
@@ -62,7 +63,7 @@ def seen_by(model: Model, failed_cas: FailedCas, events: list[Op]) -> list[Call]
 
 @pytest.mark.parametrize(("model", "failed_cas", "alphabet"), CASES, ids=IDS)
 def test_search_agrees_with_brute_force(model: Model, failed_cas: FailedCas, alphabet: Any) -> None:
-    @settings(max_examples=EXAMPLES, deadline=None)
+    @settings(max_examples=examples(EXAMPLES), deadline=None)
     @given(histories(*alphabet))
     def check(events: list[Op]) -> None:
         calls = seen_by(model, failed_cas, events)
@@ -81,7 +82,7 @@ def test_core_is_minimal(
 ) -> None:
     monkeypatch.setattr(minimize, "LONG", 3)
 
-    @settings(max_examples=EXAMPLES, deadline=None)
+    @settings(max_examples=examples(EXAMPLES), deadline=None)
     @given(histories(*alphabet, size=7))
     def check(events: list[Op]) -> None:
         calls = seen_by(model, failed_cas, events)
@@ -100,7 +101,7 @@ def test_core_is_minimal(
 
 @pytest.mark.parametrize(("model", "failed_cas", "alphabet"), CASES, ids=IDS)
 def test_reductions_keep_linearizability(model: Model, failed_cas: FailedCas, alphabet: Any) -> None:
-    @settings(max_examples=EXAMPLES, deadline=None)
+    @settings(max_examples=examples(EXAMPLES), deadline=None)
     @given(histories(*alphabet), st.data())
     def check(events: list[Op], data: st.DataObject) -> None:
         calls = seen_by(model, failed_cas, events)

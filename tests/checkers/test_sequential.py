@@ -69,6 +69,7 @@ def test_search_counterexample_is_minimal() -> None:
     assert len(missed) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_lagging_copies_of_one_log(seed: int) -> None:
     events = recorded(Random(seed), "sequential", 2_000, 8, 10, 0.02)

@@ -13,6 +13,7 @@ from stormcellar.checkers.set_full import SetFull
 from stormcellar.checkers.sets import SetAtEnd
 from stormcellar.checkers.verdict import Status
 from tests.support.containers import at_last, events, recorded, small
+from tests.support.seeds import examples
 
 
 def correct(seed: int, size: int = 60) -> list[Op]:
@@ -236,7 +237,7 @@ def _after(lacks: list[Operation], position: int | None) -> list[Operation]:
     return [look for look in lacks if position is not None and look.start > position]
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(small(ASKS, answers), st.sampled_from(["eventual", "acknowledged", "linearizable"]))
 def test_set_full_against_its_definitions(history: list[Op], demand: Any) -> None:
     verdict = SetFull(demand).check(history)
@@ -245,7 +246,7 @@ def test_set_full_against_its_definitions(history: list[Op], demand: Any) -> Non
     assert {name: verdict.details[name] for name in right} == right
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(150), deadline=None)
 @given(small(ASKS, answers))
 def test_linearizable_demand_against_all_moments(history: list[Op]) -> None:
     """An element is present from one moment on, between the start and the end of its add."""

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import HistoryError, Op
 from stormcellar.checkers.sessions import SiblingSessions
 from stormcellar.checkers.verdict import Status, Verdict
+from tests.support.seeds import examples
 
 
 def run(*calls: tuple[int, str, Any]) -> list[Op]:
@@ -118,7 +119,7 @@ def naive(found: list[tuple[int, str, Any]]) -> dict[str, bool]:
     return broken
 
 
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=examples(400), deadline=None)
 @given(calls())
 def test_sibling_sessions_against_oracle(found: list[tuple[int, str, Any]]) -> None:
     parts = {part.checker: part.status is Status.INVALID for part in judged(*found).parts}

@@ -18,6 +18,7 @@ from stormcellar.checkers.verdict import Status
 from tests.support.consistency import small, smallest_k
 from tests.support.histories import history
 from tests.support.replicas import recorded
+from tests.support.seeds import examples
 
 BEHIND = "0(w1 0)w1 0(w2 0)w2 0(w3 0)w3 0(w4 0)w4 1(r 1)r1"
 
@@ -117,7 +118,7 @@ def test_staleness_equals_simulated_lag(seed: int) -> None:
     assert 2 <= verdict.details["k"][0] <= verdict.details["k"][1] <= 12
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(300), deadline=None)
 @given(small(size=7, keys="x", cas=False), st.just(100_000))
 def test_limited_backtracking_against_all_orders(events: list[Op], steps: int) -> None:
     judged = PossibleReadsFrom(events).certain

@@ -16,6 +16,7 @@ from stormcellar.checkers.verdict import Status
 from tests.checkers.test_search import CASES, IDS
 from tests.support.histories import can_be_linearized, histories, history
 from tests.support.registers import Store, recorded
+from tests.support.seeds import examples
 
 
 def fed(events: list[Op], model: Model, failed_cas: FailedCas = "ignore") -> tuple[Stream, int | None]:
@@ -40,7 +41,7 @@ def first_impossible(events: list[Op], model: Model, failed_cas: FailedCas) -> i
 def test_stream_reports_first_invalid_event(
     model: Model, failed_cas: FailedCas, alphabet: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    @settings(max_examples=200, deadline=None)
+    @settings(max_examples=examples(200), deadline=None)
     @given(histories(*alphabet, size=8), st.integers(0, 3))
     def check(events: list[Op], window: int) -> None:
         monkeypatch.setattr(stream, "WINDOW", window)
@@ -52,6 +53,7 @@ def test_stream_reports_first_invalid_event(
     check()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [1, 20])
 def test_window_is_bounded(keys: int) -> None:
     events = recorded(Store(Random(1)), 4_000, 10, keys, crashes=0.0)

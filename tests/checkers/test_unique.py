@@ -21,6 +21,7 @@ from stormcellar.checkers.models import ILLEGAL, CasRegister, FailedCas, Kv, Mod
 from tests.support.histories import can_be_linearized, history
 from tests.support.linearization import verify
 from tests.support.registers import Defect, Store, recorded
+from tests.support.seeds import examples
 
 WRITES = ("read", "read", "write")
 CHANGES = ("read", "read", "write", "cas", "cas")
@@ -83,9 +84,10 @@ CASES: list[tuple[Model, FailedCas, Sequence[str]]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("model", "failed_cas", "fs"), CASES)
 def test_unique_path_agrees_with_brute_force(model: Model, failed_cas: FailedCas, fs: Sequence[str]) -> None:
-    @settings(max_examples=1_000, deadline=None)
+    @settings(max_examples=examples(1_000), deadline=None)
     @given(unique_histories(fs))
     def check(events: list[Op]) -> None:
         calls = seen(events, model, failed_cas)
@@ -275,6 +277,7 @@ def decides_like_every_order(events: list[Op], model: Model) -> None:
     assert blocked_of_path(decision, calls, model) == first
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("initial", [None, 0])
 def test_deletes_agree_with_brute_force(initial: int | None) -> None:
     rng = Random(7)
@@ -355,6 +358,7 @@ def test_kv_as_register_without_appends() -> None:
 # Scale --------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("defect", ["none", "stale reads"])
 def test_large_register_history(defect: Defect) -> None:
     model = CasRegister()
@@ -372,6 +376,7 @@ def test_large_register_history(defect: Defect) -> None:
         )
 
 
+@pytest.mark.slow
 def test_many_refused_cas() -> None:
     model = CasRegister()
     calls = seen(recorded(Store(Random(2)), 20_000, 10, 1, crashes=0.02), model, "observe")

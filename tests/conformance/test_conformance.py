@@ -21,6 +21,7 @@ def test_scenarios_in_simulator(scenario: Scenario, tmp_path: Path) -> None:
         play_simulated(sim(seed), [scenario], tmp_path)
 
 
+@pytest.mark.slow
 def test_scenarios_in_one_simulation(tmp_path: Path) -> None:
     play_simulated(sim(3), SIMULATED, tmp_path)
 

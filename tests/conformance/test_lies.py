@@ -64,6 +64,7 @@ def by_evidence(told: str) -> bool:
     return "no effect" in told or "but: error" in told
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "capability"),
     [(method, capability) for capability, methods in METHODS.items() for method in methods],

@@ -131,6 +131,7 @@ def test_verdict_as_html_and_svg(tmp_path: Path) -> None:
     assert "one history" in refused.stderr
 
 
+@pytest.mark.real
 def test_check_with_several_processes(tmp_path: Path) -> None:
     for name, content in (("a", VALID_EDN), ("b", STALE_LOG), ("c", STALE_JSONL), ("d", "garbage")):
         (tmp_path / name).write_text(content)

@@ -17,6 +17,7 @@ from tests.support.judged import judged
 LOSSY = SimOptions(core=PACE, spares=1, network=NetworkOptions(loss_fraction=0.01, duplicate_fraction=0.05))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_linearizable_during_membership_changes(seed: int, tmp_path: Path) -> None:
     plan = Plan(

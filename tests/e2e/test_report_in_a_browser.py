@@ -19,7 +19,7 @@ from tests.harness.report.html.test_page import HOSTILE, hostile_run, summary, w
 from tests.support.browser import Browser, program
 from tests.support.sample_run import EXPLANATION, WRONG, WRONG_HISTORY
 
-pytestmark = pytest.mark.skipif(program() is None, reason="needs chromium")
+pytestmark = [pytest.mark.real, pytest.mark.skipif(program() is None, reason="needs chromium")]
 
 DRAWN = "new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))"
 NODES = ("n1", "n2", "n3", "n4", "n5")

@@ -13,7 +13,7 @@ from tests.harness.report.html.test_page import summary
 from tests.support.browser import Browser, program
 from tests.support.many import many
 
-pytestmark = pytest.mark.skipif(program() is None, reason="needs chromium")
+pytestmark = [pytest.mark.real, pytest.mark.skipif(program() is None, reason="needs chromium")]
 
 FEW, MANY = 1_000, 100_000
 GROWTH_MAX = 10

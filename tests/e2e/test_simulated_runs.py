@@ -36,6 +36,7 @@ def recorded(tmp_path_factory: pytest.TempPathFactory) -> Recorded:
     )
 
 
+@pytest.mark.real
 def test_linearizable_store_survives_every_fault(recorded: Recorded) -> None:
     done = recorded.printed
     assert done.returncode == 0, done.stdout + done.stderr
@@ -43,6 +44,7 @@ def test_linearizable_store_survives_every_fault(recorded: Recorded) -> None:
     assert "harness run --time-limit 10 --seed 3" in done.stdout
 
 
+@pytest.mark.real
 def test_level_one_under_partition_is_invalid(tmp_path: Path) -> None:
     done = call_harness(tmp_path, *LEVEL_ONE)
     assert done.returncode == 1, done.stdout + done.stderr
@@ -50,6 +52,7 @@ def test_level_one_under_partition_is_invalid(tmp_path: Path) -> None:
     assert "acknowledged" in done.stdout
 
 
+@pytest.mark.slow
 def test_stop_on_violation_explains_it(tmp_path: Path) -> None:
     words = ("run", "--level", "one", "--faults", "partition", "--seed", "1", "--stop-on-violation")
     done = call_harness(tmp_path, *words)
@@ -87,6 +90,7 @@ def test_run_can_be_analyzed_again(recorded: Recorded) -> None:
     assert result_of(again)["interrupted_s"] is None
 
 
+@pytest.mark.real
 def test_refused_fault_makes_run_vacuous(tmp_path: Path) -> None:
     done = call_harness(tmp_path, "run", "--time-limit", "2", "--faults", "kill:spare", "--rate", "5")
     assert done.returncode == 3, done.stdout + done.stderr
@@ -131,10 +135,12 @@ def test_invalid_arguments_exit_with_254(
     assert not (tmp_path / "runs").exists()
 
 
+@pytest.mark.real
 def test_help_has_examples(tmp_path: Path) -> None:
     assert "examples:" in harness(tmp_path, "run", "--help").stdout
 
 
+@pytest.mark.real
 def test_closed_pipe_keeps_exit_code(tmp_path: Path) -> None:
     words = (sys.executable, "-m", "harness", *LEVEL_ONE, "--stop-on-violation")
     with subprocess.Popen(words, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as running:
@@ -145,6 +151,7 @@ def test_closed_pipe_keeps_exit_code(tmp_path: Path) -> None:
         assert b"Traceback" not in running.stderr.read()
 
 
+@pytest.mark.real
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="there is no /dev/full")
 def test_report_to_full_device(tmp_path: Path) -> None:
     words = (sys.executable, "-m", "harness", "run", "--time-limit", "1", "--faults", "none", "--json")
@@ -153,6 +160,7 @@ def test_report_to_full_device(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (255, b"harness: the output: No space left on device\n")
 
 
+@pytest.mark.slow
 def test_run_with_unwritable_results(tmp_path: Path) -> None:
     run = ("run", "--time-limit", "2", "--faults", "none", "--seed", "1")
     assert call_harness(tmp_path, *run, "--json").returncode == 0

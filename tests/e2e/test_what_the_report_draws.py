@@ -17,7 +17,7 @@ from tests.e2e.test_report_in_a_browser import DRAWN, box, painted, show, text
 from tests.harness.report.html.test_page import summary
 from tests.support.browser import Browser, program
 
-pytestmark = pytest.mark.skipif(program() is None, reason="needs chromium")
+pytestmark = [pytest.mark.real, pytest.mark.skipif(program() is None, reason="needs chromium")]
 
 MS = 1_000_000
 S = 1000 * MS

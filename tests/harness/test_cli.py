@@ -88,6 +88,7 @@ def test_ctrl_c_with_silent_host(words: str, tmp_path: Path) -> None:
     assert process.returncode == 255
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("words", "not_needed"),
     [

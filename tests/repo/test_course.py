@@ -12,6 +12,7 @@ from tests.support.command import call_harness, result_of
 COURSE = (Path(__file__).resolve().parents[2] / "docs/course.md").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "status"),
     [

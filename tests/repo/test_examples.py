@@ -72,6 +72,7 @@ REGISTER = """\
 """
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("page", "nth"),
     [
@@ -145,6 +146,7 @@ def test_own_model(tmp_path: Path) -> None:
         assert call(tmp_path, *words).returncode == code
 
 
+@pytest.mark.real
 def test_own_workload_finds_stale_copies(visited: Path) -> None:
     options = ("--workload", "visits:Visits", "--time-limit", "4", "--fault-interval", "1", "--seed", "1")
     call(visited, "run", *options, "--level", "one")
@@ -192,6 +194,7 @@ ELSEWHERE: Final = ("lab/secret", "$token", "--cacert", "kv resolve", "kv leave"
 """Commands that need an encrypted cluster or a lost node."""
 
 
+@pytest.mark.real
 def test_runs_of_readme(tmp_path: Path) -> None:
     """The page shows a part of each report."""
     runs = [command for command in commands("../README.md") if command.text.startswith("harness run ")]
@@ -238,6 +241,7 @@ def test_commands_give_their_answers(tmp_path: Path) -> None:
             assert code == "0", command.text
 
 
+@pytest.mark.slow
 def test_plan_file_of_manual(tmp_path: Path) -> None:
     (tmp_path / "nightly.toml").write_text(examples("workloads.md", "toml")[0])
     words = ("run", "--plan", "nightly.toml", "--time-limit", "4s", "--seed", "1", "--json")
@@ -266,6 +270,7 @@ def documented_commands() -> Iterator[list[str]]:
                     yield shlex.split(match[1], comments=True)
 
 
+@pytest.mark.slow
 def test_documented_commands_are_accepted() -> None:
     refused = []
     for program, *words in documented_commands():

@@ -7,11 +7,14 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.command import environment
 
 ROOT = Path(__file__).resolve().parents[2]
 
 
+@pytest.mark.real
 def test_messages_about_one_key(tmp_path: Path) -> None:
     words = ["--key", "r3", "--to", "0.5", "run", "--time-limit", "1", "--faults", "none", "--seed", "1"]
     printed = subprocess.run(

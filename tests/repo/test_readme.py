@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 README = (Path(__file__).resolve().parents[2] / "README.md").read_text()
 (EXAMPLE,) = re.findall(r"^```python\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
 
@@ -18,6 +20,7 @@ def mended() -> str:
     return EXAMPLE.replace(read, "").replace("= balance + amount", "= balances.get(account, 0) + amount")
 
 
+@pytest.mark.real
 def test_example_of_readme_and_its_repair(tmp_path: Path) -> None:
     """In shorter runs than there: each pause of the service loses deposits of the example."""
     for module, text in (("test_bank", EXAMPLE), ("test_mended", mended())):

@@ -36,6 +36,7 @@ def test_lock_files_agree() -> None:
     assert {name: dev.get(name) for name in run} == run
 
 
+@pytest.mark.real
 def test_links_between_documents_exist() -> None:
     broken = [
         f"{document.relative_to(ROOT)}: {target}"
@@ -46,6 +47,7 @@ def test_links_between_documents_exist() -> None:
     assert broken == []
 
 
+@pytest.mark.real
 def test_files_in_documents_exist() -> None:
     """Paths in backquotes, such as `store/core/node.py`."""
     broken = [

@@ -16,6 +16,8 @@ import pytest
 from stormcellar.harness.agent.command import PACKAGES
 from vagrant.starter.settings import Machine
 
+pytestmark = pytest.mark.real
+
 ROOT = Path(__file__).resolve().parents[2]
 VAGRANT = ROOT / "vagrant"
 SCRIPTS = sorted([*VAGRANT.glob("*.sh"), *VAGRANT.glob("box/*.sh"), VAGRANT / "box/init"])

@@ -310,6 +310,7 @@ def test_values_withheld_from_slow_reader(
     with_nodes(3, test)
 
 
+@pytest.mark.slow
 def test_many_largest_values_at_once() -> None:
     async def test(nodes: Nodes) -> None:
         async with connect(*nodes.addresses["n1"], "demo") as client:
@@ -326,6 +327,7 @@ def test_many_largest_values_at_once() -> None:
     with_nodes(3, test)
 
 
+@pytest.mark.slow
 def test_large_reads_above_memory_limit() -> None:
     """All are served, a few at a time, and small requests do not wait for them."""
     count = 100
@@ -432,6 +434,7 @@ def test_connection_when_none_is_idle(monkeypatch: pytest.MonkeyPatch) -> None:
     with_nodes(1, test)
 
 
+@pytest.mark.slow
 def test_stalled_peer_has_bounded_queue(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -476,6 +479,7 @@ def test_http_and_client_agree() -> None:
     trio.run(main)
 
 
+@pytest.mark.real
 @pytest.mark.needs("root", "unshare")
 def test_monotonic_time_includes_suspension() -> None:
     """In a time namespace, the clock that goes on during suspension can be ahead of the other one."""

@@ -6,6 +6,7 @@ because the code under test may catch it.
 
 from __future__ import annotations
 
+import platform
 import sys
 from collections.abc import Generator
 from multiprocessing.process import BaseProcess
@@ -25,6 +26,7 @@ def _audit(event: str, arguments: tuple[object, ...]) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    platform.platform()  # every run records this; only the first call starts a process, `uname`
     sys.addaudithook(_audit)
     start = BaseProcess.start
 

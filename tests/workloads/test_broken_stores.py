@@ -171,6 +171,7 @@ def convicts(parts: dict[str, Verdict]) -> set[str]:
     return {name for name, part in parts.items() if part.status is Status.INVALID}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("workload", "level", "lying", "by"),
     [
@@ -226,6 +227,7 @@ class ShowsAnEmptySet(Lying):
         return response
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("workload", "lying"),
     [
@@ -259,6 +261,7 @@ def test_forgetful_replicas_are_found(workload: str, level: str, by: str, tmp_pa
     assert by in convicts(found(tmp_path, workload, level, faults="kill:all", make=ForgetsWhatItKept))
 
 
+@pytest.mark.slow
 def test_merge_that_drops_siblings_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def the_later(a: Siblings, b: Siblings) -> Siblings:
         return a if a.stamp >= b.stamp else b
@@ -276,6 +279,7 @@ class SilentAboutOneKey(Lying):
         return await super().request(body, timeout_s)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("workload", "level"),
     [("kv", LIN), ("kv", "one"), ("set-full", "one"), ("counter", "one"), ("sessions", LIN)],

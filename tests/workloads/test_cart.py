@@ -182,6 +182,7 @@ def test_default_way_of_each_level() -> None:
     assert [str(key).partition("cart")[0] for key in keys] == ["", "siblings/", "siblings/"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.parametrize("level", ["linearizable", "one", "quorum"])
 def test_carts_lose_nothing_under_partitions(tmp_path: Path, level: str, seed: int) -> None:
@@ -208,6 +209,7 @@ class Demanding(CartWorkload):
         return [CartChecker(False, keeps_removed=True)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("way", "seed"), [("siblings", 3), ("put", 3), ("set", 5)])
 def test_items_returned_after_partitions_are_found(tmp_path: Path, way: Way, seed: int) -> None:
     """In the way `set`: an add reached two replicas, one of which was cut off until after the removal."""
@@ -221,6 +223,7 @@ def test_items_returned_after_partitions_are_found(tmp_path: Path, way: Way, see
     assert "removed items returned" in found.summary
 
 
+@pytest.mark.slow
 def test_blind_writes_lose_items(tmp_path: Path) -> None:
     plan = Plan(
         workload="cart", level="one", faults=("partition",), time_limit_s=3, fault_interval_s=1, seed=3

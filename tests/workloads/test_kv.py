@@ -111,6 +111,7 @@ PLAN = Plan(
 )
 
 
+@pytest.mark.slow
 def test_kv_finds_store_without_repair(tmp_path: Path) -> None:
     assert judged(PLAN, tmp_path / "sound", options=SimOptions(core=PACE)).status is Status.VALID
     alone = replace(QUIET, hints_max=0)
@@ -119,6 +120,7 @@ def test_kv_finds_store_without_repair(tmp_path: Path) -> None:
     assert "still differ" in never.summary
 
 
+@pytest.mark.slow
 def test_kv_counts_losses_at_level_one(tmp_path: Path) -> None:
     plan = replace(PLAN, level="one")
     verdict = judged(plan, tmp_path, options=SimOptions(core=PACE))

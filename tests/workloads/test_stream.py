@@ -46,11 +46,13 @@ def found(run_dir: Path, faults: tuple[str, ...], cluster: Callable[..., SimClus
     return judged(plan, run_dir, options=SimOptions(core=PACE), cluster=cluster)
 
 
+@pytest.mark.slow
 def test_stream_is_valid_with_all_faults(tmp_path: Path) -> None:
     verdict = found(tmp_path, ALL_FAULTS)
     assert verdict.status is Status.VALID, verdict
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("faults", "cluster", "spoil", "anomaly"),
     [

@@ -249,6 +249,7 @@ def verdict_on(plan: Plan, run_dir: Path, work: Workload | None = None) -> dict[
     return {part.checker: part for part in whole.parts}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "level"),
     [
@@ -267,6 +268,7 @@ def test_workloads_are_valid_where_promised(name: str, level: str, tmp_path: Pat
     assert name in parts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "level"),
     [("queue", "quorum"), ("unique-ids", "quorum"), ("monotonic", "one"), ("sessions", "one")],
@@ -276,6 +278,7 @@ def test_workloads_find_violations_at_weak_levels(name: str, level: str, tmp_pat
     assert parts[name].status is Status.INVALID, parts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "work",
     [

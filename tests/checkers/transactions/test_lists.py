@@ -323,6 +323,7 @@ def test_order_of_unread_appends() -> None:
     assert details["breaks"] == ["parallel-snapshot-isolation", "repeatable-read"]
 
 
+@pytest.mark.slow
 def test_many_readers_of_old_copy() -> None:
     """Each of them missed thousands of appends, in an unknown order. Comparing all pairs takes minutes."""
     steps = enumerate(from_old_copy(6_000))

@@ -81,6 +81,7 @@ def test_whole_history_searched_once(wrong: str, searches: int, monkeypatch: pyt
     assert sizes.count(SIZE) == searches
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("expect", ["snapshot-isolation", "strong-snapshot-isolation"])
 def test_write_skew_under_snapshot_isolation(expect: str) -> None:
     verdict = Transactions(expect).check(long_history("G2-item", True))

@@ -66,6 +66,7 @@ def test_brute_force_keeps_hierarchy() -> None:
             assert all(weaker in held for weaker in MODELS.values() if model.implies(weaker)), seed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", [0, 1_250])
 def test_checker_agrees_with_brute_force(first: int) -> None:
     _, disagreements = compare(range(first, first + 1_250))

@@ -62,6 +62,7 @@ def _positions(operation: Operation, places: dict[int, int], writers: dict[Any, 
     return found
 
 
+@pytest.mark.slow
 def test_positions_agree_with_brute_force() -> None:
     undecided = judged = 0
     for seed in range(1, 4_000, 2):

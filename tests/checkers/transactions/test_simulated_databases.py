@@ -61,6 +61,7 @@ def test_level_by_brute_force(database: type[Database], level: str, stronger: st
     assert missing == bool(stronger)
 
 
+@pytest.mark.slow
 @EVERY
 @VERBS
 def test_level_by_checker(database: type[Database], level: str, stronger: str, verb: str) -> None:
@@ -73,6 +74,7 @@ def test_level_by_checker(database: type[Database], level: str, stronger: str, v
     assert fails == bool(stronger)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", [SnapshotIsolation, Serializable, SessionSerializable])
 def test_old_snapshots_in_long_histories(database: type[Database]) -> None:
     """Registers do not show the order of writes, so the checker has to find one."""

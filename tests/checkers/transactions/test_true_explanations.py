@@ -135,6 +135,7 @@ def recorded(database: type[Database], seed: int, verb: str, has_setup: bool) ->
     return history, order
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_setup", [False, True], ids=["", "setup"])
 @pytest.mark.parametrize("verb", ["append", "w"])
 def test_every_step_is_true(verb: str, has_setup: bool) -> None:

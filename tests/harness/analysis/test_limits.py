@@ -88,6 +88,7 @@ def test_violation_in_the_beginning(proves: bool, status: Status) -> None:
     assert limits.with_beginning(unknown, history, checker, proves).status is status
 
 
+@pytest.mark.slow
 def test_longest_valid_beginning() -> None:
     history = [Op(time=place) for place in range(10_000)]
     limits = Limits(2, memory_room(None))

@@ -43,6 +43,7 @@ def verdicts(path: Path, **given: Any) -> dict[str, Verdict]:
     return {part.checker: part for part in ran(path, **given).verdict.parts}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["linearizable", "quorum"])
 @pytest.mark.parametrize("fault", ["partition", "kill", "pause", "power", "disk:full", "restart:graceful"])
 def test_correct_store_serves_without_minority(tmp_path: Path, fault: str, level: str) -> None:
@@ -56,6 +57,7 @@ def stubborn(tmp_path_factory: pytest.TempPathFactory) -> RunSummary:
     return ran(tmp_path_factory.mktemp("stubborn"), **STUBBORN)
 
 
+@pytest.mark.slow
 def test_node_that_waits_for_all_is_found(stubborn: RunSummary) -> None:
     (liveness,) = [part for part in stubborn.verdict.parts if part.checker == "liveness"]
     assert liveness.status is Status.INVALID
@@ -75,6 +77,7 @@ def test_nothing_is_owed_by_nodes_without_repair(stubborn: RunSummary) -> None:
     assert judge(stubborn.plan, workload, requested, without).status is Status.VALID
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [2, 7])
 def test_transactions_go_on_without_minority(tmp_path: Path, seed: int) -> None:
     faults = {"faults": ("kill", "partition"), "fault_interval_s": 0.5, "time_limit_s": 10.0, "rate": 200.0}

@@ -51,6 +51,7 @@ def test_operations_keep_their_names(here: Path) -> None:
     assert FileCheck(model="switches:Switch").run("h").status is Status.INVALID
 
 
+@pytest.mark.slow
 def test_time_limit_in_slow_step() -> None:
     assert FileCheck(model="switches:Endless", seconds=1).run("h").status is Status.UNKNOWN
 

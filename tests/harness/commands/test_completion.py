@@ -43,6 +43,7 @@ for number, line in enumerate(json.loads(sys.argv[1])):
 """Each line in a process of its own, as an answer ends the process. They share the imports."""
 
 
+@pytest.mark.real
 def test_completions_of_command_lines(tmp_path: Path) -> None:
     (tmp_path / "nightly.toml").touch()
     shell = {"_ARGCOMPLETE": "1", "_ARGCOMPLETE_IFS": "\n", "_ARGCOMPLETE_SUPPRESS_SPACE": "1"}
@@ -67,6 +68,7 @@ def test_completion_in_bash() -> None:
     assert done.stdout.split() == ["--workload"], done.stderr
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_code_names_both_commands(shell: str) -> None:
     done = subprocess.run([BIN / "harness", "completion", shell], capture_output=True, text=True, check=True)

@@ -164,6 +164,7 @@ def fail_demo(conditions: Conditions) -> Shown:
     raise DemoError("a node did not start")
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("command", LINES)
 def test_messages_match_golden_file(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]

@@ -73,6 +73,7 @@ def strongest_levels() -> list[tuple[str, str]]:
     return [(file, verdict.split(": ")[1]) for file, _, verdict, *_ in rows(PUBLIC) if verdict not in CODES]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("line", "status", "printed"), answers())
 def test_answers_for_small_files(
     line: str, status: str, printed: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
@@ -82,6 +83,7 @@ def test_answers_for_small_files(
     assert printed in capsys.readouterr().out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("file", "options", "verdict"), verdicts())
 def test_verdicts_of_public_files(
     file: str, options: str, verdict: str, monkeypatch: pytest.MonkeyPatch
@@ -90,6 +92,7 @@ def test_verdicts_of_public_files(
     assert cli.main(["check", file, *options.split()]) == CODES[verdict]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("file", "strongest"), strongest_levels())
 def test_strongest_levels_of_public_files(file: str, strongest: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(PUBLIC)

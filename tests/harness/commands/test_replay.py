@@ -33,6 +33,7 @@ def stale(recorded: Path, monkeypatch: pytest.MonkeyPatch) -> RunDir:
     return RunDir(next(Path("runs").glob("register/*")))
 
 
+@pytest.mark.slow
 def test_replay_of_seed_shows_messages(stale: RunDir, capsys: pytest.CaptureFixture[str]) -> None:
     capsys.readouterr()
     assert cli.main(["replay", "7"]) == 1
@@ -46,6 +47,7 @@ def test_replay_of_seed_shows_messages(stale: RunDir, capsys: pytest.CaptureFixt
         assert ("clients", "->", step.node) in ways
 
 
+@pytest.mark.slow
 def test_debugger_starts_before_decisive_operation(stale: RunDir, monkeypatch: pytest.MonkeyPatch) -> None:
     starts: list[str] = []
     monkeypatch.setattr(pdb, "set_trace", lambda header: starts.append(header))

@@ -16,6 +16,7 @@ RUN = f"run --quiet --system {SYSTEM} --seed 1 --time-limit 1s --rate 100 --faul
 VALID = "run --quiet --faults none --seed 1 --time-limit 0.5 --rate 100"
 
 
+@pytest.mark.real
 def test_shrunk_run_fails_until_the_bug_is_mended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parents[3]))
     monkeypatch.chdir(tmp_path)

@@ -19,6 +19,7 @@ def found(recorded: Callable[[str], Recorded]) -> dict[str, Row]:
     return {one["setting"]: one for one in recorded("cap").rows}
 
 
+@pytest.mark.slow
 def test_settings_choose_consistency_or_availability(found: dict[str, Row]) -> None:
     for name, row in found.items():
         minority = row["served"]["during"]["minority"]
@@ -30,6 +31,7 @@ def test_settings_choose_consistency_or_availability(found: dict[str, Row]) -> N
     assert found["one, set (CRDT)"]["counts"]["lost"] == 0
 
 
+@pytest.mark.slow
 def test_compare_runs_of_two_settings(
     recorded: Callable[[str], Recorded], capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -38,6 +40,7 @@ def test_compare_runs_of_two_settings(
     assert "demo: 'cap/quorum' in A, 'cap/one-lww' in B" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_timeline_shows_refusals_during_partition(found: dict[str, Row]) -> None:
     row = found["linearizable"]
     refused = [at for at, count in enumerate(row["timeline"]["minority: refused"]) if count]

@@ -98,6 +98,7 @@ def merged(old: Any, new: Any) -> Any:
     return {**old, **{key: merged(old.get(key), value) for key, value in new.items()}}
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("name", "where", "change", "broken"), [(name, *case) for name, cases in DEMOS.items() for case in cases]
 )

@@ -15,6 +15,8 @@ from stormcellar.harness.demo.base import WIDTH, Conditions
 from stormcellar.terminal import Console
 from tests.harness.demo.demo_runs import DEMOS, PARTS, SEED, Recorded
 
+pytestmark = pytest.mark.real
+
 Record = Callable[[str], Recorded]
 FIELDS = {
     "cap": "anomaly bit converge_s counts counts_by_side cut_at_s detect_s end_s healed_at_s majority "

@@ -97,6 +97,7 @@ def test_client_delay_is_added_both_ways() -> None:
     assert figures(later)["eu"]["oldest_ms"] == 1150 - 1010 - 130
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wrong", "sentence"),
     [

@@ -21,6 +21,7 @@ def words(line: str) -> list[str]:
     return re.sub(r"[-+]?\d[\d.,]*|\b(yes|no)\b", "#", line).split()
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("name", DEMOS)
 def test_page_shows_output(
     name: str,

@@ -39,14 +39,17 @@ FAIR = {
 }
 
 
+@pytest.mark.slow
 def test_every_claim_holds(shown_sharding: Shown) -> None:
     assert [claim for claim in shown_sharding.claims if not claim.holds] == []
 
 
+@pytest.mark.slow
 def test_seed_repeats_figures(shown_sharding: Shown) -> None:
     assert HotKey("cached", SEED).load() == shown_sharding.figures["hot_key"][-1]
 
 
+@pytest.mark.slow
 def test_moved_keys_have_new_owner(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sharding, "KEYS", 2_000)
     found = moved(3)
@@ -73,6 +76,7 @@ def test_scan_messages_exclude_gossip(seed: int) -> None:
     assert scan_cost(3, seed)["scan_messages"] == 2
 
 
+@pytest.mark.slow
 def test_hot_key_lookups_by_strategy(shown_sharding: Shown) -> None:
     first, replicas, cached = shown_sharding.figures["hot_key"]
     assert min(first["looks_up"], replicas["looks_up"]) > 0.75, "half of all reads, and some of the others"

@@ -66,6 +66,7 @@ def test_open_files_without_limit() -> None:
     assert BY_NAME["open files"].read(resource.RLIM_INFINITY).ok
 
 
+@pytest.mark.real
 def test_needs_of_simulated_run() -> None:
     rows = examine_here("sim")
     assert {row.where for row in rows} == {"here"}
@@ -90,6 +91,7 @@ def test_packages_of_other_systems_are_skipped(
     assert ("psutil" in BY_NAME["packages"].look()) == is_needed
 
 
+@pytest.mark.real
 def test_programs_outside_of_path(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
     assert "No such file" not in BY_NAME["namespaces"].look()[1]
@@ -103,6 +105,7 @@ def test_missing_but_not_needed(monkeypatch: pytest.MonkeyPatch) -> None:
     assert [row.state for row in examine_here("local")] == ["not needed"]
 
 
+@pytest.mark.real
 def test_storage_engine_is_for_nodes_only(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "rocksdict", None)
     states = {

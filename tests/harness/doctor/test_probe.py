@@ -25,6 +25,7 @@ def test_date_without_nanoseconds() -> None:
     assert offset("1700000000N", "1700000000N", 0, 1) is None
 
 
+@pytest.mark.real
 def test_script_output_is_parsed(monkeypatch: pytest.MonkeyPatch) -> None:
     hard = {
         "quiet": ":",
@@ -49,12 +50,14 @@ def test_script_output_is_parsed(monkeypatch: pytest.MonkeyPatch) -> None:
     assert ran.stderr == ""
 
 
+@pytest.mark.real
 def test_script_contains_only_constants() -> None:
     assert script(list(SNIPPETS)) == script(list(SNIPPETS))
     checked = subprocess.run(["sh", "-n", "-c", script(list(SNIPPETS))], capture_output=True, check=False)
     assert (checked.returncode, checked.stderr) == (0, b"")
 
 
+@pytest.mark.real
 def test_offset_of_own_clock() -> None:
     ran = subprocess.run(["date", "+%s%N"], capture_output=True, text=True, check=True).stdout.strip()
     now = int(ran) / 1e9

@@ -45,6 +45,7 @@ INSTALL = "apt-get install -y --no-install-recommends shop-server"
 DISABLE = "systemctl disable --quiet shop.service"
 
 
+@pytest.mark.real
 @pytest.mark.needs("root")
 def test_install_without_starting_services(log: Path) -> None:
     there = Path("/usr/sbin/policy-rc.d").exists()
@@ -56,6 +57,7 @@ def test_install_without_starting_services(log: Path) -> None:
     assert Path("/usr/sbin/policy-rc.d").exists() == there
 
 
+@pytest.mark.real
 @pytest.mark.needs("root")
 def test_install_after_update_of_package_lists(log: Path) -> None:
     log.with_name("log.fails").touch()
@@ -63,6 +65,7 @@ def test_install_after_update_of_package_lists(log: Path) -> None:
     assert log.read_text().splitlines() == [INSTALL, "apt-get update", INSTALL, DISABLE]
 
 
+@pytest.mark.real
 def test_failed_installation_of_library(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(system.sys, "executable", "/bin/false")
     depot = SystemClass(SimpleNamespace(libraries=("no-such-library",)), ())  # type: ignore[arg-type]
@@ -85,6 +88,7 @@ def test_missing_libraries(
     assert requirements.missing_libraries(SimpleNamespace(libraries=libraries), absent) == missing
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("output", "state"), [("shop v2.9.10", "missing"), ("2.10.0-rc1", "ok"), ("3.0", "ok"), ("unknown", "ok")]
 )
@@ -100,6 +104,7 @@ def test_system_that_installs_its_programs() -> None:
     assert system.examine_programs(object) == system.examine_libraries(SystemClass(object, ())) == []
 
 
+@pytest.mark.real
 def test_doctor_for_system_with_own_cluster(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["doctor", "--system", "maelstrom", "--json"]) in (0, 255)
     assert {row["where"] for row in json.loads(capsys.readouterr().out)["checks"]} == {"here"}

@@ -35,10 +35,12 @@ def play(path: Path, given: dict[str, Any], runs: int) -> Campaign:
     return campaign
 
 
+@pytest.mark.slow
 def test_correct_store_has_no_failures(tmp_path: Path) -> None:
     assert play(tmp_path, SHORT, 6).causes() == []
 
 
+@pytest.mark.slow
 def test_planted_bug_is_one_cause(tmp_path: Path) -> None:
     campaign = play(tmp_path, BROKEN, 3)
     assert [[result.seed for result in results] for results in campaign.causes()] == [[1, 2, 3]]
@@ -50,6 +52,7 @@ def test_planted_bug_is_one_cause(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.real
 def test_same_results_after_interruption(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """In other processes, with other hash seeds, after a line that was cut off, and with runs that are like
     earlier ones."""

@@ -14,6 +14,7 @@ from stormcellar.harness.plan import PlanError
 from tests.harness.fuzz.test_campaign import SHORT, play
 
 
+@pytest.mark.real
 def test_same_results_after_death_of_worker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     import distributed  # slow import, which other workers need not make
 

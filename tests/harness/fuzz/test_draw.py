@@ -20,6 +20,7 @@ def plans(**given: Any) -> list[Plan]:
     return [drawn(given, seed)[0] for seed in SEEDS]
 
 
+@pytest.mark.slow
 def test_plans_differ_by_seed_only() -> None:
     first = plans()
     plans.cache_clear()
@@ -38,6 +39,7 @@ def test_replay_command_repeats_plan() -> None:
         assert replace(plan_of(parser.parse_args(words), words), argv=()) == plan
 
 
+@pytest.mark.slow
 def test_settings_keep_promises() -> None:
     for plan in plans(level="one,sloppy", repair="majority"):
         assert not {"commit=two-phase", "hints=false", "compare=false"} & set(plan.set)
@@ -59,6 +61,7 @@ def test_given_settings_are_kept() -> None:
         assert plan.level == "linearizable"  # the only level that a queue must pass
 
 
+@pytest.mark.slow
 def test_single_node_is_possible() -> None:
     for plan in plans(nodes=("n1",)):
         assert (plan.nodes, plan.replication) == (("n1",), 1)

@@ -138,6 +138,7 @@ def test_mutants_fit_the_source(path: Path) -> None:
     assert len({mutant.name for mutant in mutants}) == len(mutants)
 
 
+@pytest.mark.real
 def test_table_tells_found_from_equivalent(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "store.toml").write_text(STORE)
     assert cli.main(["fuzz", "--mutants", str(tmp_path / "store.toml"), "--runs", "2", "--jobs", "1"]) == 1
@@ -148,6 +149,7 @@ def test_table_tells_found_from_equivalent(tmp_path: Path, capfd: pytest.Capture
     assert known[1] == "not found: it is the same"
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(("service", "workload"), SERVICES.items())
 def test_unchanged_service_is_valid(service: str, workload: str) -> None:
     system = f"tests.support.programs.services:{service}"
@@ -159,6 +161,7 @@ def _sampled() -> dict[str, Mutant]:
     return {mutant.name: mutant for path in FILES for mutant in read_mutants(path)[1]}
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("name", SAMPLE)
 def test_mutant_is_found(name: str) -> None:
     mutant = _sampled()[name]

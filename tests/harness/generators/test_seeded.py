@@ -50,6 +50,7 @@ def test_fork_depends_on_name_and_seed() -> None:
     assert len({fork(seed, name) for seed in range(50) for name in ("a", "b", "ab")}) == 150
 
 
+@pytest.mark.real
 def test_fork_is_independent_of_hash_seed() -> None:
     code = "from stormcellar.harness.generators.seeded import fork; print(fork(7, 'faults'))"
     seen = {

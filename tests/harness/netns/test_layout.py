@@ -55,6 +55,7 @@ def test_invalid_arguments_on_command_line(
     assert f"harness lab {words[0]}: argument {named}" in capsys.readouterr().err
 
 
+@pytest.mark.real
 def test_init_script_is_valid_shell(tmp_path: Path) -> None:
     layout = layout_of("blue", 2, tmp_path / "it's here")
     text = script.init_argv(layout, "/usr/sbin/sshd", has_lifetime_pipe=False)[-1]

@@ -47,6 +47,7 @@ def running(pattern: str) -> str:
     return subprocess.run(["pgrep", "-f", pattern], capture_output=True, text=True).stdout
 
 
+@pytest.mark.real
 def test_chaos_tests_skipped_without_option(pytester: pytest.Pytester) -> None:
     pytester.makepyfile("def test_a(chaos_run): 1 / 0\ndef test_b(chaos_cluster): 1 / 0\ndef test_c(): pass")
     result = pytester.runpytest_subprocess(*OURS, "-rs")
@@ -54,6 +55,7 @@ def test_chaos_tests_skipped_without_option(pytester: pytest.Pytester) -> None:
     result.stdout.fnmatch_lines(["*fault injection needs --chaos*"])
 
 
+@pytest.mark.real
 def test_plugin_imports_nothing_without_option(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         "import sys\n"

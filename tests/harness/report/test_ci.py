@@ -58,6 +58,7 @@ def test_run_and_analyze_write_same_cases(capfd: pytest.CaptureFixture[str]) -> 
     assert len(cases("run.xml")) >= 4
 
 
+@pytest.mark.slow
 def test_vacuous_run_is_error(capfd: pytest.CaptureFixture[str]) -> None:
     words = ["run", "--seed", "1", "--time-limit", "1", "--rate", "5", "--faults", "kill:spare", "--json"]
     assert main([*words, "--junit", "run.xml", "--github"]) == 3

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.command import call_harness
 
 
+@pytest.mark.real
 def test_run_and_analyze_write_report(tmp_path: Path) -> None:
     done = call_harness(tmp_path, "run", "--time-limit", "5", "--seed", "1", "--faults", "clock")
     latest = tmp_path / "runs" / "latest"

@@ -37,6 +37,7 @@ def test_late_reading_covers_its_whole_time(tmp_path: Path) -> None:
     assert monitor.found == [Shortage(0.0, 3.0, "n1", 1.0)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_busy", [True, False])
 def test_usage_of_this_thread(is_busy: bool) -> None:
     """A thread that computes is busy, one that waits for an event is not."""

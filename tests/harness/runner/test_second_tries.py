@@ -49,6 +49,7 @@ def run(tmp_path: Path, faults: str, seed: int, stop_at_s: float = 1e9, limit_s:
     return Ran(recorded.history, ledger(recorded.history, pieces.requested))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [5, 8, 16, 20, 27])
 def test_pauses_that_hit_only_dead_nodes(tmp_path: Path, seed: int) -> None:
     assert run(tmp_path, "pause,kill:all", seed, limit_s=20).effective == {"pause", "kill"}
@@ -74,6 +75,7 @@ def test_effective_faults_are_not_tried_again(tmp_path: Path) -> None:
     assert late(ran) == []
 
 
+@pytest.mark.slow
 def test_hopeless_fault_is_given_up(tmp_path: Path) -> None:
     ran = run(tmp_path, "kill:spare", 1)
     assert ran.effective == set()

@@ -40,6 +40,7 @@ def test_first_signal_after_internal_stop() -> None:
         assert stop.requested
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_second_signal_ends_process(number: signal.Signals) -> None:
     script = TWICE.format(number.name)
@@ -47,6 +48,7 @@ def test_second_signal_ends_process(number: signal.Signals) -> None:
     assert (done.returncode, done.stdout) == (-number, "True\nat once\n")
 
 
+@pytest.mark.real
 def test_sighup_may_arrive_twice() -> None:
     script = TWICE.format("SIGHUP")
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=False)
@@ -63,6 +65,7 @@ def test_nohup_is_respected() -> None:
         signal.signal(signal.SIGHUP, before)
 
 
+@pytest.mark.real
 def test_no_output_after_sighup() -> None:
     script = (
         "import os\nfrom stormcellar.harness.runner.signals import StopRequest\nwith StopRequest() as stop:\n"

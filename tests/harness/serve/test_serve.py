@@ -380,6 +380,7 @@ def test_own_pages_forbid_scripts(root: Path) -> None:
     assert "script" not in policy
 
 
+@pytest.mark.slow
 def test_large_file_is_streamed(root: Path) -> None:
     large = root / "register" / FIRST / "nodes" / "large.log"
     with large.open("wb") as file:
@@ -406,6 +407,7 @@ def test_empty_list_shows_run_command(tmp_path: Path) -> None:
     assert "harness run" in ask(tmp_path, "/")[1]
 
 
+@pytest.mark.real
 def test_serve_prints_url_and_stops(tmp_path: Path) -> None:
     two(tmp_path / "runs" / "kv")
     with subprocess.Popen(

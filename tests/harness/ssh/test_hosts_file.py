@@ -69,6 +69,7 @@ def test_own_format_with_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert (third.address, third.port, third.keys) == ("::1", 23, (Path("/a#b"),))
 
 
+@pytest.mark.real
 @pytest.mark.usefixtures("program")
 def test_output_of_vagrant_ssh_config(tmp_path: Path) -> None:
     first, second = read_hosts(file_of(tmp_path, VAGRANT))
@@ -79,6 +80,7 @@ def test_output_of_vagrant_ssh_config(tmp_path: Path) -> None:
     assert (second.name, second.port, second.only_named_keys) == ("n2", 2200, False)
 
 
+@pytest.mark.real
 @pytest.mark.usefixtures("program")
 def test_openssh_patterns_and_defaults(tmp_path: Path) -> None:
     text = "Host db-*\n  User ops\n\nHost web db-1\n  HostName %h.example.org\n\nHost *\n  Port 2022\n"
@@ -91,6 +93,7 @@ def test_openssh_patterns_and_defaults(tmp_path: Path) -> None:
     assert hosts[0].host_keys == "strict"
 
 
+@pytest.mark.real
 @pytest.mark.usefixtures("program")
 def test_same_settings_as_openssh(tmp_path: Path) -> None:
     text = (
@@ -106,6 +109,7 @@ def test_same_settings_as_openssh(tmp_path: Path) -> None:
     assert hosts[2].known_hosts[:3] == (Path("/a"), home() / "b", Path("/etc/ssh/ssh_known_hosts"))
 
 
+@pytest.mark.real
 @pytest.mark.usefixtures("program")
 def test_host_key_alias_and_agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SOCKETS", "/run/me")
@@ -126,6 +130,7 @@ def test_host_key_alias_and_agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert [host.certificates for host in hosts] == [(), (), (Path("/c"),), (), ()]
 
 
+@pytest.mark.real
 def test_home_ignores_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str) -> None:
     """As with `sudo`, which may keep the variable of another user."""
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -137,6 +142,7 @@ def test_home_ignores_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert (host.keys, host.known_hosts) == ((user / "a",), (user / "c",))
 
 
+@pytest.mark.real
 @pytest.mark.needs("ssh")
 def test_include_and_match(tmp_path: Path) -> None:
     for name in ("a", "b"):
@@ -153,6 +159,7 @@ def test_include_and_match(tmp_path: Path) -> None:
     assert [(host.name, host.address, host.port) for host in hosts] == [("a", "a", 1), ("b", "other", 1)]
 
 
+@pytest.mark.real
 @pytest.mark.usefixtures("program")
 def test_jump_hosts(tmp_path: Path) -> None:
     text = (
@@ -172,6 +179,7 @@ def test_jump_hosts(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.real
 @pytest.mark.needs("ssh")
 def test_output_of_ssh_g(tmp_path: Path, program: str) -> None:
     config = file_of(tmp_path, f"{VAGRANT}  ProxyJump gate\n")
@@ -187,6 +195,7 @@ def test_output_of_ssh_g(tmp_path: Path, program: str) -> None:
     assert read_hosts(file_of(tmp_path, without_name))[0].address == expected[0].address
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize("start", ["", "\ufeff"])
 def test_file_with_bom_and_crlf(tmp_path: Path, start: str, end: str) -> None:
@@ -199,6 +208,7 @@ def test_file_with_bom_and_crlf(tmp_path: Path, start: str, end: str) -> None:
             assert (host.name, host.address, host.user) == ("n1", "a", "me")
 
 
+@pytest.mark.real
 def test_forms_of_keywords(tmp_path: Path) -> None:
     text = 'HOST = n1\n\tHOSTNAME="10.0.0.1"\r\n\tpOrT=23\n\xa0 User = "me"\n IdentityFile /k  \n'
     (host,) = read_hosts(file_of(tmp_path, text))
@@ -206,6 +216,7 @@ def test_forms_of_keywords(tmp_path: Path) -> None:
     assert host.keys == (Path("/k"),)
 
 
+@pytest.mark.real
 @pytest.mark.needs("ssh")
 @pytest.mark.parametrize(
     ("text", "said"),

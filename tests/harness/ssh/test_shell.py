@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from stormcellar.harness.ssh import shell
+from tests.support.seeds import examples
 
 WORDS = st.lists(
     st.binary(max_size=30)
@@ -44,7 +45,8 @@ def by_shell(command: Sequence[str], program: str = "/bin/sh") -> subprocess.Com
     return completed
 
 
-@settings(max_examples=60)
+@pytest.mark.real
+@settings(max_examples=examples(60))
 @given(WORDS)
 def test_words_arrive_byte_for_byte(words: list[str]) -> None:
     sent = b"\0".join(word.encode("utf-8", "surrogateescape") for word in words)
@@ -53,6 +55,7 @@ def test_words_arrive_byte_for_byte(words: list[str]) -> None:
     assert arrived.returncode == 0
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("program", ["/bin/sh", "/bin/bash"])
 def test_arguments_that_look_like_options(program: str) -> None:
     words = ["-n", "--", "A=b", "$HOME", "*", "~", "!!", "a\nb", "'", "", "\\", "#", "%s", "\udcff"]
@@ -60,18 +63,21 @@ def test_arguments_that_look_like_options(program: str) -> None:
     assert completed.stdout.split(b"\0") == [word.encode("utf-8", "surrogateescape") for word in words]
 
 
+@pytest.mark.real
 def test_exit_status_and_signal() -> None:
     assert by_shell(("sh", "-c", "exit 7")).returncode == 7
     assert by_shell(("sh", "-c", "kill -TERM $$")).returncode == 128 + 15
     assert by_shell(("/no/such/program",)).returncode == 127
 
 
+@pytest.mark.real
 def test_timeout_on_host() -> None:
     line = shell.line(("sh", "-c", "sleep 60 & sleep 60"), sudo=False, limit_s=0.1)
     completed = subprocess.run(["/bin/sh", "-c", line], capture_output=True, timeout=30)
     assert completed.returncode == 137
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("program", ["/bin/sh", "/bin/bash"])
 def test_end_group_twice(program: str) -> None:
     line = shell.line(("sh", "-c", "sleep 60 & echo; sleep 60"), sudo=False, limit_s=30)

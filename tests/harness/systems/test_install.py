@@ -43,6 +43,7 @@ def imported(tree: ast.AST) -> set[str]:
     return found
 
 
+@pytest.mark.slow
 def test_store_needs_match_its_imports() -> None:
     names = set().union(*(imported(ast.parse(path.read_text())) for path in TOP.rglob("*.py")))
     foreign = names - sys.stdlib_module_names - {"stormcellar", "opentelemetry"}  # an extra
@@ -52,6 +53,7 @@ def test_store_needs_match_its_imports() -> None:
     }
 
 
+@pytest.mark.real
 def test_fingerprint_of_paths_and_contents(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It does not depend on the package's location, or on compiled files."""
     script = installing._SCRIPT
@@ -73,6 +75,7 @@ def test_fingerprint_of_paths_and_contents(tmp_path: Path, monkeypatch: pytest.M
     assert fingerprint("no_such_package") == ""
 
 
+@pytest.mark.slow
 def test_bundle_has_package_and_dependencies() -> None:
     with tarfile.open(fileobj=io.BytesIO(bundle_of(PACKAGE))) as tar:
         names = tar.getnames()

@@ -185,6 +185,7 @@ def test_system_leads_to_verdict(described_as: str, here: Path, capsys: pytest.C
     assert main(["analyze", str(run)]) == 1
 
 
+@pytest.mark.real
 def test_example_in_simulator(here: Path) -> None:
     """Its server has threads, which stop each other also while they import modules."""
     for code in re.findall(r"```python\n(.*?)```", GUIDE, re.DOTALL):

@@ -75,6 +75,7 @@ def traced(tmp_path_factory: pytest.TempPathFactory) -> RunSummary:
         return replace(summary, run_dir=summary.run_dir.absolute())
 
 
+@pytest.mark.slow
 def test_store_under_faults(traced: RunSummary) -> None:
     assert traced.digest == run(traces=False).digest
     found = spans(traced)
@@ -86,6 +87,7 @@ def test_store_under_faults(traced: RunSummary) -> None:
     assert any(each.span.kind == CLIENT and each.span.status for each in found)
 
 
+@pytest.mark.slow
 def test_same_traces_for_same_seed(traced: RunSummary) -> None:
     first, second = (RunDir(each.run_dir).traces.read_bytes() for each in (traced, run()))
     assert first == second
@@ -98,12 +100,14 @@ def test_other_options_give_other_ids() -> None:
     assert first.isdisjoint(second)
 
 
+@pytest.mark.slow
 def test_transactions_belong_to_their_operation() -> None:
     found = spans(run(workload="list-append", faults=(), time_limit_s=1.0))
     assert_connected(found)
     assert {"Transact", "Accept", "Persist"} <= {each.span.name for each in found}
 
 
+@pytest.mark.real
 def test_python_programs() -> None:
     given = {
         "cluster": "sim",

@@ -487,6 +487,7 @@ def test_repair_and_scrub_all_nodes(kv: Kv, nodes: list[FakeNode]) -> None:
     assert kv("scrub").out == f"{nodes[0].address}\tnothing differed\n"
 
 
+@pytest.mark.slow
 def test_bench_reports_rates(kv: Kv, nodes: list[FakeNode]) -> None:
     for node in nodes:
         node.answer = lambda request: (

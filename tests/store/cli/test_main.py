@@ -30,11 +30,13 @@ def imported_by(code: str) -> set[str]:
     return set(done.stdout.splitlines()[-1].split())
 
 
+@pytest.mark.real
 def test_node_command_imports() -> None:
     others = {"cryptography", "prometheus_client", "stormcellar.store.bench", "stormcellar.store.cli.data"}
     assert imported_by("import stormcellar.store.cli.main, stormcellar.store.node_process") & others == set()
 
 
+@pytest.mark.real
 @pytest.mark.parametrize("words", [["get", "k"], ["status"], ["ring"], ["scan"]])
 def test_client_commands_import_no_node(words: list[str]) -> None:
     at = ["--node", "127.0.0.1:1", "--timeout", "0.1"]
@@ -49,6 +51,7 @@ def test_client_commands_import_no_node(words: list[str]) -> None:
     assert imported_by(code) & not_needed == set()
 
 
+@pytest.mark.real
 def test_help_imports_no_client() -> None:
     code = "from stormcellar.store.__main__ import main\ntry: main(['--help'])\nexcept SystemExit: pass"
     assert imported_by(code) & {"trio", "stormcellar.store.client"} == set()
@@ -64,6 +67,7 @@ def test_commands_are_those_of_their_modules() -> None:
         assert {*parsers.choices} == {name for name in COMMANDS if modules[name] is module}
 
 
+@pytest.mark.real
 def test_node_without_storage_engine(tmp_path: Path) -> None:
     subprocess.run(
         [sys.executable, "-m", "stormcellar.store", "cluster", "init", "lab", "--nodes", "1"],

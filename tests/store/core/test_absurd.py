@@ -39,6 +39,7 @@ from stormcellar.store.core.options import Options
 from stormcellar.store.core.ownership.layout import first_layout
 from stormcellar.store.net.peer_wire import decode_message
 from stormcellar.store.net.wire import WireError, decode_request, frame
+from tests.support.seeds import examples
 from tests.support.wellformed import payloads
 
 SECOND = 1_000_000_000
@@ -114,7 +115,7 @@ heard = st.lists(st.one_of(said, asked, st.integers(1, 20)), max_size=12)
 
 
 @pytest.mark.parametrize("names", [("n1",), ("n1", "n2", "n3")])
-@settings(max_examples=120, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(120), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(heard=heard)
 def test_node_survives_any_valid_message(names: tuple[str, ...], heard: list[Any]) -> None:
     alone = Alone(*names)

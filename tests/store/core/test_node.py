@@ -252,6 +252,7 @@ def test_no_state_after_finished_requests() -> None:
     assert not node._timers
 
 
+@pytest.mark.slow
 def test_too_many_open_requests() -> None:
     node = alone()
     for client in range(OPEN_REQUESTS_MAX):

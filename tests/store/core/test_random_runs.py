@@ -31,6 +31,7 @@ from tests.support.seeds import seeds
 SEEDS = seeds(50)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [1, 3, 5])
 def test_registers_are_linearizable(nodes: int) -> None:
     replication = min(nodes, 3)
@@ -43,11 +44,13 @@ def test_registers_are_linearizable(nodes: int) -> None:
     assert outcomes["ok"] > len(SEEDS) * 10
 
 
+@pytest.mark.slow
 def test_linearizable_with_five_replicas() -> None:
     for seed in SEEDS:
         assert run_registers(seed, "linearizable", 40, nodes=5, replication=5).is_linearizable(), seed
 
 
+@pytest.mark.slow
 def test_contended_changes_are_made_once() -> None:
     """Written values are unique, so one that comes back after another is a violation."""
     for seed in SEEDS:

@@ -34,6 +34,7 @@ def pair(first: bytes = b"") -> tuple[Channel, socket.socket]:
     return Channel(ours, Outbox(), first), theirs
 
 
+@pytest.mark.slow
 def test_drain_after_partial_send() -> None:
     sent = b"hello" + b"".join(b"%07d" % number for number in range(1_000_000))
 

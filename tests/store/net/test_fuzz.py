@@ -5,6 +5,7 @@ from __future__ import annotations
 import struct
 import tracemalloc
 
+import pytest
 import trio
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -14,6 +15,7 @@ from stormcellar.store.core.messages import HelloClient, HelloPeer, Opening, Pee
 from stormcellar.store.core.ownership.layout import Placement, first_layout
 from stormcellar.store.net.wire import FRAME_BYTES_MAX, frame
 from tests.support.runtimes import Nodes
+from tests.support.seeds import examples
 from tests.support.wellformed import mutated, payloads
 
 DIGEST = Placement(first_layout(["n1"], 1)).digest
@@ -49,7 +51,7 @@ async def spew(nodes: Nodes, said: list[bytes]) -> None:
         await trio.aclose_forcefully(stream)
 
 
-@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(60), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(streams, min_size=1, max_size=6))
 def test_garbage_does_not_affect_others(
     streams: list[tuple[bytes, list[bytes]]],
@@ -69,6 +71,7 @@ def test_garbage_does_not_affect_others(
     trio.run(main)
 
 
+@pytest.mark.slow
 def test_memory_under_garbage_flood() -> None:
     """Frames that are unfinished, refused or useless, again and again."""
     garbage = [

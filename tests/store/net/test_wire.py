@@ -57,6 +57,7 @@ from stormcellar.store.net.wire import (
     decode_response,
     frame,
 )
+from tests.support.seeds import examples
 
 naturals = st.integers(0, (1 << 62) - 1)
 names = st.text(st.characters(codec="utf-8"), min_size=1, max_size=64)
@@ -186,7 +187,7 @@ def test_decode_damaged_message(message: Any, at: int, byte: int) -> None:
             pass
 
 
-@settings(max_examples=20)
+@settings(max_examples=examples(20))
 @given(st.integers(FRAME_BYTES_MAX + 1, (1 << 32) - 1))
 def test_decoder_with_oversized_frame(size: int) -> None:
     decoder = FrameDecoder()

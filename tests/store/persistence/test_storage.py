@@ -17,6 +17,7 @@ from stormcellar.store.core.messages import Acceptor, Cell, Record, Register
 from stormcellar.store.persistence import storage as storage_module
 from stormcellar.store.persistence.files import RECORDS
 from stormcellar.store.persistence.storage import NotOwned, RocksStorage, StorageError
+from tests.support.seeds import examples
 
 CELL = Cell((1, 0, "n1"), b"value")
 ACCEPTOR = Acceptor((3, "n1"), (2, "n2"), Register(b"held", 4, (("n1", 7),)))
@@ -85,7 +86,7 @@ ALPHABET = "ab\x01\x7f\x80ÿ\u07ff\u0800\ud7ff\ue000\uffff\U00010000\U0010ffff"
 KEYS = st.builds(str.__add__, st.sampled_from(["v/", "p/", "h/n1/", ""]), st.text(ALPHABET, max_size=3))
 
 
-@settings(max_examples=15, deadline=None)
+@settings(max_examples=examples(15), deadline=None)
 @given(
     st.lists(st.tuples(KEYS, st.booleans()), max_size=30),
     st.lists(st.tuples(KEYS, KEYS, st.integers(1, 8)), max_size=12),
@@ -107,7 +108,7 @@ def test_scan_in_byte_order(
     storage.close()
 
 
-@settings(max_examples=15, deadline=None)
+@settings(max_examples=examples(15), deadline=None)
 @given(
     st.lists(
         st.lists(st.tuples(st.sampled_from(["v/a", "v/b", "p/é", "v/" + "k" * 1024]), st.binary(max_size=8)))

@@ -63,6 +63,7 @@ def flips(content: bytes) -> list[tuple[int, int]]:
     return headers + [(place, place % 8) for place in range(0, len(content), 17)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file_of", [log_of, manifest_of])
 def test_log_with_flipped_bit(tmp_path: Path, killed: Path, file_of: Callable[[Path], Path]) -> None:
     content = file_of(killed).read_bytes()

@@ -46,6 +46,7 @@ from stormcellar.store.web import http
 from stormcellar.store.web.http import HttpServer, is_local
 from stormcellar.store.web.routes import STATUS, Routes
 from tests.support.http_client import Reply, ask, exchange, replies
+from tests.support.seeds import examples
 
 WELL = {"node": "n1", "epoch": 1, "serves": True}
 
@@ -565,6 +566,7 @@ TOKENS = st.sampled_from(
 )  # fmt: skip
 
 
+@pytest.mark.slow
 def test_random_http_input() -> None:
     async def test(port: int) -> None:
         for request in requests:
@@ -575,7 +577,7 @@ def test_random_http_input() -> None:
 
     requests: list[bytes] = []
 
-    @settings(max_examples=150, database=None, suppress_health_check=list(HealthCheck))
+    @settings(max_examples=examples(150), database=None, suppress_health_check=list(HealthCheck))
     @given(st.lists(TOKENS | st.binary(max_size=20), max_size=14).map(b"".join))
     def collect(request: bytes) -> None:
         requests.append(request)

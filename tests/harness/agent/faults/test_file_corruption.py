@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from stormcellar.harness.agent.context import Context, HostError
 from stormcellar.harness.agent.faults import file_corruption
 from stormcellar.harness.agent.undo_log import UndoLog
+from tests.support.seeds import examples
 
 contents = st.dictionaries(
     st.sampled_from(["a", "b.log", "c.sst", "deep/d.sst"]), st.binary(max_size=9000), min_size=1
@@ -47,7 +48,7 @@ def differing(a: bytes, b: bytes) -> int:
 
 
 relaxed = settings(
-    suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None, max_examples=40
+    suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None, max_examples=examples(40)
 )
 
 

@@ -19,6 +19,7 @@ from stormcellar.harness.agent.context import UNDOERS, Context, HostError
 from stormcellar.harness.agent.faults import kernel_clock
 from stormcellar.harness.agent.linux.adjtimex import Kernel, Rate, Reading, Timex
 from stormcellar.harness.agent.undo_log import UndoLog
+from tests.support.seeds import examples
 
 SECOND = 1_000_000_000
 OURS = {"shared": False, "harness_boot": "another"}
@@ -144,7 +145,7 @@ faults = st.one_of(
 )
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(st.lists(faults, max_size=12))
 def test_reset_after_random_faults(
     tmp_path_factory: pytest.TempPathFactory, done: list[tuple[str, int]]
@@ -180,6 +181,7 @@ def test_strobe_and_reset_clock(kernel: MadeUp, context: Context) -> None:
     assert kernel.raw - 5 * SECOND >= (strobe.jumps - 2) * 7_000_000, "it is not faster than was asked"
 
 
+@pytest.mark.slow
 def test_bump_during_strobe(kernel: MadeUp, context: Context) -> None:
     kernel_clock.bump(context, {**OURS, "offset_ms": 100})
     kernel_clock.strobe(context, {**OURS, "delta_ms": -50, "period_ms": 1})

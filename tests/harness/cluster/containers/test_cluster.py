@@ -18,6 +18,8 @@ from stormcellar.harness.fault import HostNeed
 from stormcellar.systems import Client, Database
 from tests.support.fake_engine import FakeEngine, container
 
+pytestmark = pytest.mark.real
+
 GUARD = (sys.executable, "-m", "stormcellar.harness.cluster.containers.recovery")
 
 

@@ -24,6 +24,7 @@ def test_hosts_for_nodes_and_spares(file: Path) -> None:
     assert [host.name for host in listed_hosts(file).hosts(("b",), 0)] == ["b"]
 
 
+@pytest.mark.real
 def test_names_of_one_host(tmp_path: Path) -> None:
     path = tmp_path / "config"
     path.write_text("Host a\n  HostName c\nHost b\n  HostName b\nHost c\n  HostName c\n")

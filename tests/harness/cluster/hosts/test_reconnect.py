@@ -21,6 +21,7 @@ from stormcellar.harness.cluster.hosts.agent_client import AgentClient
 from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.ssh.errors import ConnectionLost, Unreachable
 from stormcellar.harness.ssh.host import Host
+from tests.support.seeds import examples
 
 SILENCE_S = 10.0
 HELLO = {
@@ -160,7 +161,7 @@ def play(there: There, scene: Callable[[AgentClient], Awaitable[None]], silence_
     trio.run(main, clock=MockClock(autojump_threshold=0))
 
 
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=examples(80), deadline=None)
 @given(fates=st.lists(st.sampled_from(["fine", "before", "after"]), max_size=20))
 @example(["fine"] * 11 + ["before"])  # the answer to the goodbye is lost
 def test_requests_run_once_despite_outages(

@@ -199,6 +199,7 @@ def test_node_ends_with_its_workers(tmp_path):
     trio.run(main)
 
 
+@pytest.mark.real
 def test_deaths_are_reset_by_setup(tmp_path):
     cluster = cluster_of(tmp_path, count=1, source="raise SystemExit(3)")
     for name in ("first", "second"):

@@ -10,6 +10,7 @@ import pytest
 from stormcellar.harness.cluster.local.socket_owner import holder
 
 
+@pytest.mark.real
 @pytest.mark.needs("linux")
 @pytest.mark.parametrize("platform", ["linux", "darwin"])
 def test_owner_of_connection(monkeypatch, platform):

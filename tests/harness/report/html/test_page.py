@@ -316,5 +316,6 @@ def test_page_of_short_run_is_small() -> None:
     assert len(page(summary(history=history(20, 50)))) < 150_000
 
 
+@pytest.mark.slow
 def test_latency_plot_of_many_operations() -> None:
     assert len(plots(summary(history=history(60, 1000)))["latency.svg"]) < 2_000_000

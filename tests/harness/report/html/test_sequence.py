@@ -41,6 +41,7 @@ def stale(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[RunSummary, 
     return summary, next(counterexamples(summary.verdict))
 
 
+@pytest.mark.slow
 def test_messages_of_stale_read(
     stale: tuple[RunSummary, Counterexample], monkeypatch: pytest.MonkeyPatch
 ) -> None:

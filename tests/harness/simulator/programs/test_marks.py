@@ -9,6 +9,7 @@ from stormcellar.harness.simulator.inside.kernel import Kernel
 from stormcellar.harness.simulator.inside.link import Link
 
 
+@pytest.mark.real
 def test_marks_of_simulated_processes() -> None:
     given = {
         "system": "tests.support.programs:Registers",

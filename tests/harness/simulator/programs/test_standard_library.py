@@ -8,6 +8,8 @@ from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.simulator.programs import fork_server
 from tests.support.programs.snippets import output_of
 
+pytestmark = pytest.mark.real
+
 
 def test_clocks_as_attributes_of_classes(tmp_path: Path) -> None:
     code = """

@@ -11,6 +11,8 @@ from stormcellar.harness.plan_defaults import complete
 from stormcellar.harness.run_dir import RunDir, start_run_dir
 from stormcellar.harness.run_plan import run_plan
 
+pytestmark = pytest.mark.real
+
 SERVICES = "tests.support.programs"
 
 

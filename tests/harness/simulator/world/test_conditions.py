@@ -29,6 +29,7 @@ def digest(*world: str) -> str:
     return play(plan, catalog.assemble(plan)).digest
 
 
+@pytest.mark.slow
 def test_each_condition_changes_history_by_seed() -> None:
     assert VALUES.keys() == ALLOWED.keys()
     digests = {name: digest(f"{name}={value}") for name, value in VALUES.items()}

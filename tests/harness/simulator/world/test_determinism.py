@@ -9,6 +9,8 @@ import subprocess
 import sys
 from unittest.mock import patch
 
+import pytest
+
 from stormcellar.store.core.machine import Effect, Input
 from stormcellar.store.core.node import Node
 from tests.support.storm import Storm
@@ -37,6 +39,7 @@ def in_a_process(seed: int, hash_seed: int) -> str:
     return subprocess.run(command, env=env, check=True, capture_output=True, text=True).stdout.strip()
 
 
+@pytest.mark.real
 def test_trace_depends_on_seed_alone() -> None:
     trace = digest(5)
     assert trace == in_a_process(5, hash_seed=4321)

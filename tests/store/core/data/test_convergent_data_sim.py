@@ -8,6 +8,7 @@ import pytest
 from tests.support.storm import Storm
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [3, 6, 7])
 def test_collections_under_node_faults(seed: int) -> None:
     storm = Storm(seed, membership=False)
@@ -16,6 +17,7 @@ def test_collections_under_node_faults(seed: int) -> None:
     assert (storm.faults["cut"] and storm.faults["kill"]) or storm.faults["pause"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 2, 24, 27])
 def test_collections_under_membership_changes(seed: int) -> None:
     storm = Storm(seed, membership=True)

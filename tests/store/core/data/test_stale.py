@@ -127,6 +127,7 @@ def run_stale(
     return clients
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("few_slots")
 @pytest.mark.parametrize(
     ("run", "alone"),
@@ -262,6 +263,7 @@ def test_register_that_the_peer_lacks_is_aligned() -> None:
     assert found.value == b"2"
 
 
+@pytest.mark.slow
 def test_busy_key_leaves_others_alone() -> None:
     """All registers can be read again once the changes end, however large and many they were."""
     cluster = steady()

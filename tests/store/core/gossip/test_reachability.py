@@ -15,6 +15,7 @@ from stormcellar.store.core.ownership.layout import Placement, first_layout
 from stormcellar.store.core.ownership.ring import Ring, position
 from tests.support.gossip import Bus
 from tests.support.repair_bench import RepairBench
+from tests.support.seeds import examples
 
 NAMES = tuple([f"n{i}" for i in range(1, 8)])
 
@@ -26,7 +27,7 @@ def walk(names: tuple[str, ...], vnodes: int, start: int, count: int) -> list[st
     return list(dict.fromkeys(after))[:count]
 
 
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=examples(50), deadline=None)
 @given(
     st.integers(1, 7),
     st.integers(0, 7),

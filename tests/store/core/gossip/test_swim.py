@@ -57,6 +57,7 @@ def test_without_faults_nobody_is_even_suspected(nodes: int) -> None:
     assert bus.told("member-suspect") == bus.told("member-dead") == []
 
 
+@pytest.mark.slow
 def test_load_does_not_grow_with_cluster() -> None:
     for nodes in (3, 50):
         bus = settled(1, nodes)
@@ -219,6 +220,7 @@ def test_mute_node_is_declared_dead() -> None:
     bus.run_until(bus.agree, 30)
 
 
+@pytest.mark.slow
 def test_no_false_deaths_with_loss() -> None:
     for nodes in (5, 20):
         bus = settled(10, nodes, loss=0.2, twice=0.2)

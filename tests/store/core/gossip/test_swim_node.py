@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
 from stormcellar.harness.simulator.world.network import NetworkOptions
 from stormcellar.harness.simulator.world.world import SECOND
@@ -60,6 +62,7 @@ def test_status_after_crash_and_restart() -> None:
         assert watch.status(node)["partitioned_since"] is None
 
 
+@pytest.mark.slow
 def test_split_is_reported_on_both_sides() -> None:
     watch = Watch(2)
     left, right = frozenset(NODES[:2]), frozenset(NODES[2:])

@@ -14,6 +14,7 @@ from stormcellar.store.core.ownership.changes import completed, joint
 from stormcellar.store.core.ownership.layout import Placement, first_layout, pullers
 from stormcellar.store.core.ownership.moves import CIRCLE, arcs, balance, moved_share, moving, pulling
 from stormcellar.store.core.ownership.ring import position
+from tests.support.seeds import examples
 
 NAMES = [f"n{i}" for i in range(1, 9)]
 KEYS = [f"{bucket}key-{i}" for i in range(15) for bucket in ("", "b/")]
@@ -74,7 +75,7 @@ def majorities(nodes: tuple[str, ...]) -> list[frozenset[str]]:
     return [frozenset(some) for some in combinations(nodes, len(nodes) // 2 + 1)]
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(moves())
 def test_quorums_of_adjacent_epochs_intersect(layout: Layout) -> None:
     """Those of the two stable layouts need not intersect, so registers are chosen anew in between."""
@@ -87,7 +88,7 @@ def test_quorums_of_adjacent_epochs_intersect(layout: Layout) -> None:
             assert all(quorum & other for other in majorities(end.replicas(key)[0]))
 
 
-@settings(max_examples=60)
+@settings(max_examples=examples(60))
 @given(moves())
 def test_majority_keeps_data_after_pull(layout: Layout) -> None:
     """For each majority of the old owners with a write, and each majority that is pulled from, every majority

@@ -16,6 +16,7 @@ from tests.campaign import membership
 from tests.support.seeds import seeds
 
 
+@pytest.mark.slow
 def test_no_promise_broken_in_membership_scenes() -> None:
     assert [seed for seed in seeds(20) if membership(seed)] == []
 

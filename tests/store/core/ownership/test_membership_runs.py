@@ -14,6 +14,7 @@ from tests.support.seeds import seeds
 SEEDS = seeds(8)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("run", "options"),
     [

@@ -99,6 +99,7 @@ def test_acknowledged_copy_on_lost_disk() -> None:
     assert read.value == b"acknowledged"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("behind_s", [0, 120], ids=["right clock", "clock that stood still"])
 def test_deleted_value_at_returning_owner(behind_s: int) -> None:
     """n3 is stopped while a key moves and is deleted, and the tombstone is dropped. It returns as an owner,

@@ -237,6 +237,7 @@ def test_clock_after_transfer() -> None:
     assert cluster.now < 10**15 * MS
 
 
+@pytest.mark.slow
 def test_runs_with_encoded_records_and_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     """Notes have free formats, which msgpack changes: tuples become lists."""
     keep, carry_out = MemoryDisk.keep, RandomDriver.carry_out

@@ -166,6 +166,7 @@ def test_repair_with_crashes() -> None:
     bench.until(lambda: all(bench.data(node) == whole for node in bench.names), 30)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_convergence_after_many_faults(seed: int) -> None:
     """Loss, duplicates, partitions, crashes and bit rot. Each key is written once, so that an acknowledged
@@ -235,6 +236,7 @@ class Earlier(Node):
         return super().step(event, now, wall)
 
 
+@pytest.mark.slow
 def test_comparison_with_earlier_release(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(merkle, "SLOT_KEYS", 1)
     bench = RepairBench(core=COMPARING, make=Earlier)
@@ -322,6 +324,7 @@ class Liar(Node):
         super().send(peer, message)
 
 
+@pytest.mark.slow
 def test_repair_with_invalid_answers() -> None:
     """The reported records of a replica are accepted, and nothing else."""
     bench = RepairBench(2, nodes=4, replication=2, core=COMPARING, make=Liar)
@@ -351,6 +354,7 @@ def test_converged_needs_all_comparisons() -> None:
     assert [bench.status(node)["repair"]["converged"] for node in bench.names] == [True] * 3
 
 
+@pytest.mark.slow
 def test_repair_while_disk_hangs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -113,6 +113,7 @@ def test_listing_by_pages(held: dict[str, DataRecord], peer: str, limit: int) ->
     assert all(digest == digest_of(key, held[key]) for key, digest in listed)
 
 
+@pytest.mark.slow
 def test_keys_of_arc_fill_slots() -> None:
     """Keys with similar hashes do not share slots."""
     counts: dict[int, int] = {}
@@ -144,6 +145,7 @@ def unlike(a: list[int], b: list[int]) -> list[int]:
     return [i for i, (our, their) in enumerate(zip(a, b, strict=True)) if our != their]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "common", "only_a", "only_b", "changed"),
     [

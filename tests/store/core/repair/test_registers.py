@@ -220,6 +220,7 @@ def test_change_applies_once_after_forgetting(monkeypatch: Patch) -> None:
 # All at once ----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("run", "options"),
     [

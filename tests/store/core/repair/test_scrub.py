@@ -318,6 +318,7 @@ def judged(clients: RegisterClients) -> Status:
     return Linearizable(CasRegister()).check(clients.history).status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_linearizable_with_damaged_acceptors(nodes: int) -> None:
     mended = 0
@@ -355,6 +356,7 @@ def _asks_with_a_ballot_of_its_own_making(monkeypatch: pytest.MonkeyPatch) -> No
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "break_it", [_forgets_its_promises, _believes_one_other, _asks_with_a_ballot_of_its_own_making]
 )

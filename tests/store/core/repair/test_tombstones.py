@@ -170,6 +170,7 @@ def test_repeated_writes_with_ttl() -> None:
     assert bench.status("n1")["tombstones"]["held"] == 1
 
 
+@pytest.mark.slow
 def test_many_tombstones_at_once() -> None:
     """More than a page in each period, or deleted keys would accumulate."""
     count = 4_000

@@ -139,6 +139,7 @@ def test_consensus_needs_no_operator() -> None:
     assert [value(cluster, key) for key in "ab"] == [b"x", b"x"]
 
 
+@pytest.mark.slow
 def test_many_decisions_after_restart() -> None:
     cluster = ScriptedDriver(4)
     count = 110
@@ -201,6 +202,7 @@ def abandon(cluster: RandomDriver, node: str, way: CommitWay, prefix: str, count
     return keys
 
 
+@pytest.mark.slow
 def test_recovery_beside_many_in_doubt() -> None:
     cluster = ScriptedDriver(5)
     doubtful = abandon(cluster, "n1", "two-phase", "d", 40)

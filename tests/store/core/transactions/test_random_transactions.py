@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
+
 from tests.support.seeds import seeds
 from tests.support.transaction_runs import TransactionRun
 
 
+@pytest.mark.slow
 def test_no_violation_in_random_runs() -> None:
     counts: Counter[str] = Counter()
     for seed in seeds(15):
