@@ -12,7 +12,7 @@ from pathlib import Path
 from . import machines
 from .libvirt import Libvirt
 from .saves import Save
-from .settings import InvalidSetting, read_settings
+from .settings import LOGS, InvalidSetting, read_settings
 from .steps import Progress, StepFailed, Steps
 
 
@@ -66,6 +66,8 @@ def _give_up_saved(steps: Steps, error: Exception) -> None:
 
 
 def main(box: str) -> int:
+    if not LOGS.is_dir():  # outside a lab, our mounts would hide this computer's own libvirt
+        sys.exit("this program works only inside a lab: run vagrant/lab.sh")
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # nothing needs undoing, because the namespaces end
     progress = Progress(())
     try:

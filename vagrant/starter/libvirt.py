@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 from collections.abc import Sequence
@@ -116,4 +117,6 @@ def network_xml(name: str, machines: Sequence[Machine]) -> str:
 
 
 def last_line(log: Path) -> str:
-    return log.read_text(errors="replace").strip().rpartition("\n")[2].strip()
+    """The last line of text, without the control sequences that systemd writes to a console."""
+    text = re.sub(r"\x1b(\[[0-9;?]*)?[A-Za-z]", "", log.read_text(errors="replace"))
+    return text.strip().rpartition("\n")[2].strip()

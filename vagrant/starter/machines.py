@@ -15,7 +15,7 @@ from .steps import StepFailed, Steps
 
 _STEPS: Final = {
     "Waiting for domain to get an IP address": "booting",
-    "Waiting for machine to boot": "starting its SSH server",
+    "Waiting for machine to boot": "starting the SSH server",
     "Running provisioner: file": "receiving the store",
     "Running provisioner: shell": "installing the store",
 }
@@ -55,7 +55,7 @@ def continue_all(steps: Steps) -> None:
     """Continues stopped machines, and waits until they are ready."""
 
     def resume(steps: Steps, machine: Machine) -> None:
-        steps.begin("continuing from its saved state")
+        steps.begin("continuing from the saved state")
         _new_console(machine)
         steps.run(*VIRSH, "start", machine.domain)
         _greet(steps, machine)

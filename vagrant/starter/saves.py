@@ -13,7 +13,7 @@ from typing import Final
 
 from .libvirt import STATE
 from .settings import CHECKOUT
-from .steps import Steps
+from .steps import StepFailed, Steps
 
 _INGREDIENTS: Final = ("*.sh", "starter/*.py", "Vagrantfile", "packages.txt", "store.tar.gz")
 _CHECKPOINTS: Final = ("--checkpoint=10000", "--checkpoint-action=echo")
@@ -78,7 +78,11 @@ class Save:
         for outdated in self.path.parent.glob(f"{self._prefix}*"):
             outdated.unlink(missing_ok=True)
         directories = [directory.relative_to("/") for directory in STATE]
-        self._tar("--create", "--file", self._part, "--exclude", "box.img", "--directory", "/", *directories)
+        try:
+            self._tar("--create", "--file", self._part, "--exclude=box.img", "--directory=/", *directories)
+        except StepFailed:
+            self._part.unlink()  # at once, because it may have filled the disk
+            raise
 
     def publish(self) -> None:
         self._part.replace(self.path)

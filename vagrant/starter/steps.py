@@ -37,7 +37,9 @@ class Cancelled(Exception):
 
 
 class Progress:
-    """Writes the log to standard error, and the current state to `progress.json`, which the harness reads."""
+    """Writes the log to standard error, and the current state to `progress.json`, which the harness reads.
+
+    Errors in writing are ignored, because saving the machines may fill the disk for a moment."""
 
     def __init__(self, machines: Sequence[Machine]) -> None:
         self.remark = ""
@@ -47,8 +49,9 @@ class Progress:
         self._lock = threading.RLock()
 
     def log(self, line: str) -> None:
-        with self._lock:
-            print(f"[{time.monotonic() - self._began:6.1f} s] {line}", file=sys.stderr, flush=True)
+        with self._lock, suppress(OSError):
+            text = f"[{time.monotonic() - self._began:6.1f} s] {line}\n"
+            os.write(sys.stderr.fileno(), text.encode(errors="replace"))
 
     def show(self, machine: Machine | None, step: str) -> None:
         """Without a machine, the step concerns all of them."""
@@ -65,8 +68,9 @@ class Progress:
 
     def _write(self, failure: str) -> None:
         part = LOGS / "progress.part"
-        part.write_text(json.dumps({"steps": self._steps, "failure": failure}))
-        part.replace(LOGS / "progress.json")
+        with suppress(OSError):
+            part.write_text(json.dumps({"steps": self._steps, "failure": failure}))
+            part.replace(LOGS / "progress.json")
 
 
 def slowdown() -> float:

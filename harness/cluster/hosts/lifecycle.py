@@ -16,20 +16,24 @@ from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.base import ClusterError, NotSent, Session, listed
 from stormcellar.harness.cluster.hosts.addresses import Choice, choices, interfaces
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient, limited
-from stormcellar.harness.cluster.hosts.host_providers import HostProvider, OwnLab
+from stormcellar.harness.cluster.hosts.host_providers import VAGRANT, HostProvider, OwnLab
 from stormcellar.harness.cluster.hosts.hosted_nodes import knock
 from stormcellar.harness.cluster.hosts.processes import Processes
 from stormcellar.harness.cluster.real_nodes import Background
 from stormcellar.harness.fault import HostNeed
 from stormcellar.harness.ssh.connection import Connection
-from stormcellar.harness.ssh.errors import RemoteError
+from stormcellar.harness.ssh.errors import RemoteError, Unreachable
 from stormcellar.harness.ssh.host import Host
 from stormcellar.harness.systems.base import Site, System
 from stormcellar.harness.systems.database_system import HostedDatabase
 from stormcellar.harness.traces.recorder import TraceRecorder
 
 FIRST_START_LIMIT_S: Final = 90.0
-"""For the first start of all nodes, and again until they serve; an emulated machine is slow."""
+"""For the first start of all nodes, and again until they serve."""
+MACHINES_START_LIMIT_S: Final = 450.0
+"""The same on virtual machines, and also for their first login. On a busy computer, an emulated machine needs
+a minute to start a node."""
+LOGIN_PAUSE_S: Final = 1.0
 SETUP_LIMIT_S: Final = 600.0
 """For a system's `setup`, which may install a lot on an emulated machine."""
 PROBE_S: Final = 2.0
@@ -150,6 +154,8 @@ class Lifecycle(Processes):
         self._connections = {
             node: Connection(host, self._silence_s / 2) for node, host in self._hosts.items()
         }
+        if self.name == VAGRANT:
+            await for_each(all_nodes, self._wait_for_login)
         if self._preflight is not None:
             await self._preflight(self._connections)
         await for_each(all_nodes, lambda node: self._connections[node].connect())
@@ -163,14 +169,27 @@ class Lifecycle(Processes):
         await for_each(all_nodes, lambda node: self._set_up_system(node, sites))
         self._watching.start(self.watch)
         self._step = f"starting {self.system.name}"
-        await self.bring_up(self.nodes, FIRST_START_LIMIT_S)
-        if waiting := await self.until_serving(self.nodes, FIRST_START_LIMIT_S):
+        limit_s = MACHINES_START_LIMIT_S if self.name == VAGRANT else FIRST_START_LIMIT_S
+        await self.bring_up(self.nodes, limit_s)
+        if waiting := await self.until_serving(self.nodes, limit_s):
             system = self.system
             lacks = system.not_serving(waiting) if isinstance(system, HostedDatabase) else listed(waiting)
-            raise ClusterError(f"nodes do not serve after {FIRST_START_LIMIT_S:g} s: {lacks}")
+            raise ClusterError(f"nodes do not serve after {limit_s:g} s: {lacks}")
         if isinstance(self.system, HostedDatabase):
             await self.system.started()
         await self.after_start()
+
+    async def _wait_for_login(self, node: str) -> None:
+        """Other hosts are tried only once, so that a wrong address fails at once. The address of a virtual
+        machine is known to be right, but an emulated one may be too slow for an attempt."""
+        deadline = trio.current_time() + MACHINES_START_LIMIT_S
+        while True:
+            try:
+                return await self._connections[node].connect()
+            except Unreachable:
+                if trio.current_time() > deadline:
+                    raise
+            await trio.sleep(LOGIN_PAUSE_S)
 
     async def _set_up_system(self, node: str, sites: Sequence[Site]) -> None:
         with limited(SETUP_LIMIT_S, f"{node}: {self.system.name}", "for its setup"):

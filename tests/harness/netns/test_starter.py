@@ -31,7 +31,7 @@ name=$4 console=$STORMCELLAR_CONSOLES/$4.console.log
 cat /proc/sys/kernel/random/uuid >"$name.running"
 echo "$name" >>"$FAULTS/../created"
 echo "==> $name: Waiting for domain to get an IP address..."
-if happens "$name-hangs"; then echo 'udhcpc: no lease, failing' >"$console"; sleep 600; fi
+if happens "$name-hangs"; then printf '\\033[Kudhcpc: no lease, failing\\r\\n' >"$console"; sleep 600; fi
 if happens "$name-panics"; then echo '[ 1.2] Kernel panic - not syncing' >"$console"; sleep 600; fi
 echo "==> $name: Running provisioner: shell..."
 if happens "$name-fails"; then echo 'tar: No space left on device'; exit 1; fi""",

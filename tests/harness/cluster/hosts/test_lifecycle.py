@@ -17,6 +17,7 @@ from stormcellar.harness.cluster.hosts import lifecycle
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
 from stormcellar.harness.cluster.hosts.host_providers import HostProvider
 from stormcellar.harness.ssh.connection import Connection
+from stormcellar.harness.ssh.errors import Unreachable
 from stormcellar.harness.ssh.host import Host
 from stormcellar.harness.systems.base import Site, System
 
@@ -136,3 +137,25 @@ def test_connection_limit_below_agent_limit(tmp_path: Path) -> None:
         await cluster.teardown()
 
     trio.run(main)
+
+
+@pytest.mark.parametrize(
+    ("name", "slow_attempts", "error", "attempts"),
+    [("vagrant", 3, "logged in", 4), ("vagrant", 1000, "too slow", 6), ("ssh", 3, "too slow", 1)],
+)
+def test_slow_first_login(tmp_path, monkeypatch, name, slow_attempts, error, attempts):
+    made = []
+
+    async def connect(connection):
+        made.append(connection)
+        if len(made) > slow_attempts:
+            raise ClusterError("logged in")
+        await trio.sleep(80)
+        raise Unreachable("n1", "too slow")
+
+    monkeypatch.setattr(Connection, "connect", connect)
+    provider = SimpleNamespace(name=name, hosts=lambda *_: [Host(name="n1", address="127.0.0.1")])
+    cluster = HostCluster(provider, ("n1",), 0, SimpleNamespace(name="store"), silence_s=10)
+    with pytest.raises(ClusterError, match=error):
+        trio.run(cluster.setup, tmp_path, clock=MockClock(autojump_threshold=0.01))
+    assert len(made) == attempts
