@@ -167,6 +167,17 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             allowed="private (a copy that the run starts), running (yours), or auto (yours if they run)",
         ),
     ] = "auto"
+    share: Annotated[
+        tuple[str, ...],
+        Setting(
+            "path, volume or network that a private copy may use as it is; may be given several times",
+            "NAME",
+            lambda name: () if name == "none" else (name,),
+            ",".join,
+            default="none",
+            repeated=True,
+        ),
+    ] = ()
     skip_override: Annotated[bool, Setting("use --compose FILE without its compose.override.yaml")] = False
     heal_after_s: Annotated[
         float, number("time without contact after which hosts undo all faults", "seconds", 3600, low=2)
@@ -337,7 +348,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         if bool(self.compose) != (self.cluster == "containers"):
             raise PlanError("--cluster containers needs --compose FILE, which is only for it")
         demand(self.project in PROJECTS, "--project", repr(self.project), ", ".join(PROJECTS))
-        for name in ("profile", "project", "skip_override"):
+        for name in ("profile", "project", "share", "skip_override"):
             if not self.compose and getattr(self, name) != getattr(Plan(), name):
                 raise PlanError(f"{flag(name)} is only for --compose, and the cluster is {self.cluster}")
         if self.clients and self.cluster not in ("containers", "local"):

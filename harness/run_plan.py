@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.cluster.base import Confirming
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.report.save import save
 from stormcellar.harness.run_dir import RunDir
@@ -20,6 +21,8 @@ def run_plan(
 ) -> RunSummary:
     """Everything is kept in `run_dir`, which has the plan already. An error in writing the results is one of
     the summary's `failures`. Raises `RecorderError` if the history cannot be created."""
+    if isinstance(pieces.cluster, Confirming):
+        pieces.cluster.confirm()
     with StopRequest(observer.restore_terminal) as stop, observer:
         recorded = execute(plan, pieces, run_dir, observer, stop)
         observer.phase(CHECKING)

@@ -39,6 +39,10 @@ class DiagnosedError(ClusterError):
     """A failure whose deadlines allowed for the load, so a shortage of processor time does not explain it."""
 
 
+class TooSlow(ClusterError):
+    """Something did not happen in time, and no error explains why, so a busy machine may be the cause."""
+
+
 class NotSent(Exception):
     """The request was not sent, so it had no effect."""
 
@@ -135,6 +139,19 @@ class Cluster(Protocol):
 
 def client_nodes(cluster: Cluster) -> tuple[str, ...]:
     return getattr(cluster, "client_nodes", cluster.nodes)
+
+
+@runtime_checkable
+class Confirming(Protocol):
+    def confirm(self) -> None:
+        """Tells the user which of their own things the run is about to use, and may ask on the terminal. It
+        is called before anything else is displayed, and leaves all errors to `setup`."""
+
+
+@runtime_checkable
+class Settling(Protocol):
+    async def settle(self) -> None:
+        """Called after the last operation, to find out whether nodes that keep restarting stay up."""
 
 
 @runtime_checkable

@@ -122,8 +122,8 @@ def given_settings(args: argparse.Namespace) -> dict[str, Any]:
     """The settings of the command line and of the plan file, by the field of `Plan`."""
     given = dict(args.plan.settings) if args.plan else {}
     options = {name: value for name, value in vars(args).items() if name in plans.SETTINGS}
-    if "profile" in options:
-        options["profile"] = tuple(options["profile"])
+    for name in options.keys() & {"profile", "share"}:
+        options[name] = tuple(options[name])
     for name in options.keys() & {"set", "world"}:
         options[name] = plans.last_of_each([*given.get(name, ()), *options[name]])
     if args.arguments:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from stormcellar.harness.agent.linux.proc import processor_ticks
+from stormcellar.harness.cluster.base import ClusterError, TooSlow
 from stormcellar.harness.run_dir import append_lines
 from stormcellar.harness.runner.stalls import Stall
 
@@ -101,3 +102,13 @@ def describe_shortages(shortages: Sequence[Shortage], min_s: float = 0.0) -> str
         return ""
     share = busy_s[worst] / lasted_s[worst]
     return f"{worst} had no processor time left for {lasted_s[worst]:.0f} s ({share:.0%} busy)"
+
+
+def blame_load(error: ClusterError, shortages: Sequence[Shortage]) -> ClusterError:
+    """The error of a failed start. A timeout also mentions a long shortage, which may have caused it."""
+    shortage = describe_shortages(shortages, START_SHORT_S)
+    if not (shortage and isinstance(error, TooSlow)):
+        return error
+    return TooSlow(
+        f"{error}. Load may be the cause, because {shortage}: end other programs, or use fewer nodes"
+    )

@@ -19,10 +19,10 @@ from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import (
     Cluster,
     ClusterError,
-    DiagnosedError,
     Measured,
     Noting,
     Restarted,
+    Settling,
     Starting,
     client_nodes,
 )
@@ -37,10 +37,9 @@ from stormcellar.harness.runner.interpreter_sim import simulate
 from stormcellar.harness.runner.node_status import StatusRecorder
 from stormcellar.harness.runner.observer import RUNNING, SILENT, Observer
 from stormcellar.harness.runner.processors import (
-    START_SHORT_S,
     ProcessorMonitor,
     Shortage,
-    describe_shortages,
+    blame_load,
     own_usage,
 )
 from stormcellar.harness.runner.recorder import Recorder, RecorderError
@@ -219,14 +218,10 @@ class _Run:
             nursery.start_soon(self._watch_start, processors, nursery.cancel_scope)
             try:
                 await self.pieces.cluster.setup(self.run_dir.path)
-            except DiagnosedError:
-                raise
             except ClusterError as error:
-                if shortage := describe_shortages(processors.found, START_SHORT_S):
-                    fewer = f"lower --nodes ({count}), or " if (count := len(self.plan.nodes)) > 1 else ""
-                    remedy = f"{fewer}end other programs"
-                    raise ClusterError(f"{error}; {shortage}: {remedy}") from None
-                raise
+                if isinstance(self.pieces.cluster, Noting):
+                    self.recorded.notes += self.pieces.cluster.notes()
+                raise blame_load(error, processors.found) from None
             is_ready = True
             nursery.cancel_scope.cancel()
         return is_ready
@@ -287,6 +282,8 @@ class _Run:
                     tick=tick,
                 )
                 beside.cancel_scope.cancel()
+            if isinstance(cluster, Settling) and not should_stop():
+                await cluster.settle()
         finally:
             self._conclude(cluster)
 

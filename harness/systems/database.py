@@ -31,6 +31,11 @@ class Example(NamedTuple):
     about: str
 
 
+class WrongSetting(Exception):
+    """Raise this in `healthy` if waiting cannot help, as after a rejected password. A run on containers then
+    fails at once with the message, which should name the remedy."""
+
+
 class Database:
     """A subclass describes one database. Only `client` has no default, and `commands` except in containers.
 
@@ -97,6 +102,11 @@ class Database:
         """Makes a cluster of the running nodes, if their configuration does not. It is called before `once`,
         but not for containers, whose Compose file has done it."""
         return None
+
+    def read_container(self, environment: Mapping[str, str], command: Sequence[str]) -> None:
+        """Called only for containers, before any request, with the environment and the command line of the
+        first node that clients use. Take settings such as the user and the password from them."""
+        return
 
     def once(self, nodes: Sequence[Node]) -> Awaitable[None] | None:
         """Called on the running cluster before the first operation, such as to create a table."""

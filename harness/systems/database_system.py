@@ -82,8 +82,8 @@ class HostedDatabase:
     async def serves(self, site: Site) -> bool:
         return await self._running.serves(self._node(site))
 
-    def not_serving(self, nodes: Sequence[str]) -> str:
-        return self._running.not_serving(nodes)
+    def late(self, nodes: Sequence[str], limit_s: float) -> Exception:
+        return self._running.late(nodes, limit_s)
 
     async def time(self, site: Site) -> float | None:
         return await self._running.time(self._node(site))

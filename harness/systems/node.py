@@ -50,5 +50,8 @@ class Node(NamedTuple):
         return f"[{host}]:{self.port_for(port)}" if ":" in host else f"{host}:{self.port_for(port)}"
 
     def port_for(self, port: int) -> int:
-        """The number that one of the database's ports has on this node."""
+        """The number that one of the database's ports has on this node. Raises ValueError for a port that a
+        container does not publish, because some other program may listen there on `host`."""
+        if self.published and port not in dict(self.published):
+            raise ValueError(f"{self.name} does not publish port {port}: add it to the service's ports")
         return dict(self.published).get(port, port + self.shift)

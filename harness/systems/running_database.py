@@ -14,11 +14,11 @@ import msgspec
 import trio
 
 from stormcellar.harness.calls import Caller
-from stormcellar.harness.cluster.base import ClusterError, Session, listed
+from stormcellar.harness.cluster.base import ClusterError, Session, TooSlow, listed
 from stormcellar.harness.cluster.membership import ROLES, roles_of
 from stormcellar.harness.runner.client_exceptions import recorded
 from stormcellar.harness.systems.client_session import ClientSession, ClientThread
-from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.database import Database, WrongSetting
 from stormcellar.harness.systems.late_calls import LateCalls
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.traits import OpensSessions
@@ -52,6 +52,8 @@ class RunningDatabase:
         self._late = defaultdict[str, LateCalls](LateCalls)
         self._lacks: dict[str, str] = {}
         """By node: why it does not serve; empty if it does."""
+        self._errors: dict[str, BaseException | None] = {}
+        """By node: what `healthy` raised when it was last called."""
 
     def describe(self, method: Callable[[Node, Sequence[Node]], T], node: Node) -> T:
         """Calls a method such as `commands`, and checks the type of its result. Raises `ClusterError`."""
@@ -110,10 +112,22 @@ class RunningDatabase:
             return "healthy: False" if self.database.healthy(node) is False else ""
 
         try:
-            self._lacks[node.name] = await self._call(HEALTHY_S, healthy)
+            self._lacks[node.name], self._errors[node.name] = await self._call(HEALTHY_S, healthy), None
         except ClusterError as error:
-            self._lacks[node.name] = str(error)
+            self._lacks[node.name], self._errors[node.name] = str(error), error.__cause__
         return not self._lacks[node.name]
+
+    def check_settings(self, node: str) -> None:
+        """Raises `ClusterError` if `healthy` has found that waiting for this node cannot help."""
+        if isinstance(error := self._errors.get(node), WrongSetting):
+            raise ClusterError(f"{name_of(self.database)}: {node}: {error}")
+
+    def late(self, nodes: Sequence[str], limit_s: float) -> ClusterError:
+        """The error for nodes that have not started in time. It is `TooSlow` unless one of them answered
+        with an error."""
+        errors = [self._errors.get(name) for name in nodes]
+        kind = TooSlow if all(error is None or _is_silence(error) for error in errors) else ClusterError
+        return kind(f"nodes do not serve after {limit_s:g} s: {self.not_serving(nodes)}")
 
     def not_serving(self, nodes: Iterable[str]) -> str:
         """Lists them, each with the reason found when it was last asked."""
@@ -155,14 +169,17 @@ class RunningDatabase:
             text = f"{name_of(self.database)}: {function.__name__}: still running after {limit_s:g} s"
             ports = ", ".join(map(str, dict.fromkeys((self.database.port, *self.database.peer_ports))))
             hint = f"; in runs with partitions nodes reach each other only at port {ports}"
-            raise ClusterError(text + hint * (function == self.database.form_cluster)) from None
+            raise TooSlow(text + hint * (function == self.database.form_cluster)) from None
         except Exception as error:
-            raise self._failure(function, error) from None
+            raise self._failure(function, error) from error
         finally:
             thread.end()
 
     def _failure(self, function: Callable[..., Any], error: Exception) -> ClusterError:
-        return ClusterError(f"{name_of(self.database)}: {function.__name__}: {recorded(error)}")
+        if isinstance(error, WrongSetting):
+            return ClusterError(f"{name_of(self.database)}: {error}")
+        kind = TooSlow if _is_silence(error) else ClusterError
+        return kind(f"{name_of(self.database)}: {function.__name__}: {recorded(error)}")
 
 
 def name_of(database: Database) -> str:
@@ -174,6 +191,14 @@ def command_as(user: str, command: str | Sequence[str], *options: str) -> tuple[
     words = shlex.split(command) if isinstance(command, str) else command
     become = ("setpriv", "--reuid", user, "--regid", user, "--init-groups", *options)
     return (*(become if user != "root" else ()), *words)
+
+
+def _is_silence(error: BaseException) -> bool:
+    """Whether a node did not answer. Client libraries have exceptions of their own for timeouts."""
+    cause = getattr(error, "reason", error)  # urllib wraps it
+    return isinstance(cause, ConnectionError) or any(
+        "Timeout" in kind.__name__ for kind in type(cause).__mro__
+    )
 
 
 def _plain(value: Any) -> Any:

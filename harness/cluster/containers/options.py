@@ -17,7 +17,8 @@ class ComposeOptions:
     profiles: tuple[str, ...] = ()
     project: str = "auto"
     skip_override: bool = False
+    share: tuple[str, ...] = ()
 
     @classmethod
     def of_plan(cls, plan: Plan) -> ComposeOptions:
-        return cls(compose_paths(plan.compose), plan.profile, plan.project, plan.skip_override)
+        return cls(compose_paths(plan.compose), plan.profile, plan.project, plan.skip_override, plan.share)

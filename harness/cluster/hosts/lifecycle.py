@@ -13,7 +13,7 @@ import trio
 from stormcellar.harness.agent_bundle import sharing_a_kernel
 from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.at_once import at_once
-from stormcellar.harness.cluster.base import ClusterError, NotSent, Session, listed
+from stormcellar.harness.cluster.base import ClusterError, NotSent, Session, TooSlow, listed
 from stormcellar.harness.cluster.hosts.addresses import Choice, choices, interfaces
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient, limited
 from stormcellar.harness.cluster.hosts.host_providers import VAGRANT, HostProvider, OwnLab
@@ -172,9 +172,9 @@ class Lifecycle(Processes):
         limit_s = MACHINES_START_LIMIT_S if self.name == VAGRANT else FIRST_START_LIMIT_S
         await self.bring_up(self.nodes, limit_s)
         if waiting := await self.until_serving(self.nodes, limit_s):
-            system = self.system
-            lacks = system.not_serving(waiting) if isinstance(system, HostedDatabase) else listed(waiting)
-            raise ClusterError(f"nodes do not serve after {limit_s:g} s: {lacks}")
+            if isinstance(self.system, HostedDatabase):
+                raise self.system.late(waiting, limit_s)
+            raise TooSlow(f"nodes do not serve after {limit_s:g} s: {listed(waiting)}")
         if isinstance(self.system, HostedDatabase):
             await self.system.started()
         await self.after_start()

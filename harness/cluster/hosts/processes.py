@@ -10,7 +10,7 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError, Evidence, NodeState, listed
+from stormcellar.harness.cluster.base import ClusterError, Evidence, NodeState, TooSlow, listed
 from stormcellar.harness.cluster.deaths import Deaths
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
 from stormcellar.harness.cluster.real_nodes import RealNodes, effect, ending, exit_reason, late_nodes
@@ -23,6 +23,7 @@ STOP_LIMIT_S: Final = 10.0
 """For a node to end after SIGTERM."""
 CANCEL_LIMIT_S: Final = 5.0
 """For ending the daemons of a start that was cancelled."""
+SILENT: Final = "accepts no connections"
 WATCH_S: Final = 1.0
 
 
@@ -134,7 +135,8 @@ class Processes(RealNodes, HostedNodes):
                 for node, why in failures.items():
                     self.died(node, why)
                 more = f"; {len(failures) - 1} more did not start either" if len(failures) > 1 else ""
-                raise ClusterError(next(iter(failures.values())) + more)
+                first = next(iter(failures.values()))
+                raise (TooSlow if SILENT in first else ClusterError)(first + more)
         finally:
             if left := [node for node in nodes if node not in started]:
                 with trio.move_on_after(CANCEL_LIMIT_S, shield=True):
@@ -196,9 +198,7 @@ class Processes(RealNodes, HostedNodes):
 
         async def wait_for(node: str) -> None:
             address, port = self.sites[node].address, self.system.port
-            failures[node] = silent = (
-                f"node {node} accepts no connections at {address} port {port} after {limit_s:g} s"
-            )
+            failures[node] = silent = f"node {node} {SILENT} at {address} port {port} after {limit_s:g} s"
             while True:
                 began = trio.current_time()
                 try:

@@ -35,6 +35,7 @@ from stormcellar.harness.cluster.base import (
     Packets,
     Partition,
     Session,
+    TooSlow,
     listed,
 )
 from stormcellar.harness.cluster.deaths import Deaths
@@ -123,8 +124,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership):
             raise ClusterError(f"the cluster {self.name} cannot be prepared: {error}") from None
         await self._start(self.nodes)
         if waiting := await self.until_serving(self.nodes, self._ready_s):
-            lacks = self._running_database.not_serving(waiting)
-            raise ClusterError(f"nodes do not serve after {self._ready_s:g} s: {lacks}")
+            raise self._running_database.late(waiting, self._ready_s)
         await self._running_database.once()
 
     async def connect(self, node: str) -> Caller | Session:
@@ -267,7 +267,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership):
                 return
             output = " / ".join(done.stdout.decode(errors="replace").splitlines()[-LINES:])
             raise ClusterError(f"{node.name}: {shlex.join(words)}: exit status {done.returncode}: {output}")
-        raise ClusterError(f"{node.name}: {shlex.join(words)}: still running after {PREPARE_S:g} s")
+        raise TooSlow(f"{node.name}: {shlex.join(words)}: still running after {PREPARE_S:g} s")
 
     def _launch(self, node: str) -> NodePrograms:
         own, describe = self._places[node].own, self._running_database.describe

@@ -9,7 +9,7 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError, Evidence, NodeState, check_nodes, listed
+from stormcellar.harness.cluster.base import ClusterError, Evidence, NodeState, TooSlow, check_nodes, listed
 from stormcellar.harness.cluster.deaths import Deaths
 from stormcellar.harness.cluster.local.child_process import NodePrograms
 from stormcellar.harness.cluster.real_nodes import RealNodes, effect, late_nodes
@@ -75,7 +75,8 @@ class ProcessCluster(RealNodes, ABC):
                 failures.append(self._deaths.add(name, str(error)))
 
         try:
-            for name in await late_nodes(down, bring_up, self._ready_s):
+            slow = await late_nodes(down, bring_up, self._ready_s)
+            for name in slow:
                 late = f"node {name} {self._lacking(name)} after {self._ready_s:g} s"
                 why = f"{late}: {launched[name].log_tail()}"
                 failures.append(self._deaths.add(name, why))
@@ -88,7 +89,7 @@ class ProcessCluster(RealNodes, ABC):
         if failures:
             self._deaths.recovered(name for name in down if name in self._processes)
             more = f"; {len(failures) - 1} more did not start either" if len(failures) > 1 else ""
-            raise ClusterError(failures[0] + more)
+            raise (TooSlow if len(slow) == len(failures) else ClusterError)(failures[0] + more)
         return down
 
     async def kill(self, nodes: tuple[str, ...]) -> Evidence:

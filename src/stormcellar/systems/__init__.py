@@ -4,7 +4,7 @@ A description of your own database imports these classes, too. See docs/systems.
 
 from stormcellar.harness.calls import Answer, Refused
 from stormcellar.harness.systems.clients import Client, OptimisticClient, TransactionalClient
-from stormcellar.harness.systems.database import Database, Example
+from stormcellar.harness.systems.database import Database, Example, WrongSetting
 from stormcellar.harness.systems.node import Node
 from stormcellar.trace_context import headers as trace_headers
 
@@ -17,5 +17,6 @@ __all__ = [
     "OptimisticClient",
     "Refused",
     "TransactionalClient",
+    "WrongSetting",
     "trace_headers",
 ]

@@ -8,10 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from stormcellar.harness.cluster.base import ClusterError, TooSlow
 from stormcellar.harness.run_dir import read_lines
 from stormcellar.harness.runner.processors import (
     ProcessorMonitor,
     Shortage,
+    blame_load,
     describe_shortages,
     own_usage,
     united,
@@ -61,3 +63,10 @@ def test_description_names_longest_shortage() -> None:
     assert describe_shortages(found).startswith("n1 had no processor time left for 3 s (98% busy)")
     assert describe_shortages(found, 3) != ""
     assert describe_shortages(found, 3.1) == describe_shortages([], 1) == ""
+
+
+def test_load_is_blamed_only_for_timeouts() -> None:
+    busy = [Shortage(0, 9, "this machine", 1.0)]
+    assert str(blame_load(ClusterError("no such role"), busy)) == "no such role"
+    assert str(blame_load(TooSlow("n1 is late"), [])) == "n1 is late"
+    assert str(blame_load(TooSlow("n1 is late"), busy)).startswith("n1 is late. Load may be the cause")
