@@ -64,8 +64,10 @@ class Observation(NamedTuple):
 
 @dataclass
 class CounterBounds:
-    """A `Checker`. Operations, by key: `add` of a whole number, `read`, and `copies` ({node: number, or a
-    string for a copy that could not be read}). `every_read`: all reads must lie in their interval, not only
+    """A `Checker`. Operations, by key: `add` of a whole number, `read` (nil counts as 0), and `copies`
+    ({node: number, or a string for a copy that could not be read}).
+
+    `every_read`: all reads must lie in their interval, not only
     the last ones. The last ones are the last `copies` after all acknowledged additions, and the reads that
     began after it (without `copies`, after the additions). `keeps_acknowledged`: the store promises to keep
     acknowledged additions; without it, reads may lack them. `final_only`: only reads that are marked as final
@@ -257,7 +259,8 @@ def _is_sum(observed: Observation, adds: Iterable[Operation]) -> bool:
 def _observed(operation: Operation, low: int, high: int) -> list[Observation]:
     name = f"event {operation.end}: a counter's value"
     if operation.f != COPIES:
-        return [Observation(operation, integer(operation.answer, name), low, high)]
+        value = 0 if operation.answer is None else integer(operation.answer, name)
+        return [Observation(operation, value, low, high)]
     return [
         Observation(operation, integer(value, name), low, high, node)
         for node, value in sorted(copies_of(operation).items())

@@ -32,6 +32,7 @@ LOOSER: Final = {
     "mutex": ("reentrant-mutex", "its holder may take the lock again"),
     "owner-aware-mutex": ("reentrant-mutex", "its holder may take the lock again"),
     "fifo-queue": ("unordered-queue", "values may be dequeued in any order"),
+    "etcd": ("etcd-some-clients", "clients that the history lacks have written, too"),
 }
 """By model: one that allows more, and the difference."""
 

@@ -105,7 +105,7 @@ class Operation(NamedTuple):
     def refused_by_value(self) -> bool:
         """Whether a failure can show that another value was there: it has no error, or one with that meaning.
         Timeouts and refused connections, for example, show nothing."""
-        return self.error is None or _REFUSED_BY_VALUE.match(str(self.error)) is not None
+        return self.error is None or is_mismatch(self.error)
 
     @property
     def answer(self) -> Any:
@@ -204,6 +204,11 @@ class _Paired:
     events: list[Op] = field(default_factory=list)
     operations: list[Operation] | None = None
     accepted_by: list[Callable[[list[Operation]], None]] = field(default_factory=list)
+
+
+def is_mismatch(error: Any) -> bool:
+    """Whether an error says that another value was there, such as `[:precondition-failed "2 found"]`."""
+    return _REFUSED_BY_VALUE.match(str(error)) is not None
 
 
 def pair(history: Iterable[Op]) -> list[Operation]:

@@ -91,13 +91,14 @@ def _observes(operation: Operation) -> bool:
     f, done = operation.f, operation.completion
     if done is None or f not in ("read", "increment") or (f == "increment" and done.value is None):
         return False
-    integer(done.value, f"event {operation.end}: a counter's value")
+    if done.value is not None:  # a counter that nobody has touched may read as nil
+        integer(done.value, f"event {operation.end}: a counter's value")
     return True
 
 
 def _after(operation: Operation) -> int:
     """The counter's value after the operation."""
-    value = operation.answer
+    value = operation.answer or 0
     assert isinstance(value, int)
     return value
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from math import ceil
 from typing import Any, Final, NamedTuple
@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 from msgspec import Struct
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import NEMESIS, Op, Operation, pair
+from stormcellar.checkers.history import NEMESIS, Op, Operation, is_mismatch, pair
 from stormcellar.checkers.verdict import Status, Verdict
 
 CAS: Final = "cas"
@@ -125,10 +125,18 @@ class Stats:
         return Verdict(self.name, Status.VALID, summary, details)
 
 
-def sufficiency(history: Sequence[Op], foreign: bool = False, min_ok: float = MIN_OK) -> tuple[Status, str]:
+def sufficiency(
+    history: Sequence[Op], foreign: bool = False, min_ok: float = MIN_OK, seen: Mapping[str, int] = {}
+) -> tuple[Status, str]:
     """Whether enough operations of each kind succeeded (`shortages`), and no response was garbled: a status,
-    and the reason if it is not valid."""
-    return _judged(history, shortages(history, foreign, min_ok), min_ok)
+    and the reason if it is not valid. `seen`: by kind, the number of operations of unknown outcome that
+    are known to have taken effect, and therefore count as successes."""
+    found = [
+        kind
+        for kind in shortages(history, foreign, min_ok)
+        if not seen.get(kind.f) or kind.succeeded + seen[kind.f] < min_ok * kind.asked
+    ]
+    return _judged(history, found, min_ok)
 
 
 def _judged(history: Sequence[Op], found: Sequence[Shortage], min_ok: float) -> tuple[Status, str]:
@@ -203,8 +211,8 @@ def _telling(failed: Sequence[Operation], faults: FaultTimeline) -> str | None:
 def _found_another(history: Sequence[Op], unexplained: bool) -> bool:
     """Whether a cas found another value, and the expected one was possible: null, or written or read at some
     time. For a history in which no cas succeeded."""
-    mismatches = ("mismatch", ":mismatch", *([None] if unexplained else []))
-    refused = [op.value for op in history if op.f == CAS and op.type == "fail" and op.error in mismatches]
+    failed = [op for op in history if op.f == CAS and op.type == "fail"]
+    refused = [op.value for op in failed if (unexplained if op.error is None else is_mismatch(op.error))]
     expected = {repr(value[0]) for value in refused if isinstance(value, (list, tuple)) and value}
     there = {repr(op.value) for op in history if op.type == "ok"}
     return bool(expected) and (not there or not expected.isdisjoint({repr(None), *there}))

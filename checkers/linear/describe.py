@@ -8,6 +8,7 @@ from stormcellar.checkers.faults import FaultTimeline
 from stormcellar.checkers.history import Operation, span
 from stormcellar.checkers.linear.problem import Call
 from stormcellar.checkers.models import Model, show
+from stormcellar.checkers.models.adapter import Exchange
 from stormcellar.checkers.operations import operation_details
 
 
@@ -17,7 +18,10 @@ def describe_event(call: Call, faults: FaultTimeline | None = None) -> dict[str,
     details = operation_details(operation)
     del details["index"]
     situation = "" if faults is None else faults.situation(operation.server, operation)
-    return details | {"value": operation.value, "open_at_the_end": call.end is None, "situation": situation}
+    details |= {"value": operation.value, "open_at_the_end": call.end is None, "situation": situation}
+    if isinstance(call.value, Exchange):
+        details |= {"request": operation.invoke.value, "value": operation.answer}
+    return details
 
 
 class Phrases:

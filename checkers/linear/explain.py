@@ -84,6 +84,17 @@ def explain(
     return Explanation("; ".join(summary), [*summary, *case.counterexample()], described, facts)
 
 
+def explain_finding(
+    model: Model, core: Counterexample, blocked: Call, clause: str, history: Sequence[Op]
+) -> Explanation:
+    """For a fast path that gives its own reason, `clause`, why the call `blocked` is impossible."""
+    faults = FaultTimeline(history)
+    phrases = Phrases(model, faults)
+    sentences = [f"{phrases.operation(blocked)}, {clause}"]
+    sentences += [f"  {phrases.operation(call)}" for call in core.calls if len(core.calls) > 1]
+    return Explanation(sentences[0], sentences, [describe_event(call, faults) for call in core.calls], {})
+
+
 def explain_holders(
     held: TwoHolders, core: Counterexample, operations: Sequence[Operation], history: Sequence[Op]
 ) -> Explanation:

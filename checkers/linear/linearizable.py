@@ -17,7 +17,7 @@ from stormcellar.checkers.history import Op, Operation, pair
 from stormcellar.checkers.limits import ENDED, reason
 from stormcellar.checkers.linear.combined import CombinedSearch
 from stormcellar.checkers.linear.describe import describe_event
-from stormcellar.checkers.linear.explain import explain, explain_holders
+from stormcellar.checkers.linear.explain import explain, explain_finding, explain_holders
 from stormcellar.checkers.linear.fast_paths import try_fast_paths
 from stormcellar.checkers.linear.fast_paths.decision import Decision
 from stormcellar.checkers.linear.holders import two_holders
@@ -27,10 +27,12 @@ from stormcellar.checkers.linear.refutation import (
     blocked_of_search,
     core_of_path,
     core_of_search,
+    refutation_by,
 )
 from stormcellar.checkers.linear.search import SearchResult
 from stormcellar.checkers.linear.witness import linearization
 from stormcellar.checkers.models import FailedCas, Model, show
+from stormcellar.checkers.models.adapter import adapted
 from stormcellar.checkers.verdict import Status, Verdict
 
 SLICE_STEPS_MAX: Final = 16_384
@@ -97,7 +99,7 @@ class Linearizable:
       value that was `missed`; with stale reads, `reads`, `stale_reads` and `stalest_s` of all keys; of a lock
       with two `holders`, these, `since_ns` and `until_ns`;
     - `operations`, the counterexample; `minimal`, False if the budget for minimizing ran out; `out_of`, above
-      the number of `operations` if they are only the last of so many;
+      the number of `operations` if they are only some of so many;
     - `begins_as`, the state before them; `blocked_at`, the position of the completion that no order explains.
     """
 
@@ -121,7 +123,7 @@ class Linearizable:
             raise ValueError(f"failed_cas is one of {', '.join(get_args(FailedCas))}, not {failed_cas!r}")
         if min(steps, configurations, 1 if seconds is None else seconds) <= 0:
             raise ValueError(f"a budget is above 0, not {min(steps, configurations, seconds or 0)}")
-        self.model = model
+        self.model = adapted(model)
         self._failed_cas = failed_cas
         self._nil_is_unknown = nil_is_unknown
         self._budget = Budget(steps, configurations, seconds)
@@ -179,7 +181,12 @@ class Linearizable:
         ]
 
     def _invalid(self, key: _KeySearch, run: _Run, history: list[Op]) -> Verdict:
-        if key.decision is not None:
+        clause = ""
+        if key.decision is not None and key.decision.method is not None:
+            blocked, core, clause = refutation_by(
+                key.decision.method, key.decision.core[0], key.calls, self.model
+            )
+        elif key.decision is not None:
             blocked = blocked_of_path(key.decision, key.calls, self.model)
             core = core_of_path(key.decision, blocked, key.calls, self.model)
         else:
@@ -190,6 +197,8 @@ class Linearizable:
         held = two_holders(self.model, key.key, key.calls)
         if held is not None and held.blocked is blocked:
             found = explain_holders(held, core, key.operations, history)
+        elif clause:
+            found = explain_finding(self.model, core, blocked, clause, history)
         else:
             every = [key.calls for key in run.keys]
             found = explain(self.model, core, key.operations, key.calls, every, history)

@@ -12,10 +12,12 @@ from __future__ import annotations
 from bisect import insort
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
+from types import GeneratorType
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.history import HistoryError, Operation
 from stormcellar.checkers.models import ILLEGAL, FailedCas, Illegal, Model, State, Value, frozen
+from stormcellar.checkers.models.adapter import Adapter, Exchange
 
 NEVER: Final = 1 << 62
 """A position after every event of a history."""
@@ -46,7 +48,8 @@ def calls_of(
 ) -> list[Call]:
     """The calls to explain. Operations that did not happen, and reads without an answer, are left out."""
     calls = []
-    compares = type(model).misanswered is not Model.misanswered
+    takes_both = isinstance(model, Adapter) and model.takes_both
+    compares = type(model).misanswered is not Model.misanswered and not takes_both
     for operation in operations:
         invoke, completion, start, end = operation
         outcome = operation.outcome
@@ -61,11 +64,15 @@ def calls_of(
                 compared = operation.error == "mismatch"
             else:
                 compared = failed_cas == "observe" and operation.refused_by_value
-            observed = model.refused(f, _value(model, f, operation)) if compared else None
+            observed = model.refused(f, _value(model, f, operation)) if compared and not takes_both else None
             if observed is not None:
                 calls.append(Call(*observed, start, end, operation))
             continue
-        value = _value(model, f, operation)
+        if takes_both:
+            exchange = Exchange(frozen(invoke.value), frozen(operation.answer), outcome == "ok")
+            value = _checked(model, f, exchange, operation)
+        else:
+            value = _value(model, f, operation)
         if outcome == "ok":
             if f in model.answers and completion is not None:
                 value = _checked(model, f, frozen(completion.value), operation)
@@ -137,6 +144,8 @@ class Row(dict[int, int]):
     def __missing__(self, kind: int) -> int:
         f, value = self._table.kinds[kind]
         after = self._table.model.step(self._state, f, value)
+        if type(after) is GeneratorType:
+            raise HistoryError(f"the step of {self._table.model.name} returns a generator; use `yield from`")
         number = -1 if after is ILLEGAL else self._table.number(after)
         self[kind] = number
         return number

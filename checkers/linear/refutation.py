@@ -13,7 +13,7 @@ from typing import Final
 
 from stormcellar.checkers.linear.combined import CombinedSearch
 from stormcellar.checkers.linear.fast_paths import try_fast_paths
-from stormcellar.checkers.linear.fast_paths.decision import Decision
+from stormcellar.checkers.linear.fast_paths.decision import Decision, Method
 from stormcellar.checkers.linear.minimize import Counterexample, Minimizer
 from stormcellar.checkers.linear.problem import Call, Problem, by_end, by_start, cut
 from stormcellar.checkers.linear.rules import NEXT_RETURN, STATE, Config
@@ -64,6 +64,29 @@ def core_of_path(decision: Decision, blocked: Call, calls: Sequence[Call], model
             if core is not None and (elsewhere or _holds(core, blocked, calls, model)):
                 return core._replace(quiet=core.begun != begun)
     return _last_of(some, blocked, initial, begun)
+
+
+def refutation_by(
+    method: Method, suspect: Call, calls: Sequence[Call], model: Model
+) -> tuple[Call, Counterexample, str]:
+    """The first impossible call, the calls to show with it, and the reason as a clause. The search for that
+    call starts at `suspect`."""
+    required = sorted((call for call in calls if call.end is not None), key=by_end)
+    known = next(index for index, call in enumerate(required) if call.end == suspect.end)
+
+    def is_wrong(last: Call) -> bool:
+        decision = method.decide(cut(calls, last, model), model)
+        return decision is not None and decision.order is None
+
+    if known == len(required) - 1 or is_wrong(suspect):
+        blocked = required[first_wrong(required, 0, known, is_wrong, from_low=False)]
+    else:
+        blocked = required[first_wrong(required, known + 1, len(required) - 1, is_wrong)]
+    short = cut(calls, blocked, model)
+    finding = method.describe(blocked, short, model)
+    related = list({call.start: call for call in finding.related}.values())
+    core = _last_of(related, blocked, model.initial, 0)._replace(out_of=len(short))
+    return blocked, core, finding.clause
 
 
 def _named(

@@ -22,6 +22,7 @@ from stormcellar.checkers.linear.search import Search, SearchResult
 from stormcellar.checkers.linear.sweep import Sweep
 from stormcellar.checkers.linear.witness import linearization
 from stormcellar.checkers.models import ILLEGAL, FailedCas, Model, State, show
+from stormcellar.checkers.models.adapter import Adapter, adapted
 from stormcellar.checkers.verdict import Status, Verdict
 
 NAME: Final = "linearizable"
@@ -45,6 +46,7 @@ class Stream:
     def __init__(
         self, model: Model, *, failed_cas: FailedCas = "ignore", steps: int = 1_000_000, window: int = 50_000
     ) -> None:
+        model = adapted(model)
         if min(steps, window) <= 0:
             raise ValueError(f"a budget is above 0, not {min(steps, window)}")
         self._model = model
@@ -104,7 +106,7 @@ class Stream:
         """Whether the effect of such a call is unknown until it is answered."""
         model = self._model
         loose = f in model.answers and type(model).unanswered is Model.unanswered
-        return loose or not model.keyed
+        return loose or not model.keyed or isinstance(model, Adapter)
 
     def _invalid(self, name: str | None, key: _KeyWindow, blocked: Call) -> Verdict:
         states = sorted({show(config.state) for config in key.carried})

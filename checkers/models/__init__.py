@@ -16,7 +16,8 @@ States are hashable, and `step` is a pure function. A user-defined model is a sm
         def pure(self, f, value):
             return f == "read"
 
-`base` has the interface, the other modules one family of objects each.
+`model` has the interface, `adapter` the other forms of `step`, and the other modules one family of objects
+each.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from stormcellar.checkers.history import NEMESIS, HistoryError, Op
+from stormcellar.checkers.models.adapter import UNKNOWN
 from stormcellar.checkers.models.counters import Counter
 from stormcellar.checkers.models.locks import Mutex, OwnerAwareMutex, ReentrantMutex, Semaphore
 from stormcellar.checkers.models.logs import AppendLog
@@ -112,6 +114,7 @@ def _fits(model: Model, answers: list[Op]) -> bool:
 __all__ = [
     "ILLEGAL",
     "MODELS",
+    "UNKNOWN",
     "UNSEEN",
     "AppendLog",
     "CasRegister",

@@ -13,7 +13,8 @@ ADD_AND_GET: Final = "add-and-get"
 class Counter(Model):
     """A number. The value of `add` is the amount, which may be negative; `fetch-and-increment` adds one and
     returns the number *before*; `add-and-get` has the value [amount, number after it]. `amount`: that of
-    every `add`, if it is always the same."""
+    every `add`, if it is always the same. A read of nil counts as 0, because many stores create a counter
+    only with its first addition."""
 
     name = "counter"
     summary = "add, read, fetch-and-increment (answered with the number before) and add-and-get of one number"
@@ -36,9 +37,9 @@ class Counter(Model):
         if f == ADD_AND_GET:
             after = state + value[0]
             return after if value[1] in (None, after) else ILLEGAL
-        if value != state:
-            return ILLEGAL
-        return state if f == "read" else state + 1
+        if f == "read":
+            return state if (value or 0) == state else ILLEGAL
+        return state + 1 if value == state else ILLEGAL
 
     def pure(self, f: str, value: Value) -> bool:
         return f == "read" or (f == "add" and value == 0)
@@ -51,6 +52,8 @@ class Counter(Model):
     def needs(self, f: str, value: Value) -> State | Illegal:
         if f == ADD_AND_GET:
             return ILLEGAL if value[1] is None else value[1] - value[0]
+        if f == "read":
+            return value or 0
         return ILLEGAL if f == "add" or value is None else value
 
     def unanswered(self, f: str, value: Value) -> tuple[str, Value] | None:

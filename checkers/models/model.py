@@ -2,7 +2,7 @@
 
 Values are frozen: hashable, and equal only if they have the same type and value. Lists become tuples, maps
 `Map`, booleans `Truth`. 1 and 1.0 are equal, because JSON has only one kind of number, and a verdict must not
-depend on the file format. Not supported: several possible next states.
+depend on the file format.
 """
 
 from __future__ import annotations
@@ -91,8 +91,13 @@ class Model(ABC):
     initial: State
 
     @abstractmethod
-    def step(self, state: State, f: str, value: Value) -> State | Illegal:
-        """The state after the operation, or ILLEGAL. `value` has the request and the answer."""
+    def step(self, state: State, f: str, *values: Any, **unused: Any) -> State | Illegal:
+        """The state after the operation, or ILLEGAL. Define it in one of two ways:
+
+        `step(state, f, value)` gets the value of the answer if that has one, and otherwise the request's.
+        `step(state, f, request, answer)` gets both, and the answer `UNKNOWN` if the outcome is unknown.
+
+        If an operation can lead to several states, `yield` each of them, and none if it is illegal."""
 
     def with_initial(self, value: Any) -> Model:
         """The same model with objects that begin with `value`, as a read would return it; HistoryError if it

@@ -5,7 +5,8 @@ revision shows only the store's revision. Leases do not expire."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import repeat
 from typing import Any, ClassVar, Final, NamedTuple
 
@@ -14,13 +15,18 @@ from msgspec import Struct, ValidationError, convert
 from stormcellar.checkers.history import HistoryError, Op
 from stormcellar.checkers.models.model import ILLEGAL, Illegal, Map, Model, State, Value, frozen, show
 
-# The fields that the model uses. Others are ignored.
+REVOKE: Final = "leaseRevoke"
+ORDERED: Final = frozenset({"range", "txn", REVOKE})
+"""The operations whose responses have a linearizable revision."""
+
+# The fields whose types the model relies on.
 
 
 class _Keys(Struct):
     Start: str
     End: str | None = None
     Revision: int = 0
+    Limit: int = 0
 
 
 class _Key(Struct):
@@ -138,7 +144,7 @@ class Etcd(Model):
 
     def _step(self, state: Store, f: str, value: Map) -> Store | Illegal:
         answer = value.get(_ANSWER)
-        if f not in ("range", "txn", "leaseRevoke"):
+        if f not in ORDERED:
             return state
         request = value.get(f[0].upper() + f[1:], Map())
         changes = _changes(state, f, request, answer)
@@ -171,8 +177,7 @@ class Etcd(Model):
 
     def in_words(self, f: str, value: Value) -> str:
         revision = value.get(_ANSWER, {}).get("Revision")
-        request = show(Map({name: item for name, item in value.items() if name != _ANSWER}))
-        return f"did {f} {request}" + ("" if revision is None else f" at revision {revision}")
+        return _request_in_words(f, value) + ("" if revision is None else f" at revision {revision}")
 
 
 class EtcdWithOthers(Etcd):
@@ -186,24 +191,120 @@ class EtcdWithOthers(Etcd):
 def etcd_model(clients: Iterable[Op]) -> str:
     """The name of the model for these events. If they do not explain all revisions, others made some.
     HistoryError if an event is malformed."""
-    latest, changed, unknown = 1, set(), 0
+    clients = list(clients)
+    missing = unanswered_revisions(clients)
+    unknown = sum(op.type == "info" and any(map(_writes, _branches(_value_of(op)))) for op in clients)
+    return EtcdWithOthers.name if missing > unknown else Etcd.name
+
+
+def unanswered_revisions(clients: Iterable[Op]) -> int:
+    """The number of revisions that no answered call made. HistoryError if an event is malformed."""
+    latest, changed = 1, set()
     for op in clients:
-        value = frozen(op.value) if isinstance(op.value, dict) else Map()
+        value = _value_of(op)
         if wrong := Etcd().malformed(op.f, value):
             raise HistoryError(wrong)
-        unknown += op.type == "info" and any(map(_writes, _branches(value)))
-        if op.type == "ok" and (revision := value.get(_ANSWER, Map()).get("Revision", 0)) > 0:
+        if op.type == "ok" and (revision := revision_of(value) or 0) > 0:
             latest = max(latest, revision)
-            if op.f == "leaseRevoke" or (
-                op.f == "txn" and _changes(Store(), "txn", value.get("Txn", Map()), value[_ANSWER])
-            ):
+            if op.f == REVOKE or is_change(op.f, value):
                 changed.add(revision)
-    return EtcdWithOthers.name if latest - 1 > len(changed) + unknown else Etcd.name
+    return latest - 1 - len(changed)
+
+
+def _value_of(op: Op) -> Value:
+    return frozen(op.value) if isinstance(op.value, dict) else Map()
+
+
+class Sighting(NamedTuple):
+    """A response shows that at `revision`, the last change of `key` was at `changed` (0: the key is absent),
+    to `value` (None: not shown). `is_judged`: the model compares that with its state."""
+
+    revision: int
+    key: str
+    changed: int
+    value: Value = None
+    is_judged: bool = True
+
+
+def revision_of(value: Value) -> int | None:
+    """The store's revision in the response, or None without a response."""
+    answer = value.get(_ANSWER)
+    return None if answer is None else int(answer.get("Revision", 0))
+
+
+def is_change(f: str, value: Value) -> bool:
+    """Whether it is an answered transaction that made a new revision."""
+    return f == "txn" and bool(_changes(Store(), f, value.get("Txn", Map()), value[_ANSWER]))
+
+
+def is_of_older_revision(f: str, value: Value) -> bool:
+    """Whether it is an answered range of a past revision, whose keys the model does not judge."""
+    revision = revision_of(value) if f == "range" else None
+    return revision is not None and (value.get("Range") or {}).get("Revision", 0) not in (0, revision)
+
+
+def writes_of(value: Value) -> Iterator[tuple[str, bool, Value]]:
+    """The keys that a request may change in either branch, whether by a put, and the new value."""
+    for operation in _branches(value):
+        if operation["Type"] == "put-operation":
+            yield operation["Put"]["Key"], True, operation["Put"].get("Value")
+        elif operation["Type"] == "delete-operation":
+            yield operation["Delete"]["Key"], False, None
+
+
+def sightings(f: str, value: Value, keys: Sequence[str]) -> Iterator[Sighting]:
+    """What an answered call shows of single keys. Only the sorted `keys` are reported if they are absent."""
+    answer = value[_ANSWER]
+    revision = answer.get("Revision", 0)
+    if f == "range" and value.get("Range") and answer.get("Range") is not None:
+        is_judged = not is_of_older_revision(f, value)
+        yield from _in_range(value["Range"], answer["Range"], revision, keys if is_judged else (), is_judged)
+    elif f == "txn":
+        request, changes = value.get("Txn", Map()), is_change(f, value)
+        succeeded, operations = _chosen(Store(), request, answer)
+        for condition in request.get("Conditions") or () if succeeded else ():
+            if not condition.get("ExpectedVersion"):
+                yield Sighting(revision - changes, condition["Key"], condition.get("ExpectedRevision", 0))
+        for operation, result in zip(operations, _results(answer), strict=False):
+            if not changes and not _writes(operation):
+                yield from _in_range(operation["Range"], result, revision, keys, True)
+
+
+def _in_range(
+    request: Map, result: Map, revision: int, keys: Sequence[str], is_judged: bool
+) -> Iterator[Sighting]:
+    shown = {pair["Key"]: pair for pair in result.get("KVs") or ()}
+    for key, pair in shown.items():
+        value = None if request.get("KeysOnly") else pair.get("Value")
+        yield Sighting(revision, key, pair.get("ModRevision", 0), value, is_judged)
+    begin, end = _covered(request, result)
+    for key in keys[bisect_left(keys, begin) : bisect_left(keys, end)]:
+        if key not in shown:
+            yield Sighting(revision, key, 0)
+
+
+def _covered(request: Map, result: Map) -> tuple[str, str]:
+    """The first key of which a result tells whether it exists, and the first one beyond those."""
+    begin, end = request["Start"], request.get("End") or request["Start"] + "\0"
+    shown = {pair["Key"] for pair in result.get("KVs") or ()}
+    is_cut = result.get("Count", len(shown)) > len(shown)
+    return begin, min(end, max(shown, default=begin) + "\0") if is_cut else end
 
 
 _EXAMPLE: Final = '{"Range": {"Start": "a"}}'
 _ABSENT: Final = Entry()
 _ANSWER: Final = "Answer"
+
+
+def _request_in_words(f: str, value: Value) -> str:
+    if f == "range" and (keys := value.get("Range")):
+        end = keys.get("End")
+        return f"read {show(keys['Start'])}" + (f" to {show(end)}" if end else "")
+    writes = [f"{'put' if is_put else 'delete'} {show(key)}" for key, is_put, _ in writes_of(value)]
+    if writes:
+        condition = "conditional " * bool(value["Txn"].get("Conditions"))
+        return f"did a {condition}txn to {', '.join(dict.fromkeys(writes))}"
+    return f"did {f} {show(Map({name: item for name, item in value.items() if name != _ANSWER}))}"
 
 
 def _branches(value: Value) -> tuple[Map, ...]:
@@ -270,16 +371,29 @@ def _range(state: Store, request: Map, answer: Map | None) -> Store | None:
 def _shown(state: Store, request: Map, result: Map) -> Store | None:
     """The store if it has the keys in `result`, and no others in the range."""
     shown = {pair["Key"]: pair for pair in result.get("KVs") or ()}
-    begin, end = request["Start"], request.get("End") or request["Start"] + "\0"
-    is_cut = result.get("Count", len(shown)) > len(shown)
-    last = max(shown, default=begin)
-    absent = [key for key in state.entries if begin <= key < end and (key <= last or not is_cut)]
+    begin, end = _covered(request, result)
+    absent = [key for key in state.entries if begin <= key < end]
+    if state.by_others == 1 and not _counts_right(state, request, result):
+        return None
     seen: Store | None = state
     for key in dict.fromkeys([*shown, *absent]):
         kept = shown.get(key, Map())
         value = None if request.get("KeysOnly") else kept.get("Value")
         seen = seen and seen.observe(key, kept.get("ModRevision", 0), value)
     return seen
+
+
+def _counts_right(state: Store, request: Map, result: Map) -> bool:
+    """Whether a result has the number of keys in the range and their versions, and is cut only at the limit.
+    All changes of the store must be known."""
+    begin, end = _covered(request, Map())
+    count = sum(1 for key, entry in state.entries.items() if entry.changed and begin <= key < end)
+    pairs = result.get("KVs") or ()
+    return (
+        result.get("Count", count) == count
+        and ("Limit" not in request or len(pairs) == min(count, request["Limit"] or count))
+        and all(pair.get("Version", 0) in (0, state.entry(pair["Key"]).version) for pair in pairs)
+    )
 
 
 def _txn(state: Store, request: Map, answer: Map | None) -> Store | None:

@@ -30,7 +30,7 @@ from stormcellar.checkers.hints import (
     steps_of_hint,
     weaker_checker,
 )
-from stormcellar.checkers.history import History, HistoryError, Op
+from stormcellar.checkers.history import NEMESIS, History, HistoryError, Op
 from stormcellar.checkers.limits import ENDED, limited, reason
 from stormcellar.checkers.linear import Linearizable, Progress
 from stormcellar.checkers.locks import Locks
@@ -38,6 +38,7 @@ from stormcellar.checkers.model_names import MODELS
 from stormcellar.checkers.models import (
     ILLEGAL,
     CasRegister,
+    Etcd,
     FailedCas,
     Model,
     MultiRegister,
@@ -47,6 +48,7 @@ from stormcellar.checkers.models import (
     model_named,
     show,
 )
+from stormcellar.checkers.models.revisions import unanswered_revisions
 from stormcellar.checkers.operations import naming_all
 from stormcellar.checkers.registers import is_register
 from stormcellar.checkers.registry import CHECKERS, OF_REGISTERS
@@ -385,6 +387,9 @@ def _is_ours(history: list[Op], form: Format) -> bool:
 def _weighed(verdict: Verdict, history: list[Op], form: Format, min_ok: float) -> Verdict:
     """The verdict, or a worse one if the history shows too little."""
     status, why = sufficiency(history, not _is_ours(history, form), min_ok)
+    if status is Status.VACUOUS and verdict.details.get("model") == Etcd.name:
+        seen = {"txn": unanswered_revisions(op for op in history if op.process != NEMESIS)}
+        status, why = sufficiency(history, not _is_ours(history, form), min_ok, seen)
     if status is Status.VALID or worst((status, verdict.status)) is not status:
         return verdict
     return replace(verdict, status=status, summary=f"{why}; {verdict.checker}: {verdict.summary}")

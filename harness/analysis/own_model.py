@@ -5,14 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from inspect import isclass
-from typing import Any
+from typing import Any, Final
 
 from stormcellar.checkers.history import HistoryError
 from stormcellar.checkers.models import Model, model_named
+from stormcellar.checkers.models.adapter import adapted
 from stormcellar.harness.user_class import user_class
 
 ModelSpec = str | Model | type[Model]
 """The name of a built-in model, MODULE:CLASS, or a model or its class."""
+
+_ADVICE: Final = {
+    "'Unknown'": "; if the outcome is unknown the answer is UNKNOWN, so test `answer is UNKNOWN` first",
+    "unhashable": "; a state is a number, text or tuple, and a step with several possible states yields them",
+}
 
 
 def is_own(spec: ModelSpec | None) -> bool:
@@ -40,7 +46,7 @@ def model_of(spec: ModelSpec) -> Model:
             raise HistoryError(
                 f"the operations of {_named(spec)} are a set of names, not {model.operations!r}"
             )
-    return model
+        return adapted(model)
 
 
 @contextmanager
@@ -53,7 +59,7 @@ def blamed_on(spec: ModelSpec | None) -> Iterator[None]:
     except Exception as error:
         if not is_own(spec):
             raise
-        advice = "; a state is a number, text or tuple" if "unhashable" in str(error) else ""
+        advice = next((text for sign, text in _ADVICE.items() if sign in str(error)), "")
         raise HistoryError(f"the model {_named(spec)} failed: {_described(error)}{advice}") from None
 
 

@@ -22,7 +22,7 @@ from rich.panel import Panel
 from rich.table import Table
 
 from stormcellar.checkers.linear.draw.picture import OperationRecord
-from stormcellar.checkers.linear.draw.text import named, sentence, shortened
+from stormcellar.checkers.linear.draw.text import sentence, shortened
 from stormcellar.checkers.transactions import draw_text
 from stormcellar.checkers.transactions.accesses import is_transaction
 from stormcellar.checkers.transactions.draw import drawing_of
@@ -53,7 +53,7 @@ class Step(OperationRecord, frozen=True):
         if is_transaction(self.value):
             text = ", ".join(map(str, accesses(self.value)))
         else:
-            text = named(self.f, self.value, self.outcome, None)
+            text = self.caption(None)
         return text + {"ok": "", "fail": " (failed)"}.get(self.outcome, " (unknown)")
 
 

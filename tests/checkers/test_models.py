@@ -107,7 +107,7 @@ ILLEGAL_STEPS: list[tuple[Model, Steps]] = [
     (Set(), [("add", 1), ("contains", [1, False])]),
     (Counter(), [("add", 1), ("read", 0)]),
     (Counter(), [("fetch-and-increment", 0), ("fetch-and-increment", 0)]),
-    (Counter(), [("read", None)]),
+    (Counter(), [("add", 1), ("read", None)]),
     (FifoQueue(), [("enqueue", 1), ("enqueue", 2), ("dequeue", 2)]),
     (FifoQueue(), [("enqueue", 1), ("dequeue", None)]),
     (FifoQueue(), [("dequeue", 1)]),

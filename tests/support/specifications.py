@@ -117,6 +117,8 @@ def elements(state: Any, f: str, value: Any) -> Outcomes:
 def number(state: Any, f: str, value: Any) -> Outcomes:
     state = state or 0
     yield (value, state + value) if f == "add" else (state, state + (f != "read"))
+    if f == "read" and not state:
+        yield None, state
 
 
 def collection(at: Callable[[list[Any]], Sequence[int]]) -> Callable[[Any, str, Any], Outcomes]:

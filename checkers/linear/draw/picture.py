@@ -19,7 +19,8 @@ from stormcellar.checkers.linear.describe import describe_event
 from stormcellar.checkers.linear.draw.orders import CONFIGURATIONS_MAX, Order, Partial, Step, partial_orders
 from stormcellar.checkers.linear.draw.text import named, refusal, sentence
 from stormcellar.checkers.linear.problem import Call, calls_of
-from stormcellar.checkers.models import ILLEGAL, MODELS, Model, State, frozen
+from stormcellar.checkers.models import ILLEGAL, MODELS, Model, State, frozen, show
+from stormcellar.checkers.models.adapter import adapted
 from stormcellar.checkers.verdict import Status, Verdict
 
 DRAWN_MAX: Final = 200
@@ -49,6 +50,8 @@ class OperationRecord(msgspec.Struct, frozen=True):
     node: str | None = None
     via: str | None = None
     situation: str = ""
+    request: Any = msgspec.UNSET
+    """Only for a model that takes both; `value` is then the answer."""
 
     @property
     def client(self) -> str:
@@ -62,12 +65,20 @@ class OperationRecord(msgspec.Struct, frozen=True):
 
     def call(self, model: Model) -> Call | None:
         """The call that the model judges, or None if the operation has no meaning for it."""
-        invoke = Op(process=self.process, f=self.f, key=self.key, value=self.value)
+        request = self.value if self.request is msgspec.UNSET else self.request
+        invoke = Op(process=self.process, f=self.f, key=self.key, value=request)
         done = None
         if self.end is not None:
-            done = msgspec.structs.replace(invoke, type=self.outcome, error=self.error)
+            done = msgspec.structs.replace(invoke, type=self.outcome, value=self.value, error=self.error)
         found = calls_of([Operation(invoke, done, self.start, self.end)], model, "observe")
         return found[0]._replace(end=self.last) if found else None
+
+    def caption(self, model: Model | None) -> str:
+        """`write 3`, `read = 3`, or `append 3 = 5`."""
+        if self.request is msgspec.UNSET:
+            return named(self.f, self.value, self.outcome, model)
+        request = "" if self.request is None else f" {show(frozen(self.request))}"
+        return f"{self.f}{request} = {show(frozen(self.value)) if self.outcome == 'ok' else '?'}"
 
     def facts(self) -> list[tuple[str, str]]:
         """Names and values for the details panel; unknown ones are left out."""
@@ -147,6 +158,7 @@ def picture_of(verdict: Verdict, history: Sequence[Op] = (), model: Model | None
     default one under its name in `MODELS`."""
     if model is None and (made := MODELS.get(str(verdict.details.get("model")))) is not None:
         model = made()
+    model = None if model is None else adapted(model)
     if verdict.status is Status.INVALID:
         return _invalid(verdict, model)
     if verdict.status is Status.UNKNOWN:
@@ -182,7 +194,7 @@ def _invalid(verdict: Verdict, model: Model | None) -> Picture:
         (note,) if note else (),
         operation_lines,
         tuple(operations),
-        tuple(named(operation.f, operation.value, operation.outcome, model) for operation in operations),
+        tuple(operation.caption(model) for operation in operations),
         groups,
         () if impossible is None else groups[impossible],
         impossible,
@@ -211,7 +223,7 @@ def _partial(
         return None, f"No partial orders: the model {details.get('model')} is not available here."
     if not details.get("minimal", False):
         return None, (
-            "No partial orders: the budget for minimizing ran out, so operations that matter may be missing."
+            "No partial orders: the counterexample is not minimal, so operations that matter may be missing."
         )
     try:
         calls = [call for operation in operations if (call := operation.call(model)) is not None]
@@ -279,8 +291,7 @@ def _valid(verdict: Verdict, history: Sequence[Op], model: Model | None) -> Pict
     faults = FaultTimeline(history)
     operations = tuple(_record(by_position[start], model, faults) for start in starts)
     labels = tuple(
-        ("" if len(chosen) == 1 else f"{operation.key}: ")
-        + named(operation.f, operation.value, operation.outcome, model)
+        ("" if len(chosen) == 1 else f"{operation.key}: ") + operation.caption(model)
         for operation in operations
     )
     overview: list[OrderGroup] = []

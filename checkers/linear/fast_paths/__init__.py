@@ -1,10 +1,11 @@
 """Step 3, fast paths: polynomial algorithms for objects with unique values, which identify the calls that
-wrote them.
+wrote them; and special searches for objects with many calls of unknown outcome.
 
     decision          the result of a fast path
     unique            registers; details in the modules unique_*
     sets, logs
     queues, stacks, priority_queues, with lifetimes and unknown_removals
+    counters, with subset_sums; revisions, for etcd
 """
 
 from __future__ import annotations
@@ -12,10 +13,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from stormcellar.checkers.linear.fast_paths.counters import counter
 from stormcellar.checkers.linear.fast_paths.decision import Decision, FastPath
 from stormcellar.checkers.linear.fast_paths.logs import append_log
 from stormcellar.checkers.linear.fast_paths.priority_queues import priority_queue
 from stormcellar.checkers.linear.fast_paths.queues import fifo_queue, unordered_queue
+from stormcellar.checkers.linear.fast_paths.revisions import etcd
 from stormcellar.checkers.linear.fast_paths.sets import set_of_elements
 from stormcellar.checkers.linear.fast_paths.stacks import stack
 from stormcellar.checkers.linear.fast_paths.unique import unique_values
@@ -34,12 +37,19 @@ FAST_PATHS: Final[dict[str, FastPath]] = {
     "append-log": append_log,
 }
 """By the model's name."""
+FOR_UNKNOWN_OUTCOMES: Final[dict[str, FastPath]] = {"counter": counter, "etcd": etcd}
+FEW_UNKNOWN: Final = 4
+"""With at most so many optional calls the general search is quick, and it finds a minimal counterexample."""
 
 
 def try_fast_paths(calls: Sequence[Call], model: Model) -> Decision | None:
     """None if the model has no fast path, or if it does not decide. Only for built-in models: a user's model
     may have the same name."""
-    if type(model) is not MODELS.get(model.name) or model.name not in FAST_PATHS:
+    if type(model) is not MODELS.get(model.name):
+        return None
+    if model.name in FOR_UNKNOWN_OUTCOMES and sum(call.end is None for call in calls) > FEW_UNKNOWN:
+        return FOR_UNKNOWN_OUTCOMES[model.name](calls, model)
+    if model.name not in FAST_PATHS:
         return None
     decision = FAST_PATHS[model.name](calls, model)
     return decision if decision is not None and (decision.order is not None or decision.core) else None

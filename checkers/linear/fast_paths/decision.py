@@ -14,11 +14,44 @@ from stormcellar.checkers.models import ILLEGAL, Illegal, Model, State
 class Decision(NamedTuple):
     """Linearizable: `order`, all required calls and the optional ones used. Not linearizable: `core`, calls
     that contradict each other if they begin in state `begins_as` (ILLEGAL: the model's initial one), so that
-    they refute the whole history."""
+    they refute the whole history. With a `method`, `core` is only a call near the contradiction."""
 
     order: list[Call] | None
     core: tuple[Call, ...] = ()
     begins_as: State | Illegal = ILLEGAL
+    method: Method | None = None
+
+
+class Finding(NamedTuple):
+    """Why a call is impossible, as a clause that follows the call, and the calls that it refers to."""
+
+    clause: str
+    related: Sequence[Call]
+
+
+class Method(NamedTuple):
+    """How to explain a history with so many unknown outcomes that the general search cannot minimize it.
+    `decide` finds the first impossible completion. `describe` gets that call and the history up to it."""
+
+    decide: FastPath
+    describe: Callable[[Call, Sequence[Call], Model], Finding]
+
+
+class TooHard(Exception):
+    """A fast path has used up its budget, and leaves the history to the general search."""
+
+
+class Effort:
+    """The budget of a fast path that searches. It counts steps, so that the result does not depend on the
+    speed of the machine."""
+
+    def __init__(self, steps: int) -> None:
+        self._left = steps
+
+    def spend(self, steps: int) -> None:
+        self._left -= steps
+        if self._left < 0:
+            raise TooHard
 
 
 FastPath = Callable[[Sequence[Call], Model], Decision | None]

@@ -1,0 +1,127 @@
+"""Models whose `step` takes both the request and the answer, or yields several possible states.
+
+The searches know one kind of model, which has one value for each operation and one next state. `adapted`
+turns the other kinds into that: the value becomes an `Exchange`, and the state becomes the set of all states
+that are still possible.
+"""
+
+from __future__ import annotations
+
+from inspect import Parameter, isgeneratorfunction, signature
+from typing import Any, Final, NamedTuple
+
+from stormcellar.checkers.history import HistoryError
+from stormcellar.checkers.models.model import ILLEGAL, Illegal, Model, State, Value, show
+
+
+class Unknown:
+    """The type of `UNKNOWN`."""
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def __eq__(self, other: object) -> bool:
+        return True
+
+    def __bool__(self) -> bool:
+        raise TypeError("this operation has no known answer; test `answer is UNKNOWN` first")
+
+    def __repr__(self) -> str:
+        return "UNKNOWN"
+
+
+UNKNOWN: Final = Unknown()
+"""The answer of an operation whose outcome is unknown. It equals every value, because any answer may have
+been lost, so a `step` that only compares the answer needs no special case for it."""
+
+_ABOUT_ONE_STATE: Final = ("blind", "leaves", "needs", "becomes")
+_ABOUT_ONE_VALUE: Final = ("answers", "refused", "unanswered", "without_nil", "misanswered", "in_words")
+"""The parts of `Model` that mean nothing for a step that yields, and for one that takes both."""
+
+
+class Exchange(NamedTuple):
+    """The value of an operation for a model that takes both."""
+
+    request: Value
+    answer: Value = None
+    is_answered: bool = False
+
+
+def takes_both(model: Model) -> bool:
+    """Whether its step is `step(state, f, request, answer)`."""
+    if isinstance(model, Adapter):
+        return model.takes_both
+    positional = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
+    parameters = [each for each in signature(model.step).parameters.values() if each.kind in positional]
+    return len(parameters) == 4 and (
+        parameters[3].default is Parameter.empty or parameters[3].name == "answer"
+    )
+
+
+def adapted(model: Model) -> Model:
+    """The model as the searches need it, which for most models is the model itself. HistoryError if it
+    defines something that has no meaning for its kind of step."""
+    if isinstance(model, Adapter) or not (takes_both(model) or isgeneratorfunction(model.step)):
+        return model
+    return Adapter(model)
+
+
+class Adapter(Model):
+    """See `adapted`."""
+
+    def __init__(self, model: Model) -> None:
+        self._model = model
+        self._yields = isgeneratorfunction(model.step)
+        self.takes_both = takes_both(model)
+        self.initial = frozenset([model.initial]) if self._yields else model.initial
+        vars(self).update(
+            name=getattr(model, "name", type(model).__name__),
+            summary=getattr(model, "summary", ""),
+            operations=model.operations,
+            answers=model.answers,
+            keyed=model.keyed,
+        )
+        kind = "takes a request and an answer" if self.takes_both else "yields states"
+        for name in _ABOUT_ONE_STATE + _ABOUT_ONE_VALUE * self.takes_both:
+            if getattr(type(model), name) != getattr(Model, name):
+                raise HistoryError(f"the step of {self.name} {kind}, so its `{name}` is not used; remove it")
+
+    def step(self, state: State, f: str, value: Value) -> State | Illegal:
+        values = (
+            (value.request, value.answer if value.is_answered else UNKNOWN) if self.takes_both else (value,)
+        )
+        if not self._yields:
+            return self._model.step(state, f, *values)
+        states = {after for before in state for after in self._model.step(before, f, *values)}  # type: ignore[union-attr]
+        return frozenset(states - {ILLEGAL}) or ILLEGAL
+
+    def with_initial(self, value: Any) -> Model:
+        return adapted(self._model.with_initial(value))
+
+    def pure(self, f: str, value: Value) -> bool:
+        """Even a read changes a set of possible states, because it rules some of them out."""
+        return not self._yields and self._model.pure(f, value.request)
+
+    def unanswered(self, f: str, value: Value) -> tuple[str, Value] | None:
+        if not self.takes_both:
+            return self._model.unanswered(f, value)
+        return None if self._model.pure(f, value.request) else (f, Exchange(value.request))
+
+    def refused(self, f: str, value: Value) -> tuple[str, Value] | None:
+        return self._model.refused(f, value)
+
+    def without_nil(self, f: str, value: Value) -> tuple[str, Value] | None:
+        if not self.takes_both:
+            return self._model.without_nil(f, value)
+        return None if self._model.without_nil(f, value.answer) is None else (f, value)
+
+    def malformed(self, f: str, value: Value) -> str | None:
+        return self._model.malformed(f, value.request if isinstance(value, Exchange) else value)
+
+    def misanswered(self, f: str, asked: Value, value: Value) -> str | None:
+        return self._model.misanswered(f, asked, value)
+
+    def in_words(self, f: str, value: Value) -> str:
+        if not self.takes_both:
+            return self._model.in_words(f, value)
+        got = f" and got {show(value.answer)}" if value.is_answered else ""
+        return self._model.in_words(f, value.request) + got
