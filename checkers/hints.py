@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Final
 
@@ -24,6 +24,8 @@ from stormcellar.checkers.registry import CHECKERS
 from stormcellar.checkers.verdict import Status, Verdict
 
 CANDIDATES_MAX: Final = 3
+_VERBS: Final = frozenset({"r", "w", "read", "write", "append"})
+"""Those of the accesses of a transaction."""
 WEAKER: Final = {"set": "set-full-eventual", "counter": "counter-at-end", "fifo-queue": "queue"}
 """By model: the checker for a store that is not linearizable."""
 
@@ -154,25 +156,30 @@ def mixed_kinds(history: Iterable[Op]) -> str:
     """A sentence about a value that was written as one kind and read as another, such as 1 and "1"; empty if
     there is none."""
     clients = [op for op in history if op.process != NEMESIS and op.value is not None]
-    written = set[Value]().union(*(_parts(frozen(op.value)) for op in clients if op.type == "invoke"))
-    by_text = {_text(value): value for value in written}
+    written = {(op.key, *part) for op in clients if op.type == "invoke" for part in _parts(frozen(op.value))}
+    by_text = {(key, place, _text(value)): value for key, place, value in written}
     for op in clients:
-        for value in _parts(frozen(op.value)) - written if op.type == "ok" else ():
-            twin = by_text.get(_text(value), value)
-            if _kind(twin) != _kind(value):
+        for place, value in _parts(frozen(op.value)) if op.type == "ok" else ():
+            twin = by_text.get((op.key, place, _text(value)), value)
+            if _kind(twin) != _kind(value) and (op.key, place, value) not in written:
                 return f"{show(twin)} was written as {_kind(twin)}, and read as {_kind(value)}"
     return ""
 
 
-def _parts(value: Value) -> set[Value]:
-    """The values in lists and maps, without the lists and maps."""
+def _parts(value: Value, place: Value = None) -> Iterator[tuple[Value, Value]]:
+    """The values in lists and maps, each with its place: the name of its field, or its key in a transaction.
+    Only values at the same place can be mistaken for each other; a `Count` of 0 is not the `Value` "0"."""
     if isinstance(value, dict):
-        return _parts(tuple(value.values()))
-    if not isinstance(value, tuple):
-        return {value}
-    parts = set(value)
-    nested = [part for part in parts if isinstance(part, (tuple, dict))]
-    return parts.difference(nested).union(*map(_parts, nested)) if nested else parts
+        for name, item in value.items():
+            yield from _parts(item, name)
+    elif not isinstance(value, tuple):
+        yield place, value
+    elif len(value) == 3 and isinstance(value[0], str) and value[0].removeprefix(":") in _VERBS:
+        yield _VERBS, value[1]
+        yield from _parts(value[2], (place, _text(value[1])))
+    else:
+        for item in dict.fromkeys(value):
+            yield from _parts(item, place)
 
 
 def _kind(value: Value) -> str:

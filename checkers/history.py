@@ -54,6 +54,13 @@ class Op(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     position: Any = None
 
 
+class SpelledKeys(dict[str, Any]):
+    """A map of an EDN file with keys that are not text. Its keys are spelled as text, as in JSON,
+    and `not_text` names them, so that a model can tell `{1 2}` from `{"1" 2}`."""
+
+    not_text: frozenset[str] = frozenset()
+
+
 class HistoryError(InvalidInput):
     """An invalid history; the message names the position and the defect."""
 

@@ -214,7 +214,7 @@ def _found_another(history: Sequence[Op], unexplained: bool) -> bool:
     failed = [op for op in history if op.f == CAS and op.type == "fail"]
     refused = [op.value for op in failed if (unexplained if op.error is None else is_mismatch(op.error))]
     expected = {repr(value[0]) for value in refused if isinstance(value, (list, tuple)) and value}
-    there = {repr(op.value) for op in history if op.type == "ok"}
+    there = {repr(operation.value) for operation in pair(history) if operation.outcome == "ok"}
     return bool(expected) and (not there or not expected.isdisjoint({repr(None), *there}))
 
 

@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from sys import intern
 from typing import Any
 
+from stormcellar.checkers.formats.fields import EventFields
 from stormcellar.checkers.formats.independent import Keys, independence
-from stormcellar.checkers.formats.operation import Unnamed
+from stormcellar.checkers.formats.operation import Unnamed, operation
 from stormcellar.checkers.history import History, Op, Operation, Pairing, by_invocation
 
 
 class Builder:
     """Each operation is validated by `checkers.history.Pairing` when it is added, so an invalid file is
-    refused early, by line. `independent`: values are `[key value]`; None: decide by their shape at last."""
+    refused early, by line. `independent`: values are `[key value]`; None: decide by their shape at last.
+    `fields`: the mapping of `--field`."""
 
-    def __init__(self, independent: bool | None) -> None:
+    def __init__(self, independent: bool | None, fields: Mapping[str, str] = {}) -> None:
+        self.fields = EventFields(fields)
+        self.has_odd_times = False
+        """Whether a time was left out because it is no number."""
         self.history: list[Op] = []
         self.independent = independent
         self.reason: str | None = None
@@ -32,10 +38,19 @@ class Builder:
             op = self._keys.unwrap(op)
         if op.f == "txn":
             _share_verbs(op.value)
-        operation = self._pairing.add(op)
-        if operation is not None:
-            self._operations.append(operation)
+        done = self._pairing.add(op)
+        if done is not None:
+            self._operations.append(done)
         self.history.append(op)
+
+    def event(self, form: dict[str, Any]) -> Op | None:
+        """As `operation`, and notes what it leaves unused."""
+        op = operation(form)
+        if op is not None:
+            self.fields.note(form)
+            if op.time == -1 and form.get(":time") not in (None, -1):
+                self.has_odd_times = True
+        return op
 
     def add_foreign(self, op: Op | None) -> None:
         """Adds an operation of another tool, which may have no process. None: a note between them."""

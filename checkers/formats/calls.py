@@ -1,31 +1,61 @@
-"""Porcupine's records, as etcd's robustness tests write them: each has an operation's call and return."""
+"""Porcupine's records, each with an operation's call and return, and the reports of etcd's robustness tests,
+which have a file of such records for each client."""
 
 from __future__ import annotations
 
 import re
-from typing import Any, Final
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Final
 
 from msgspec.structs import replace
 
 from stormcellar.checkers.formats.builder import Builder
-from stormcellar.checkers.formats.jsonl import check_depth, objects
+from stormcellar.checkers.formats.call_fields import CallFields
+from stormcellar.checkers.formats.jsonl import objects
 from stormcellar.checkers.formats.source import Source, refusal
 from stormcellar.checkers.history import HistoryError, Op
 
-CALL: Final = re.compile(r"(?:\[\s*)?\{\s*\"(?:ClientId|Input|Call|Output|Return)\"\s*:")
-_EXAMPLE: Final = '{"ClientId": 0, "Input": {"Type": "get", "Key": "a"}, "Call": 1, "Return": 2}'
+OPERATIONS: Final = "operations.json"
+WATCH: Final = "watch.json"
+"""The files in the directory of one of etcd's clients."""
+
+_FIRST: Final = re.compile(r"(?:\[\s*)?\{\s*\"(?:ClientI[dD]|Input|Call|Output|Return|Metadata)\"\s*:")
+_NAME: Final = re.compile(r"\"(input|call|process)\"\s*:", re.IGNORECASE)
+_CLIENT: Final = re.compile(r"client-\d+")
+
+Recorded = tuple[Op, Op | None]
+"""An invocation and its completion."""
 
 
-def read_calls(source: Source, builder: Builder) -> None:
-    """Orders the events by time; of two at one time, the call comes first, so that they overlap."""
-    events: list[tuple[int, bool, int, Op]] = []
-    for call, (line, form, _) in enumerate(objects(source), 1):
-        if form is None:
-            break
+def is_calls(text: str) -> bool:
+    """Whether `text`, the beginning of a JSON file, has Porcupine's records."""
+    return bool(_FIRST.match(text)) or {name.lower() for name in _NAME.findall(text)} == {"input", "call"}
+
+
+def clients_in(report: Path) -> list[Path]:
+    """The directories of the clients in a report of etcd; empty for any other path."""
+    return sorted(path for path in report.glob("client-*") if _CLIENT.fullmatch(path.name) and path.is_dir())
+
+
+def client_of(path: Path) -> Path | None:
+    """The directory of the client in a report of etcd that `path` is, or whose file it is."""
+    directory = path.parent if path.name in (OPERATIONS, WATCH) else path
+    return directory if _CLIENT.fullmatch(directory.name) and path.exists() else None
+
+
+def recorded_calls(source: Source, fields: CallFields) -> Iterator[Recorded]:
+    for line, form in objects(source):
         try:
-            invoke, completion = _operation(form)
+            yield fields.events(form)
         except HistoryError as error:
             raise refusal(source.name, line, error) from None
+
+
+def add_calls(calls: Iterable[Recorded], builder: Builder) -> None:
+    """Orders the events by time; of two at one time, the call comes first, so that they overlap."""
+    events: list[tuple[int, bool, int, Op]] = []
+    for call, (invoke, completion) in enumerate(calls, 1):
         events.append((invoke.time, False, call, invoke))
         if completion is not None:
             events.append((completion.time, True, call, completion))
@@ -42,46 +72,6 @@ def read_calls(source: Source, builder: Builder) -> None:
         builder.add(replace(op, process=process))
 
 
-def _operation(form: Any) -> tuple[Op, Op | None]:
-    """The result is unknown if the output has an error or is partial; a `ClientError` is definite."""
-    names = "ClientId", "Input", "Call", "Return"
-    match [_whole(form.get(name)) for name in names] if isinstance(form, dict) else []:
-        case [int(client), {"Type": str(f), **request}, int(call), int() | None as end] if f:
-            output = form.get("Output") or {}
-            check_depth((request, output))
-        case _:
-            raise HistoryError(f"a call is an object like {_EXAMPLE}")
-    error = None
-    if isinstance(output, dict):
-        error = output.pop("Error", None) or ("partial" if output.get("PartialResponse") is True else None)
-    refused = output.pop("ClientError", None) or None if isinstance(output, dict) else None
-    key = request.get("Key")
-    if isinstance(key, str):
-        value, answer = request.get("Value"), output.get("Value") if isinstance(output, dict) else output
-    else:
-        value = _given(request)
-        key, answer = None, {**value, "Answer": _given(output)}
-    invoke = Op(time=call, process=client, f=f, key=key, value=value)
-    if end is None:
-        return invoke, None
-    if end < call:
-        raise HistoryError(f"this call at {call} returns before that, at {end}")
-    if error is not None:
-        return invoke, replace(invoke, time=end, type="info", error=error)
-    if refused is not None:
-        return invoke, replace(invoke, time=end, type="fail", error=refused)
-    return invoke, replace(invoke, time=end, type="ok", value=answer)
-
-
-def _whole(number: Any) -> Any:
-    """10 for 10.0, and a text for a boolean, which Python takes for a number."""
-    if isinstance(number, bool):
-        return str(number)
-    return int(number) if isinstance(number, float) and number.is_integer() else number
-
-
-def _given(fields: Any) -> Any:
-    """The fields without those that are null: etcd writes one for each kind of request."""
-    if not isinstance(fields, dict):
-        return fields
-    return {name: value for name, value in fields.items() if value is not None}
+def files_of(clients: Sequence[Path], name: str) -> list[Path]:
+    """The files with that name that the clients have."""
+    return [client / name for client in clients if (client / name).exists()]

@@ -102,20 +102,26 @@ def _json_sessions(source: Source) -> Iterator[list[Done]]:
         raise HistoryError(f"{source.name}: this is not JSON ({error})") from None
     try:
         for session in form["data"] if isinstance(form, dict) else form:
-            yield [
-                Done(
-                    [*_json_accesses(transaction["events"])],
-                    transaction.get("committed", transaction.get("success")) is True,
-                )
-                for transaction in session
-            ]
+            yield [_json_transaction(transaction) for transaction in session]
     except (TypeError, AttributeError, ValueError, LookupError):
-        raise HistoryError(f"{source.name}: a transaction of dbcop is like {_EXAMPLE}") from None
+        raise HistoryError(
+            f"{source.name}: a transaction of dbcop is like {_EXAMPLE}, without other fields"
+        ) from None
+
+
+def _json_transaction(transaction: Any) -> Done:
+    """Raises ValueError if it does not say whether it committed, or has a field that we do not know."""
+    committed = transaction.get("committed", transaction.get("success"))
+    if not isinstance(committed, bool) or len(transaction) != 2:
+        raise ValueError(transaction)
+    return Done([*_json_accesses(transaction["events"])], committed)
 
 
 def _json_accesses(events: Any) -> Iterator[list[Any]]:
     """The access of each event in one of the three forms that versions of dbcop write."""
     for event in events:
+        if isinstance(event, dict) and len(event) != (4 if "write" in event else 1):
+            raise ValueError(event)
         match event:
             case {"Read": {"variable": key, "version": value}} | ["r", key, value]:
                 yield ["r", key, value]

@@ -2,7 +2,8 @@
 
 Read: nil, booleans, numbers, strings, characters, keywords, symbols, vectors, lists, sets, maps, comments,
 `#_` discards, and tagged values without their tags. Vectors and lists become lists, sets sorted lists, maps
-dicts with string keys. A keyword becomes a string with its colon (":x"), and such a string is written as a
+dicts with string keys (`SpelledKeys`).
+A keyword becomes a string with its colon (":x"), and such a string is written as a
 keyword. Exact numbers (`1.5M`) that are neither integers nor written like a double become text, as do ratios
 and anything else that is no number, although it begins with a digit. Not supported: metadata.
 
@@ -17,7 +18,7 @@ from collections.abc import Iterable
 from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal, InvalidOperation
 from typing import Any, Final
 
-from stormcellar.checkers.history import HistoryError
+from stormcellar.checkers.history import HistoryError, SpelledKeys
 
 TOKEN: Final = re.compile(
     r'"[^"\\]*(?:\\.[^"\\]*)*"'  # a string
@@ -295,13 +296,26 @@ def _unescape(match: re.Match[str]) -> str:
 
 def _collection(opened: str, items: list[Any]) -> Any:
     if opened == "{":
-        if len(items) % 2:
-            raise ValueError("a map has a key without a value")
-        keys = [key if isinstance(key, str) else edn(key) for key in items[::2]]
-        return dict(zip(keys, items[1::2], strict=True))
+        return map_of(items)
     if opened == "#{":
         return sorted(items, key=_set_order)
     return items
+
+
+def map_of(items: list[Any]) -> dict[str, Any]:
+    """The map with these alternating keys and values; ValueError if an entry would be lost."""
+    if len(items) % 2:
+        raise ValueError("a map has a key without a value")
+    keys = items[::2]
+    if all(type(key) is str for key in keys):
+        found = dict(zip(keys, items[1::2], strict=True))
+    else:
+        names = [key if isinstance(key, str) else edn(key) for key in keys]
+        found = spelled = SpelledKeys(zip(names, items[1::2], strict=True))
+        spelled.not_text = frozenset(name for name, key in zip(names, keys, strict=True) if name is not key)
+    if len(found) < len(keys):
+        raise ValueError("a map has two keys that are equal, or that differ only in their quotes")
+    return found
 
 
 def _qualified(namespace: str, value: Any) -> dict[str, Any]:
@@ -337,7 +351,8 @@ def edn(value: Any) -> str:
     if isinstance(value, float):
         return repr(value) if math.isfinite(value) else _NOT_FINITE[str(value)]
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{edn(key)} {edn(item)}" for key, item in value.items()) + "}"
+        bare = getattr(value, "not_text", ())
+        return "{" + ", ".join(f"{k if k in bare else edn(k)} {edn(item)}" for k, item in value.items()) + "}"
     if isinstance(value, Iterable):
         return "[" + " ".join(edn(item) for item in value) + "]"
     raise HistoryError(f"a {type(value).__name__} cannot be written as EDN: {value!r}")

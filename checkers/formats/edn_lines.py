@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from stormcellar.checkers.formats.edn import DEPTH_MAX, edn
+from stormcellar.checkers.formats.edn import DEPTH_MAX, map_of
 from stormcellar.checkers.history import Op
 
 _KEYWORD: Final = re.compile(r":[\w.*+!?<>=$&/-]+", re.ASCII)
@@ -37,6 +37,8 @@ class OperationLines:
     def __init__(self) -> None:
         self._json: dict[str, str] = {}
         """The JSON for each wording, the longest first."""
+        self.names: set[str] = set()
+        """The names of the fields in these wordings."""
 
     def read(self, text: str) -> list[Op] | None:
         """The operations in whole lines. None: something else is there."""
@@ -74,6 +76,7 @@ class OperationLines:
         new = set(_WORDING.findall(code)) - self._json.keys()
         if not new or len(new) + len(self._json) > _WORDINGS_MAX:
             return False
+        self.names.update(field[2] for wording in new for field in _FIELD.finditer(wording))
         known = self._json | {wording: _as_json(wording) for wording in new}
         self._json = {wording: known[wording] for wording in sorted(known, key=len, reverse=True)}
         return True
@@ -119,7 +122,10 @@ def maps_of_lines(text: str) -> list[dict[str, Any]] | None:
     if len(maps) != count:
         return None
     if code.count("{") > count:
-        return [{key: _with_maps(value) for key, value in line.items()} for line in maps]
+        try:
+            return [{key: _with_maps(value) for key, value in line.items()} for line in maps]
+        except ValueError:  # the full parser names the line
+            return None
     return maps
 
 
@@ -130,5 +136,4 @@ def _with_maps(value: Any) -> Any:
     items = [_with_maps(element) for element in value]
     if not items or items[0] != _MAP:
         return items
-    keys = [key if isinstance(key, str) else edn(key) for key in items[1::2]]
-    return dict(zip(keys, items[2::2], strict=True))
+    return map_of(items[1:])

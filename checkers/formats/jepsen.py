@@ -9,7 +9,6 @@ from typing import Any, Final, NoReturn
 from stormcellar.checkers.formats.builder import Builder
 from stormcellar.checkers.formats.edn import TOKEN, EdnError, Parser, edn
 from stormcellar.checkers.formats.edn_lines import OperationLines, maps_of_lines
-from stormcellar.checkers.formats.operation import operation
 from stormcellar.checkers.formats.source import LINE_BYTES_MAX, PIECE_BYTES, Source, refusal
 from stormcellar.checkers.history import HistoryError, Op
 
@@ -72,11 +71,13 @@ class _Reader:
     def _read_lines(self, text: str) -> int:
         """Returns the number of characters read: all or none."""
         is_plain = self.parser.is_between_lines
-        ops = self._lines.read(text) if is_plain else None
+        ops = self._lines.read(text) if is_plain and not self._builder.fields.renames else None
+        if ops:
+            self._builder.fields.note(self._lines.names)
         forms: Sequence[Any] = ops or (maps_of_lines(text) if is_plain else None) or ()
         for number, form in enumerate(forms):
             try:
-                self._builder.add_foreign(form if ops else operation(form))
+                self._builder.add_foreign(form if ops else self._op(form))
             except HistoryError as error:
                 self.refuse("\n" * number, error)
         return len(text) if forms else 0
@@ -88,11 +89,18 @@ class _Reader:
         try:
             for form, last_token in self.parser.feed(tokens):
                 token = last_token
-                self._builder.add_foreign(_op(form))
+                self._builder.add_foreign(self._op(form))
         except HistoryError as error:
             token = error.token if isinstance(error, EdnError) else token
             self.refuse(text[: _place(text, token)], error)
         return len(text)
+
+    def _op(self, form: Any) -> Op | None:
+        if not isinstance(form, dict):
+            raise HistoryError(
+                f"an operation is a map like {{:process 0, :type :invoke, :f :read}}, not {edn(form)[:60]}"
+            )
+        return self._builder.event(self._builder.fields.renamed(form))
 
 
 def _whole_tokens(text: str) -> tuple[str, list[str]]:
@@ -109,14 +117,6 @@ def _whole_tokens(text: str) -> tuple[str, list[str]]:
 def _place(text: str, number: int) -> int:
     """The position of the token with that number."""
     return next(match.start() for count, match in enumerate(TOKEN.finditer(text)) if count == number)
-
-
-def _op(form: Any) -> Op | None:
-    if not isinstance(form, dict):
-        raise HistoryError(
-            f"an operation is a map like {{:process 0, :type :invoke, :f :read}}, not {edn(form)[:60]}"
-        )
-    return operation(form)
 
 
 def to_edn(op: Op) -> str:

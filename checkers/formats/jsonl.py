@@ -14,7 +14,7 @@ import msgspec
 
 from stormcellar.checkers.formats.builder import Builder
 from stormcellar.checkers.formats.edn import DEPTH_MAX
-from stormcellar.checkers.formats.operation import is_note, operation
+from stormcellar.checkers.formats.operation import is_note
 from stormcellar.checkers.formats.source import LINE_BYTES_MAX, PIECE_BYTES, Source, lines, refusal
 from stormcellar.checkers.history import HistoryError, Op
 
@@ -46,6 +46,7 @@ def read_jsonl(
     """`allow_torn_tail`: a last line without a newline, left by a killed writer, is dropped and reported to
     `notice`."""
     add, decode = builder.add, _DECODER.decode
+    note_line, renames = builder.fields.note_line, builder.fields.renames
     for number, data in enumerate(lines(source), 1):
         if data[-1] != _NEWLINE and allow_torn_tail:
             if notice is not None:
@@ -63,13 +64,14 @@ def read_jsonl(
                     raise
                 form = json.loads(data)
                 _refuse_half_characters(form)
-                builder.add_foreign(_foreign(form))
+                builder.add_foreign(_foreign(form, builder))
                 continue
-            if not op.f or op.process == -1:
-                builder.add_foreign(_foreign(msgspec.json.decode(data)))
+            if not op.f or op.process == -1 or renames:
+                builder.add_foreign(_foreign(msgspec.json.decode(data), builder))
                 continue
             if len(data) > _SHORT_BYTES and data.count(b"[") + data.count(b"{") > DEPTH_MAX:
                 check_depth((op.value, op.error))
+            note_line(data)
             add(op)
         except ValueError as error:
             cut = (
@@ -86,24 +88,18 @@ def read_jsonl(
 
 def read_json_objects(source: Source, builder: Builder) -> None:
     """Reads an array of objects, or objects that extend over several lines."""
-    is_closed = not source.head.lstrip().startswith("[")
-    for line, form, gap in objects(source):
-        is_closed = is_closed or "]" in gap
-        if form is None:
-            break
+    for line, form in objects(source):
         try:
-            builder.add_foreign(_foreign(form))
+            builder.add_foreign(_foreign(form, builder))
         except HistoryError as error:
             raise refusal(source.name, line, error) from None
-    if not is_closed:
-        raise refusal(source.name, line, "the file ends inside the array: it may have been cut off")
 
 
-def objects(source: Source) -> Iterator[tuple[int, Any, str]]:
-    """The line, the value, and the characters before it. At the end of the file, the value is None."""
+def objects(source: Source) -> Iterator[tuple[int, Any]]:
+    """The values in a file or in its array, each with its line."""
     decode = codecs.getincrementaldecoder("utf-8")().decode
     parse = json.JSONDecoder().raw_decode
-    text, line, between = "", 1, ""
+    text, line, depth = "", 1, 0
     while True:
         data = source.file.read(PIECE_BYTES)
         try:
@@ -112,7 +108,7 @@ def objects(source: Source) -> Iterator[tuple[int, Any, str]]:
             raise refusal(source.name, line, "this is not UTF-8 text") from None
         begin = counted = 0
         while gap := _GAP.match(text, begin):
-            between += gap[0]
+            depth += gap[0].count("[") - gap[0].count("]")
             line += text.count("\n", counted, gap.end())
             begin = counted = gap.end()
             if begin == len(text):
@@ -128,11 +124,11 @@ def objects(source: Source) -> Iterator[tuple[int, Any, str]]:
                 if data and len(text) - begin <= LINE_BYTES_MAX:
                     break
                 raise refusal(source.name, line, f"this is not JSON ({error})") from None
-            yield line, form, between
-            between = ""
+            yield line, form
         text = text[begin:]
         if not data:
-            yield line, None, between
+            if depth > 0:
+                raise refusal(source.name, line, "the file ends inside the array: it may have been cut off")
             return
 
 
@@ -141,17 +137,17 @@ def _refuse_half_characters(form: Any) -> None:
     json.dumps(form, ensure_ascii=False).encode()
 
 
-def _foreign(form: Any) -> Op | None:
+def _foreign(form: Any, builder: Builder) -> Op | None:
     """The operation in an object that another tool wrote. None: it is a note between the operations."""
     if not isinstance(form, dict):
         raise HistoryError(f"an operation is an object like {_EXAMPLE}, not {str(form)[:60]}")
-    keywords = {f":{name}": value for name, value in form.items()}
+    keywords = builder.fields.renamed({f":{name}": value for name, value in form.items()})
     if is_note(keywords):
         return None
-    if form.keys().isdisjoint(("type", "f")):
+    if keywords.keys().isdisjoint((":type", ":f")):
         raise HistoryError(f"an operation is an object like {_EXAMPLE}, not one of {', '.join(form)[:60]}")
     check_depth(form.values())
-    return operation({":type": "invoke", **keywords})
+    return builder.event({":type": "invoke", **keywords})
 
 
 def check_depth(values: Iterable[Any]) -> None:

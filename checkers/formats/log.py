@@ -21,6 +21,12 @@ _COLUMNS: Final = (
 )
 _BARE: Final = re.compile(rf"\s*{_COLUMNS}")
 _LOGGED: Final = re.compile(rf".*?\bjepsen\.(?:util|print)(?: -|:)?\s+{_COLUMNS}")
+_OPERATION: Final = r":?[\w.-]+\s+:(?:invoke|ok|fail|info)\b"
+_BEGUN: Final = {
+    _BARE: re.compile(_OPERATION),
+    _LOGGED: re.compile(rf".*?\bjepsen\.(?:util|print)(?: -|:)?\s+{_OPERATION}"),
+}
+"""A line that begins like an operation is never skipped."""
 _LEVELS: Final = r"\b(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\b"
 _ANY_LOGGED: Final = re.compile(rf"(?>.*?{_LEVELS}).*?\b(?:jepsen|maelstrom)\.[\w.$-]+(?: -|:)?\s")
 
@@ -47,7 +53,7 @@ def read_log(source: Source, builder: Builder) -> None:
                 op = _operation(*match.groups())
                 builder.add_foreign(op)
                 can_continue = pattern is _LOGGED or op.error is not None
-            elif line and not can_continue:
+            elif line and (not can_continue or _BEGUN[pattern].match(line)):
                 raise HistoryError(f"this is no operation as Jepsen prints it: {line[:60]!r}")
         except UnicodeDecodeError:
             raise refusal(source.name, number, "this is not UTF-8 text") from None

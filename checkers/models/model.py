@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from enum import Enum
 from typing import Any, ClassVar, Final, Literal
 
-from stormcellar.checkers.history import HistoryError
+from stormcellar.checkers.history import HistoryError, SpelledKeys
 
 State = Any
 """Hashable."""
@@ -59,6 +59,20 @@ class Map(dict[str, Value]):
         return hash(frozenset(self.items()))
 
 
+class _SpelledMap(Map):
+    """The frozen form of `SpelledKeys`."""
+
+    not_text: frozenset[str]
+
+    def __eq__(self, other: object) -> bool:
+        return self.not_text == getattr(other, "not_text", None) and super().__eq__(other)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    __hash__ = Map.__hash__
+
+
 def frozen(value: Any) -> Value:
     """The JSON or EDN value as a hashable one that equals only itself."""
     kind = type(value)
@@ -69,7 +83,12 @@ def frozen(value: Any) -> Value:
     if isinstance(value, (list, tuple)):
         return tuple(value) if _PLAIN.issuperset(map(type, value)) else tuple(map(frozen, value))
     if isinstance(value, dict):
-        return Map((str(key), frozen(item)) for key, item in value.items())
+        items = ((str(key), frozen(item)) for key, item in value.items())
+        if kind is not SpelledKeys and kind is not _SpelledMap:
+            return Map(items)
+        spelled = _SpelledMap(items)
+        spelled.not_text = vars(value)["not_text"]
+        return spelled
     return value
 
 
@@ -164,7 +183,8 @@ def show(value: Value) -> str:
     elif isinstance(value, frozenset):
         text = "{" + " ".join(sorted(map(show, value))) + "}"
     elif isinstance(value, dict):
-        text = "{" + ", ".join(f"{show(key)}: {show(item)}" for key, item in value.items()) + "}"
+        bare = getattr(value, "not_text", ())
+        text = "{" + ", ".join(f"{k if k in bare else show(k)}: {show(v)}" for k, v in value.items()) + "}"
     else:
         text = repr(value) if isinstance(value, str) else str(value)
     return text if len(text) <= 60 else f"{text[:28]} ... {text[-28:]}"

@@ -20,7 +20,7 @@ from typing import Any, Final, Literal, TypeVar, get_args
 import msgspec
 from msgspec import UNSET
 
-from stormcellar.checkers.formats import Format, Origin, name_of
+from stormcellar.checkers.formats import Format, Origin, name_of, origins_of
 from stormcellar.checkers.history import HistoryError, Op
 from stormcellar.checkers.linear import Progress
 from stormcellar.checkers.model_names import demand_model
@@ -58,6 +58,7 @@ def check(
     format: str | Format | None = None,
     failed_cas: FailedCas | None = None,
     independent: bool | None = None,
+    field: Mapping[str, str] | None = None,
     initial: Any = UNSET,
     nil_reads: NilReads = "value",
     expect: str | None = None,
@@ -79,7 +80,8 @@ def check(
     statuses, and the verdict on each file as one of its `parts`.
 
     The other arguments are the options of `harness check` (docs/HISTORY_FORMAT.md). `model` may also be your
-    own `Model` or its class, `time_limit` a number of seconds, and `memory_limit` a number of bytes.
+    own `Model` or its class, `time_limit` a number of seconds, and `memory_limit` a number of bytes. `field`
+    is a dictionary such as `{"Val": "value"}`.
 
     Raises `InvalidInput` where the command exits with 254: if an argument is wrong or does not fit the
     others, or if a history cannot be read."""
@@ -93,6 +95,7 @@ def check(
         format=format,
         failed_cas=failed_cas,
         independent=independent,
+        field=field,
         initial=initial,
         nil_reads=nil_reads,
         expect=expect,
@@ -120,6 +123,7 @@ def file_check(
     format: str | Format | None,
     failed_cas: FailedCas | None,
     independent: bool | None,
+    field: Mapping[str, str] | None,
     initial: Any,
     nil_reads: NilReads,
     expect: str | None,
@@ -164,6 +168,7 @@ def file_check(
         memory_bytes=None if memory_limit is None else _memory_bytes(memory_limit),
         processes=min(jobs, count),
         every=all,
+        fields=_fields({} if field is None else field),
     )
     if checker and options.for_linearizability:
         raise PlanError(
@@ -236,7 +241,7 @@ def _origins(history: object) -> tuple[list[Origin], bool]:
     if not items:
         raise HistoryError("there is nothing to check: the list has neither files nor events")
     if all(isinstance(item, (str, os.PathLike)) for item in items):
-        return [os.fspath(item) for item in items], True
+        return origins_of(map(os.fspath, items)), True
     return [b"".join([_json_line(number, item) for number, item in enumerate(items)])], False
 
 
@@ -280,6 +285,14 @@ def _memory_bytes(limit: int | str) -> int:
     count = _parsed("--memory-limit", parse_bytes, limit) if isinstance(limit, str) else limit
     demand(type(count) is int and count > 0, "--memory-limit", repr(limit), "bytes, or a size such as 500M")
     return count
+
+
+def _fields(fields: Mapping[str, str]) -> dict[str, str]:
+    are_names = isinstance(fields, Mapping) and all(
+        isinstance(text, str) and text for pair in fields.items() for text in pair
+    )
+    demand(are_names, "--field", repr(fields), 'names with their roles, such as {"Val": "value"}')
+    return dict(fields)
 
 
 def _drawing(option: str, path: File | None) -> Path | None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -21,6 +21,7 @@ from stormcellar.checkers.convergence import Convergence
 from stormcellar.checkers.durability import Durability
 from stormcellar.checkers.faults import FaultTimeline, with_faults
 from stormcellar.checkers.formats import Format, Origin, Recording, load_history, name_of
+from stormcellar.checkers.formats.call_fields import Shape
 from stormcellar.checkers.hints import (
     failed_cas_explains,
     fitting_initial,
@@ -39,6 +40,7 @@ from stormcellar.checkers.models import (
     ILLEGAL,
     CasRegister,
     Etcd,
+    EtcdWithOthers,
     FailedCas,
     Model,
     MultiRegister,
@@ -48,7 +50,8 @@ from stormcellar.checkers.models import (
     model_named,
     show,
 )
-from stormcellar.checkers.models.revisions import unanswered_revisions
+from stormcellar.checkers.models.adapter import takes_both
+from stormcellar.checkers.models.revisions import is_of_older_revision, unanswered_revisions
 from stormcellar.checkers.operations import naming_all
 from stormcellar.checkers.registers import is_register
 from stormcellar.checkers.registry import CHECKERS, OF_REGISTERS
@@ -58,6 +61,7 @@ from stormcellar.checkers.transactions.anomaly import LOST_WRITE
 from stormcellar.checkers.transactions.models import MODELS as OF_TRANSACTIONS
 from stormcellar.checkers.transactions.models import REAL_TIME, STRICT
 from stormcellar.checkers.verdict import Status, Verdict, worst
+from stormcellar.escape import brief
 from stormcellar.harness.analysis.limits import Limits, memory_room
 from stormcellar.harness.analysis.own_model import ModelSpec, blamed_on, is_own, model_of
 from stormcellar.harness.atomic_write import write_atomically
@@ -82,7 +86,7 @@ class FileCheck:
     transactions have drawings. `min_ok`: as in `Stats`. `seconds` and `memory_bytes` are limits, after which
     the verdict has what is known; without the latter, `processes` share the free memory. `every`: the
     verdict has a part for each kind of anomaly, or for each key that is not linearizable, and names more
-    elements."""
+    elements. `fields`: the mapping of `--field`."""
 
     model: ModelSpec | None = None
     form: Format | None = None
@@ -99,6 +103,7 @@ class FileCheck:
     memory_bytes: int | None = None
     processes: int = 1
     every: bool = False
+    fields: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def for_linearizability(self) -> bool:
@@ -112,6 +117,12 @@ class FileCheck:
     def _model_name(self) -> str | None:
         return self.model if isinstance(self.model, str) else None
 
+    @property
+    def _shape(self) -> Shape:
+        if self.model is None or not is_own(self.model):
+            return "plain"
+        return "apart" if takes_both(model_of(self.model)) else "merged"
+
     def run(self, origin: Origin, progress: Callable[[Progress], None] | None = None) -> Verdict:
         """The verdict, or a worse one if the history shows too little (`sufficiency`). Raises `HistoryError`,
         which names the file, and `ArtifactsError`."""
@@ -120,7 +131,14 @@ class FileCheck:
         limits = Limits(self.seconds, memory_room(self.memory_bytes, self.processes))
         try:
             with limited(limits.over):
-                recording = load_history(path, form=self.form, independent=self.independent, room=limits.room)
+                recording = load_history(
+                    path,
+                    form=self.form,
+                    independent=self.independent,
+                    room=limits.room,
+                    fields=self.fields,
+                    shape=self._shape,
+                )
         except ENDED as ended:
             raise HistoryError(f"{file}: {reason(ended)} before the file was read") from None
         history = History(recording.history)
@@ -128,7 +146,7 @@ class FileCheck:
             with limited(limits.over), blamed_on(self.model), naming_all() if self.every else nullcontext():
                 if not is_own(self.model):
                     history = History(renamed(history, self._model_name or self.checker))
-                verdict = self._judge(history, recording.form, progress, limits)
+                verdict = self._judge(history, recording, progress, limits)
         except HistoryError as error:
             raise HistoryError(f"{file}: {error}") from None
         except ENDED as ended:
@@ -154,11 +172,14 @@ class FileCheck:
     def _judge(
         self,
         history: list[Op],
-        form: Format,
+        recording: Recording,
         progress: Callable[[Progress], None] | None,
         limits: Limits,
     ) -> Verdict:
+        form = recording.form
         choice = Choice(self._model_name, self.checker) if self.model or self.checker else choose(history)
+        if recording.has_all_clients and choice.model == EtcdWithOthers.name:
+            choice = Choice(Etcd.name)
         if choice.checker == ISOLATION and (self.initial is not UNSET or self.nil_is_unknown):
             choice = Choice(guess_model(history))
         if choice.checker is None and not form.has_times:
@@ -314,6 +335,15 @@ def _with_reading(verdict: Verdict, recording: Recording) -> Verdict:
         verdict = _with_hint(verdict, hint, sorted_by=by)
     if count := recording.skipped:
         verdict = _with_hint(verdict, f"skipped objects that are not operations: {count:,}", skipped=count)
+    if names := recording.unused:
+        hint = f"fields that were not read: {brief(', '.join(names))} (--field NAME=ROLE maps or ignores one)"
+        verdict = _with_hint(verdict, hint, unused_fields=list(names))
+    for remark in recording.remarks:
+        verdict = _with_hint(verdict, remark)
+    if verdict.details.get("model") in (Etcd.name, EtcdWithOthers.name):
+        answers = [op for op in recording.history if op.type == "ok" and isinstance(op.value, dict)]
+        if count := sum(is_of_older_revision(op.f, op.value) for op in answers):
+            verdict = _with_hint(verdict, f"the keys in {count:,} ranges of past revisions are not judged")
     return verdict
 
 

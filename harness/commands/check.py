@@ -14,7 +14,7 @@ from typing import Any, Final, get_args
 import msgspec
 from msgspec import UNSET
 
-from stormcellar.checkers.formats import Format
+from stormcellar.checkers.formats import Format, name_of, origins_of
 from stormcellar.checkers.history import HistoryError
 from stormcellar.checkers.linear import Progress
 from stormcellar.checkers.model_names import ALLOWED, EXPECTED
@@ -36,7 +36,7 @@ from stormcellar.harness.analysis.history_file import initial_value
 from stormcellar.harness.analysis.own_model import model_of
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_REFUSED
 from stormcellar.harness.commands.output import EXIT, print_json, print_line
-from stormcellar.harness.plan import SETTINGS
+from stormcellar.harness.plan import SETTINGS, PlanError
 from stormcellar.harness.report import ci
 from stormcellar.whole_number import whole
 
@@ -82,6 +82,15 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         "--independent",
         action=argparse.BooleanOptionalAction,
         help="values are [key value] pairs, as jepsen.independent writes them (by default from their shape)",
+    )
+    add(
+        "--field",
+        type=_field,
+        action="append",
+        default=[],
+        metavar="NAME=ROLE",
+        help="meaning of a field that has another name in the file, such as Val=value, Trace=ignore, or "
+        "Op:0=get for the code of an operation; may be repeated",
     )
     add(
         "--initial",
@@ -145,15 +154,30 @@ def _model(spec: str) -> str:
     return spec
 
 
+def _field(text: str) -> tuple[str, str]:
+    name, _, role = text.rpartition("=")
+    if not name or not role:
+        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=ROLE, such as Val=value")
+    return name, role
+
+
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     """Checks each file by itself; one that cannot be read does not stop the others."""
+    origins = origins_of(args.files)
+    names = [name_of(origin) for origin in origins]
+    for name, role in args.field:
+        if dict(args.field)[name] != role:
+            raise PlanError(
+                f"--field gives {name} two roles; for one kind of call only, use TYPE.{name}=ROLE"
+            )
     options = file_check(
-        len(args.files),
+        len(origins),
         model=args.model,
         checker=args.checker,
         format=args.format,
         failed_cas=args.failed_cas,
         independent=args.independent,
+        field=dict(args.field),
         initial=args.initial,
         nil_reads=args.nil_reads,
         expect=args.expect,
@@ -165,9 +189,9 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         html=args.html,
         svg=args.svg,
     )
-    found = verdicts(options, args.files, partial(_progress, args.files))
+    found = verdicts(options, origins, partial(_progress, names))
     results = []
-    for file, verdict in zip(args.files, found, strict=True):
+    for file, verdict in zip(names, found, strict=True):
         results.append((file, verdict))
         _print(file, verdict, args)
     if ci.is_requested(args):

@@ -192,7 +192,7 @@ def test_states_restored_from_json() -> None:
 def test_no_orders_without_minimization() -> None:
     verdict = judged(STALE)
     verdict = msgspec.structs.replace(verdict, details=verdict.details | {"minimal": False})
-    assert "No partial orders: the budget for minimizing ran out" in html(verdict, "x")
+    assert "No partial orders: the counterexample is not minimal" in html(verdict, "x")
     assert 'class="order"' not in html(verdict, "x")
     assert len(elements(svg(verdict), "op")) == len(verdict.details["operations"])
 
