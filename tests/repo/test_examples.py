@@ -136,7 +136,7 @@ def test_example_of_known_order(tmp_path: Path) -> None:
 
 
 def test_own_model(tmp_path: Path) -> None:
-    (example,) = python_examples("checkers/own-model.md")
+    example = "\n".join(python_examples("checkers/own-model.md"))
     page = (DOCS / "checkers/own-model.md").read_text()
     (history,) = re.findall(r"^```json\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     (tmp_path / "tickets.py").write_text(example)
