@@ -28,7 +28,7 @@ def port_owner(port: int) -> str:
     for process in Path("/proc").glob("[0-9]*") if sockets else ():
         with suppress(OSError):
             if any(os.readlink(descriptor) in sockets for descriptor in (process / "fd").iterdir()):
-                return f"process {process.name} ({(process / 'comm').read_text().strip()})"
+                return f"process {process.name} ({(process / 'comm').read_text(errors='replace').strip()})"
     return ""
 
 

@@ -115,14 +115,22 @@ def test_run_with_node_that_dies(tmp_path: Path) -> None:
     )
 
 
+STARTS_ONCE = """
+from stormcellar.systems.store import Store
+
+
+class StartsOnce(Store):
+    def commands(self, node, nodes):
+        once = ("sh", "-c", 'mkdir "$0" && exec "$@"', f"{node.home}/started")
+        return {name: (*once, *words) for name, words in super().commands(node, nodes).items()}
+"""
+
+
 def test_run_with_node_that_cannot_restart(tmp_path: Path) -> None:
-    words = "--cluster local --nodes 3 --rate 50 --faults kill:n1 --fault-interval 1 --time-limit 6"
-    with Running(tmp_path, *words.split()) as running:
-        running.recorded(20)
-        config = tmp_path / "runs/latest/nodes/data/n1/node.toml"
-        broken = tmp_path / "broken.toml"
-        broken.write_text("name =")
-        broken.replace(config)
+    """The node itself refuses its second start. Breaking it from outside would race with that start."""
+    (tmp_path / "fragile.py").write_text(STARTS_ONCE)
+    words = "--cluster local --nodes 3 --rate 50 --faults kill:n1 --fault-interval 1 --time-limit 3"
+    with Running(tmp_path, *words.split(), "--system", "fragile:StartsOnce") as running:
         code, output = running.ended()
     assert code == 1, output
     results = json.loads((tmp_path / "runs/latest/results.json").read_text())

@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 
 from stormcellar.harness.cli import main
+from tests.support.machine import living
 
 LIMIT_S = 240
 """Far more than a run of a test takes, as the machine may be busy."""
@@ -115,9 +116,9 @@ class Running:
     def nodes(self) -> dict[str, int]:
         """The process numbers of its nodes, by name."""
         found = {}
-        for pid in _pids():
+        for pid, parent in living().items():
             words = _words(pid)
-            if _parent(pid) == self.process.pid and b"stormcellar.store" in words:
+            if parent == self.process.pid and b"stormcellar.store" in words:
                 config = Path(words[words.index(b"--config") + 1].decode())
                 found[config.parent.name] = pid
         return found
@@ -134,20 +135,9 @@ def eventually(holds: Callable[[], bool], timeout_s: float = LIMIT_S, every_s: f
 def alive(pid: int) -> bool:
     """False for a process that has exited, even if it has not been reaped."""
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] != "Z"
+        return Path(f"/proc/{pid}/stat").read_bytes().rsplit(b")", 1)[1].split()[0] != b"Z"
     except OSError:
         return False
-
-
-def _pids() -> list[int]:
-    return [int(name) for name in os.listdir("/proc") if name.isdigit()]
-
-
-def _parent(pid: int) -> int | None:
-    try:
-        return int(Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[1])
-    except OSError:
-        return None
 
 
 def _words(pid: int) -> list[bytes]:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import subprocess
-from contextlib import suppress
 from pathlib import Path
+
+from stormcellar.harness.agent.linux.proc import running_processes
 
 NETWORK = (
     ("ip", "netns", "list"),
@@ -27,13 +28,7 @@ def network_and_mounts() -> dict[str, list[str]]:
 
 def living() -> dict[int, int]:
     """Every process that is no zombie, and its parent."""
-    found = {}
-    for stat in Path("/proc").glob("[0-9]*/stat"):
-        with suppress(OSError):
-            state, parent = stat.read_text().rpartition(")")[2].split()[:2]
-            if state not in "ZX":
-                found[int(stat.parent.name)] = int(parent)
-    return found
+    return {pid: process.parent for pid, process in running_processes().items()}
 
 
 def family(pid: int) -> set[int]:

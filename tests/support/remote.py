@@ -15,6 +15,7 @@ import trio
 from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.ssh.errors import RemoteError
 from stormcellar.harness.ssh.host import Host
+from tests.support.machine import living
 
 TIMEOUT_S: Final = 30
 
@@ -52,12 +53,11 @@ class Sleeper:
 
     def running(self) -> list[int]:
         found = []
-        for process in Path("/proc").glob("[0-9]*"):
+        for pid in living():
             with suppress(OSError):
-                alive = (process / "stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
-                words = (process / "cmdline").read_bytes().split(b"\0")
-                if alive and words[:2] == [b"sleep", self.seconds.encode()]:
-                    found.append(int(process.name))
+                words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+                if words[:2] == [b"sleep", self.seconds.encode()]:
+                    found.append(pid)
         return found
 
     async def until(self, count: int) -> None:

@@ -25,6 +25,7 @@ from pathlib import Path
 
 from stormcellar.harness.netns.keys import KeyPair, new_key_pair
 from stormcellar.harness.ssh.host import Host
+from tests.support.machine import living
 
 PROGRAM = shutil.which("sshd", path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin")
 IS_ROOT = os.getuid() == 0
@@ -155,13 +156,7 @@ class Sshd:
 
 
 def children(pid: int) -> list[int]:
-    found = []
-    for stat in Path("/proc").glob("[0-9]*/stat"):
-        with suppress(OSError):
-            after_name = stat.read_text().rpartition(")")[2].split()
-            if int(after_name[1]) == pid and after_name[0] != "Z":
-                found.append(int(stat.parent.name))
-    return found
+    return [child for child, parent in living().items() if parent == pid]
 
 
 def write_secret(path: Path, text: str) -> None:

@@ -14,6 +14,7 @@ from stormcellar.harness.agent import controller_address
 from stormcellar.harness.agent.faults import kernel_clock, slow_fsync
 from stormcellar.harness.agent.linux.proc import inspect_process, mount_points, running_processes
 from stormcellar.harness.cluster.local.child_process import process_state
+from tests.support.machine import family
 
 NAMES = [b"a) Z 1 (", b"caf\xe9", "fünfzehn Bytesß".encode(), b"TracerPid: 7\n"]
 
@@ -35,6 +36,7 @@ def test_process_with_odd_name(process: int) -> None:
     seen = inspect_process(process)
     assert (seen.parent, seen.ended) == (os.getpid(), False)
     assert process in running_processes()
+    assert process in family(os.getpid()), "tests in other workers look at this process, too"
     assert process_state(process) in ("R", "S", "D")
     assert slow_fsync._tracer(process) == 0
     assert isinstance(kernel_clock._running_time_services(), list)

@@ -8,6 +8,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -65,12 +66,16 @@ def play(
             try:
                 await cluster.setup(tmp_path / "run")
                 there.update(images(made))
+                for image in image_files(made):
+                    held.callback(os.close, os.open(image, os.O_PATH))
                 await scene(cluster)
             finally:
                 await cluster.teardown()
 
-    trio.run(main)
-    assert not there & mounted()
+    # The images are held open, because a test in another worker would reuse the inodes of deleted ones.
+    with ExitStack() as held:
+        trio.run(main)
+        assert not there & mounted()
     assert not images(made)
     for node in THREE:
         assert not (home_of(made, node) / "snapshots").is_dir() or not any(
@@ -78,9 +83,13 @@ def play(
         )
 
 
+def image_files(made: Lab) -> list[Path]:
+    return [image for node in THREE for image in home_of(made, node).glob("disks/*.img")]
+
+
 def images(made: Lab) -> set[str]:
     """The inodes of the files in which the disks of the lab are."""
-    found = [image.stat() for node in THREE for image in home_of(made, node).glob("disks/*.img")]
+    found = [image.stat() for image in image_files(made)]
     return {f"{at.st_ino} {os.major(at.st_dev)}:{os.minor(at.st_dev)}" for at in found}
 
 

@@ -26,6 +26,7 @@ from stormcellar.harness.cluster.local import cluster as cluster_module
 from stormcellar.harness.cluster.local.child_process import Program, comes_true
 from stormcellar.harness.cluster.local.cluster import LocalCluster
 from stormcellar.store.core.messages import Done, Failed, Found, Get, Put, Status
+from tests.support.machine import living
 from tests.support.stores import on_loopback
 
 THREE = ("n1", "n2", "n3")
@@ -69,13 +70,13 @@ def pids_of(run_dir: Path, node: str = "") -> set[int]:
     """The processes with a node's file of this run in their command line."""
     prefix = os.fsencode(run_dir / "nodes" / "data" / node)
     found = set()
-    for cmdline in Path("/proc").glob("[0-9]*/cmdline"):
+    for pid in living():
         try:
-            arguments = cmdline.read_bytes().split(b"\0")
+            arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
         except OSError:
             continue
         if any(argument.startswith(prefix) for argument in arguments):
-            found.add(int(cmdline.parent.name))
+            found.add(pid)
     return found
 
 
