@@ -2,7 +2,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: setup run test test-all quick test-without-nodes test-systems test-versions check bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
+.PHONY: setup run test test-all test-nightly quick test-without-nodes test-systems test-versions check bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
 .DELETE_ON_ERROR:
 
 setup: .venv/run.stamp
@@ -25,11 +25,20 @@ TIER ?= all
 WAITING_WORKERS ?= 4
 ONLY = $(if $(MARKERS), and ($(MARKERS)))
 define both_passes
-	$(1) $(PYTEST) --tier $(TIER) -n logical -m "not real$(ONLY)"; first=$$?; \
-	$(1) $(PYTEST) --tier $(TIER) -n $(WAITING_WORKERS) -m "real$(ONLY)" && { test $$first = 0 || test $$first = 5; }
+	$(1) $(PYTEST) $(2) --tier $(TIER) -n logical -m "not real$(ONLY)"; first=$$?; \
+	$(1) $(PYTEST) $(2) --tier $(TIER) -n $(WAITING_WORKERS) -m "real$(ONLY)" && { test $$first = 0 || test $$first = 5; }
 endef
 test-all: .venv/dev.stamp
 	$(call both_passes,$(BIN)/python)
+
+# Every test with fresh Hypothesis examples and fresh seeds. The report in htmlcov/ covers the processes of pytest,
+# but not those that tests start.
+FIRST_SEED ?= $(shell date +%Y%m%d000)
+test-nightly: TIER = nightly
+test-nightly: .venv/dev.stamp
+	rm -f .coverage
+	export STORMCELLAR_FIRST_SEED=$(FIRST_SEED); \
+	$(call both_passes,$(BIN)/python,-p pytest_cov --cov --cov-append --cov-report html)
 
 # `make check`, and the fast tests nearest to the files that differ from the last commit of main, or from SINCE=HEAD~1.
 SINCE ?= main
@@ -45,7 +54,8 @@ test-without-nodes: .venv/dev.stamp
 test-systems: .venv/dev.stamp
 	STORMCELLAR_OPTIONAL=1 $(BIN)/python -m pytest tests/systems
 
-# `make test-all` with the lowest versions that pyproject.toml allows, or with VERSIONS=newest.
+# `make test-all` with the lowest versions that pyproject.toml allows, or with VERSIONS=newest. Our own tests need a
+# recent pytest, so only those of the plugin also run with the lowest one.
 VERSIONS ?= lowest
 test-versions: setup
 	$(PYTHON) -m venv --clear .venv/$(VERSIONS)
@@ -54,6 +64,10 @@ test-versions: setup
 	sed -n 's/^    "\(.*\)>=\(.*\)",.*/\1==\2/p' pyproject.toml >.venv/$(VERSIONS)/lowest.txt
 	.venv/$(VERSIONS)/bin/python -m pip install --quiet --group dev -e . -c .venv/$(VERSIONS)/$(VERSIONS).txt
 	$(call both_passes,.venv/$(VERSIONS)/bin/python)
+ifeq ($(VERSIONS),lowest)
+	.venv/lowest/bin/python -m pip install --quiet "pytest==$$(sed -n 's/^pytest = \["pytest>=\(.*\)"\]/\1/p' pyproject.toml)"
+	.venv/lowest/bin/python -m pytest -n $(WAITING_WORKERS) tests/harness/plugin
+endif
 
 check: .venv/dev.stamp
 	$(BIN)/ruff check .
@@ -123,4 +137,4 @@ lock:
 	    --group dev -c requirements.lock pyproject.toml -o requirements-dev.lock
 
 clean:
-	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist
+	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis .coverage htmlcov dist

@@ -10,7 +10,7 @@ concurrency:
   cancel-in-progress: true
 jobs:
   test:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 30
     strategy:
       fail-fast: false
@@ -33,7 +33,7 @@ jobs:
           path: runs/
   # Nodes of the store do not run on this Python, as their storage engine has no build for it.
   without-nodes:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -51,8 +51,8 @@ jobs:
           path: runs/
   # The other jobs have the versions in the lock files.
   versions:
-    runs-on: ubuntu-latest
-    timeout-minutes: 30
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
@@ -72,26 +72,29 @@ jobs:
         with:
           name: runs-${{ matrix.versions }}
           path: runs/
-  # Tests that need root and system programs: network namespaces, hosts, and faults on them.
-  root:
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
+  # Every test: real processes, network namespaces, SSH, the browser, real databases and containers.
+  all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.14"]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
         with:
-          python-version: "3.11"
-      - run: |
-          sudo apt-get update
-          sudo apt-get install -y --no-install-recommends openssh-server iproute2 iptables util-linux strace e2fsprogs gcc libc6-dev ruby
+          python-version: ${{ matrix.python }}
+      - run: sudo env "PATH=$PATH" .ci/packages
       - run: make setup
-      - run: sudo env "PATH=$PATH" make test
+      - run: sudo env "PATH=$PATH" make test-all MARKERS="not containers"
+      - run: sudo env "PATH=$PATH" .ci/containers
       - if: failure()
         run: sudo chown -R "$USER" .
       - if: failure()
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
-          name: runs-root
+          name: runs-all-${{ matrix.python }}
           path: runs/

@@ -1,4 +1,5 @@
-# Every night: workloads x faults x clusters, many seeds in the simulator, nodes killed under load, and whole machines.
+# Every night: workloads x faults x clusters, many seeds in the simulator, nodes killed under load, whole machines,
+# and all tests with fresh examples.
 # Inputs reach scripts through environment variables, so a shell never interprets them.
 name: nightly-chaos
 on:
@@ -18,7 +19,7 @@ concurrency:
   cancel-in-progress: false
 jobs:
   run:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 45
     strategy:
       fail-fast: false
@@ -91,8 +92,31 @@ jobs:
           path: |
             runs/
             junit.xml
+  # All tests with fresh Hypothesis examples and fresh seeds, and a coverage report.
+  tests:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    env:
+      FIRST_SEED: ${{ github.run_number }}000
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+        with:
+          python-version: "3.11"
+      - run: sudo env "PATH=$PATH" .ci/packages
+      - run: make setup
+      - run: sudo --preserve-env=FIRST_SEED env "PATH=$PATH" make test-nightly MARKERS="not containers"
+      - if: always()
+        run: sudo chown -R "$USER" .
+      - if: always()
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: coverage
+          path: htmlcov/
   demos:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -116,7 +140,7 @@ jobs:
           name: demos
           path: runs/
   campaign:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 120
     env:
       SEEDS: ${{ inputs.seeds || '1000' }}
@@ -137,7 +161,7 @@ jobs:
             campaign.txt
             runs/
   mutants:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -154,7 +178,7 @@ jobs:
           path: docs/mutants.md
   # Other histories every night.
   checker:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     env:
       HISTORIES: "3000000"
@@ -174,7 +198,7 @@ jobs:
           name: checker
           path: checker.txt
   membership:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     env:
       SCENES: "30000"
@@ -195,10 +219,10 @@ jobs:
           path: membership.txt
   # Hosts that are virtual machines; in a container, as their box is made from the mirror of a Debian 12.
   vagrant:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: debian:bookworm
+      image: debian:bookworm # zizmor: ignore[unpinned-images] the box is built from today's Debian 12, too
       options: --privileged
     steps:
       - run: |

@@ -14,6 +14,7 @@ from stormcellar.checkers.vector_clocks import VectorClocks
 from stormcellar.checkers.verdict import Status, Verdict
 from tests.support.histories import history
 from tests.support.replicas import recorded
+from tests.support.seeds import seeds
 
 DISAGREE = "0(w1 1(w2 0)w1 1)w2 2(r 2)r1 2(r 2)r2 3(r 3)r2 3(r 3)r1"
 
@@ -56,7 +57,7 @@ def test_causal_memory_needs_one_order() -> None:
 
 
 @pytest.mark.parametrize("level", ["linearizable", "sequential", "causal"])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_causal_stores_are_valid(level: Any, seed: int) -> None:
     verdict = Causal().check(recorded(Random(seed), level, 400, 5, 3, 0.05))
     assert verdict.status is Status.VALID

@@ -115,6 +115,7 @@ def test_fast_path_agrees_with_search(path: FastPath, model: Model, fs: str, cra
     assert compared or model.name == "set"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crashes", [0, 0.01])
 @pytest.mark.parametrize(("path", "model", "fs"), CASES, ids=IDS)
 def test_long_correct_histories(path: FastPath, model: Model, fs: str, crashes: float) -> None:

@@ -14,7 +14,7 @@ from stormcellar.checkers.history import HistoryError, Op, pair
 from stormcellar.checkers.monotonic import Monotonic
 from stormcellar.checkers.verdict import Status
 from tests.support.containers import at_last, events, recorded, small
-from tests.support.seeds import examples
+from tests.support.seeds import examples, seeds
 
 
 def correct(seed: int, down: bool = True, size: int = 60) -> list[Op]:
@@ -35,7 +35,7 @@ def correct(seed: int, down: bool = True, size: int = 60) -> list[Op]:
     return at_last(recorded(Random(seed), state, ask, answer, size), Op(f="read"), state[0])
 
 
-@pytest.mark.parametrize("seed", range(50))
+@pytest.mark.parametrize("seed", seeds(50))
 def test_correct_counter_is_valid(seed: int) -> None:
     for down in (True, False):
         assert CounterBounds().check(correct(seed, down)).status is Status.VALID

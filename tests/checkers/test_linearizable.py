@@ -17,6 +17,7 @@ from stormcellar.checkers.verdict import Status, Verdict
 from tests.checker_campaign import drawn
 from tests.support.histories import history
 from tests.support.registers import Defect, Store, recorded
+from tests.support.seeds import seeds
 
 KINDS: tuple[Type, Type] = ("invoke", "ok")
 
@@ -32,7 +33,7 @@ def of_key(events: list[Op], key: str, process: int) -> list[Op]:
 # Canaries ---------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_correct_store_is_valid(seed: int) -> None:
     verdict = Linearizable(CasRegister()).check(recorded(Store(Random(seed)), 3000, 10, 20, crashes=0.05))
     assert verdict.status is Status.VALID

@@ -17,7 +17,7 @@ from stormcellar.checkers.queues import TotalQueue
 from stormcellar.checkers.unique_ids import UniqueIds
 from stormcellar.checkers.verdict import Status
 from tests.support.containers import at_last, events, recorded, small
-from tests.support.seeds import examples
+from tests.support.seeds import examples, seeds
 
 
 def correct(seed: int, faulty: float = 0.2) -> list[Op]:
@@ -39,7 +39,7 @@ def correct(seed: int, faulty: float = 0.2) -> list[Op]:
     return history
 
 
-@pytest.mark.parametrize("seed", range(50))
+@pytest.mark.parametrize("seed", seeds(50))
 def test_correct_queue_is_valid(seed: int) -> None:
     history = correct(seed)
     assert TotalQueue().check(history).status is Status.VALID

@@ -15,6 +15,7 @@ from stormcellar.checkers.history import HistoryError
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import Etcd, EtcdWithOthers, model_named
 from stormcellar.checkers.verdict import Status, Verdict
+from tests.support.seeds import seeds
 
 Json = dict[str, Any]
 
@@ -111,7 +112,7 @@ def recorded(rng: Random, count: int) -> list[Json]:
     return records
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", seeds(20))
 def test_histories_of_correct_store(seed: int, tmp_path: Path) -> None:
     records = recorded(Random(seed), 60)
     assert judged(records, tmp_path, Etcd.name).status is Status.VALID

@@ -14,6 +14,7 @@ from stormcellar.checkers.sessions import Sessions
 from stormcellar.checkers.verdict import Status, Verdict
 from tests.support.histories import history
 from tests.support.replicas import recorded
+from tests.support.seeds import seeds
 
 
 def judged(text: str) -> Verdict:
@@ -176,7 +177,7 @@ def test_indeterminate_write_and_session_guarantees() -> None:
 
 
 @pytest.mark.parametrize("level", ["linearizable", "sequential", "causal"])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_session_guarantees_of_stronger_stores(level: Any, seed: int) -> None:
     assert Sessions().check(recorded(Random(seed), level, 400, 5, 3, 0.05)).status is Status.VALID
 

@@ -13,7 +13,7 @@ from stormcellar.checkers.set_full import SetFull
 from stormcellar.checkers.sets import SetAtEnd
 from stormcellar.checkers.verdict import Status
 from tests.support.containers import at_last, events, recorded, small
-from tests.support.seeds import examples
+from tests.support.seeds import examples, seeds
 
 
 def correct(seed: int, size: int = 60) -> list[Op]:
@@ -41,7 +41,7 @@ def acknowledged(history: list[Op], before: int) -> list[int]:
     return [op.value for op in history[:before] if op.f == "add" and op.type == "ok"]
 
 
-@pytest.mark.parametrize("seed", range(50))
+@pytest.mark.parametrize("seed", seeds(50))
 def test_correct_set_is_valid(seed: int) -> None:
     history = correct(seed)
     assert SetAtEnd().check(history).status is Status.VALID

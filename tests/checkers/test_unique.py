@@ -21,7 +21,7 @@ from stormcellar.checkers.models import ILLEGAL, CasRegister, FailedCas, Kv, Mod
 from tests.support.histories import can_be_linearized, history
 from tests.support.linearization import verify
 from tests.support.registers import Defect, Store, recorded
-from tests.support.seeds import examples
+from tests.support.seeds import examples, seeds
 
 WRITES = ("read", "read", "write")
 CHANGES = ("read", "read", "write", "cas", "cas")
@@ -110,7 +110,7 @@ def test_unique_path_agrees_with_brute_force(model: Model, failed_cas: FailedCas
     check()
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(8))
 @pytest.mark.parametrize("defect", ["none", "stale reads", "lost writes", "cas without comparing"])
 @pytest.mark.parametrize("failed_cas", ["ignore", "observe"])
 def test_fast_path_agrees_with_search(seed: int, defect: Defect, failed_cas: FailedCas) -> None:

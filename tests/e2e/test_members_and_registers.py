@@ -13,12 +13,13 @@ from stormcellar.harness.plan import Plan, node_names
 from stormcellar.harness.simulator.world.cluster import SimOptions
 from stormcellar.harness.simulator.world.network import NetworkOptions
 from tests.support.judged import judged
+from tests.support.seeds import seeds
 
 LOSSY = SimOptions(core=PACE, spares=1, network=NetworkOptions(loss_fraction=0.01, duplicate_fraction=0.05))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_linearizable_during_membership_changes(seed: int, tmp_path: Path) -> None:
     plan = Plan(
         nodes=node_names(4),

@@ -93,6 +93,7 @@ def test_errors_quote_arguments(text: str) -> None:
         assert len(err.splitlines()) == 1
 
 
+@pytest.mark.slow
 def test_report_of_run(text: str) -> None:
     run = hostile_run(text)
     for width in (60, 120):
@@ -114,6 +115,7 @@ def test_pages_and_plots(text: str) -> None:
         demand_text_only(drawn, is_file=True)
 
 
+@pytest.mark.slow
 def test_analyze_and_compare(text: str, tmp_path: Path) -> None:
     text = text.encode(errors="replace").decode()  # histories of runs are UTF-8
     for name in "ab":

@@ -62,6 +62,7 @@ def test_stop_on_violation_explains_it(tmp_path: Path) -> None:
     assert "--stop-on-violation --seed 1" in done.stdout
 
 
+@pytest.mark.real
 def test_seed_determines_history(recorded: Recorded, tmp_path: Path) -> None:
     histories = (recorded.directory / "runs" / "register").glob("*/history.jsonl")
     digests = [sha256(history.read_bytes()).hexdigest() for history in histories]
@@ -70,6 +71,7 @@ def test_seed_determines_history(recorded: Recorded, tmp_path: Path) -> None:
     assert len({result_of(call_harness(tmp_path, *short, seed))["digest"] for seed in ("3", "4")}) == 2
 
 
+@pytest.mark.real
 def test_run_can_be_analyzed_again(recorded: Recorded) -> None:
     directory, result = recorded.directory, recorded.result
     latest = directory / "runs" / "latest"

@@ -155,6 +155,7 @@ def test_own_workload_finds_stale_copies(visited: Path) -> None:
     assert (results["status"], statuses["never-falls"]) == ("invalid", "invalid")
 
 
+@pytest.mark.real
 @pytest.mark.parametrize(
     ("operation", "system"), [("add", "store"), ("no_such", "store"), ("enqueue", "registers:Registers")]
 )

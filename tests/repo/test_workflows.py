@@ -1,6 +1,6 @@
-"""The GitHub workflows: their make targets and commands exist, inputs are not pasted into scripts, actions
-are pinned, and permissions are minimal. Their syntax is not checked against GitHub. The examples in
-docs/ci.md are checked, too.
+"""The GitHub workflows. actionlint checks their syntax and zizmor their security. The other tests check what
+those cannot know, for example that our make targets and commands exist. The examples in docs/ci.md are
+checked, too.
 """
 
 from __future__ import annotations
@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 import shlex
 import string
+import subprocess
+import sys
 from collections.abc import Iterator, Mapping
 from itertools import product
 from pathlib import Path
@@ -105,7 +107,7 @@ def test_workflows_are_read() -> None:
 @pytest.mark.parametrize("command", MADE, ids=str)
 def test_targets_are_in_makefile(command: Command) -> None:
     words = shlex.split(command.line.partition("|")[0])
-    assert set(words[words.index("make") + 1 :]) <= TARGETS
+    assert {word for word in words[words.index("make") + 1 :] if "=" not in word} <= TARGETS
 
 
 @pytest.mark.parametrize("command", dict.fromkeys(HARNESS), ids=str)
@@ -159,28 +161,25 @@ def test_nightly_job_covers_catalog() -> None:
     assert len({tuple(entry.values()) for entry in entries}) == len(entries)
 
 
-@pytest.mark.parametrize("name", PARSED)
-def test_workflow_rights_and_concurrency(name: str) -> None:
-    parsed = PARSED[name]
-    assert parsed["permissions"] == {"contents": "read"}
-    assert "${{ github.ref }}" in parsed["concurrency"]["group"]
-    triggers = parsed[True]  # YAML parses `on` as true
-    assert "pull_request_target" not in triggers
-    for asked in (triggers.get("workflow_dispatch") or {}).get("inputs", {}).values():
-        assert asked["type"] == "choice"
-        assert asked["default"] in asked["options"]
+@pytest.mark.real
+@pytest.mark.needs("actionlint")
+def test_actionlint_finds_nothing() -> None:
+    done = subprocess.run(["actionlint", *WORKFLOWS], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.real
+def test_zizmor_finds_nothing() -> None:
+    """Only its pedantic mode reports every expression in a script, and missing limits on concurrency."""
+    options = ("--offline", "--persona=pedantic", "--min-severity=low", "--strict-collection")
+    command = [Path(sys.executable).with_name("zizmor"), *options, *WORKFLOWS]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("job", JOBS, ids=str)
-def test_job_has_timeout_and_no_rights(job: Job) -> None:
+def test_job_has_timeout(job: Job) -> None:
     assert 0 < job.job["timeout-minutes"] <= 120
-    assert "permissions" not in job.job
-
-
-@pytest.mark.parametrize("job", JOBS, ids=str)
-def test_nothing_is_pasted_into_script(job: Job) -> None:
-    for step in job.steps:
-        assert "${{" not in step.get("run", "")
 
 
 @pytest.mark.parametrize("job", JOBS, ids=str)
@@ -188,21 +187,6 @@ def test_failure_in_pipe_fails_job(job: Job) -> None:
     """GitHub sets `pipefail` only where bash is asked for."""
     for step in job.steps:
         assert "|" not in step.get("run", "") or step.get("shell") == "bash"
-
-
-@pytest.mark.parametrize("file", WORKFLOWS, ids=lambda file: file.name)
-def test_actions_are_pinned(file: Path) -> None:
-    used = re.findall(r"uses: (.*)", file.read_text())
-    assert used
-    for action in used:
-        assert re.fullmatch(r"actions/[a-z-]+@[0-9a-f]{40} # v\d+\.\d+\.\d+", action)
-
-
-@pytest.mark.parametrize("job", JOBS, ids=str)
-def test_checkout_keeps_no_token(job: Job) -> None:
-    fetched = [step for step in job.steps if step.get("uses", "").startswith("actions/checkout@")]
-    assert len(fetched) == 1
-    assert fetched[0]["with"] == {"persist-credentials": False}
 
 
 @pytest.mark.parametrize("job", JOBS, ids=str)

@@ -51,6 +51,8 @@ def missing(need: str) -> str:
         return "" if _has_distribution(need.split()[-1]) else f"a library is missing ({need})"
     if shutil.which(need, path=PATH):
         return ""
+    if need == "actionlint":
+        return "actionlint is not installed (it is in conda-forge and Homebrew)"
     return f"{need} is not installed (apt-get install {PACKAGES.get(need, need)})"
 
 

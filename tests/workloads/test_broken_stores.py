@@ -244,6 +244,7 @@ def test_lagging_node_at_end(workload: str, lying: Callable[[Session, str], Sess
     assert "last-reads" in convicts(found(tmp_path, workload, "one", lying, "partition"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("workload", "level", "by"),
     [

@@ -56,6 +56,7 @@ def long_history(wrong: str, has_times: bool) -> list[Op]:
     return [op for _, op in sorted(recorded, key=lambda each: each[1].process)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_times", [True, False], ids=["times", ""])
 @pytest.mark.parametrize("wrong", WRONG)
 def test_long_history_is_decided(wrong: str, has_times: bool) -> None:
@@ -66,6 +67,7 @@ def test_long_history_is_decided(wrong: str, has_times: bool) -> None:
     assert len(verdict.details.get("operations", [])) <= 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("wrong", "searches"), [("", 1), ("fractured-read", 1), ("G2-item", 2)])
 def test_whole_history_searched_once(wrong: str, searches: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """The few transactions that no order explains show which weaker models need no search."""

@@ -50,6 +50,7 @@ EVERY = pytest.mark.parametrize(
 VERBS = pytest.mark.parametrize("verb", ["append", "w"])
 
 
+@pytest.mark.slow
 @EVERY
 @VERBS
 def test_level_by_brute_force(database: type[Database], level: str, stronger: str, verb: str) -> None:

@@ -67,6 +67,7 @@ def test_node_that_waits_for_all_is_found(stubborn: RunSummary) -> None:
     assert "did not answer in time" in liveness.summary
 
 
+@pytest.mark.slow
 def test_nothing_is_owed_by_nodes_without_repair(stubborn: RunSummary) -> None:
     """As in a smaller run, which may lack any fault or healing."""
     workload, requested = catalog.asked_for(stubborn.plan)

@@ -10,6 +10,7 @@ from tests.support.damage import judged
 from tests.support.recorded import STEPS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", STEPS)
 def test_damaged_history_is_judged(kind: str, tmp_path: Path) -> None:
     found = [judged(kind, seed, tmp_path) for seed in range(40)]

@@ -15,7 +15,7 @@ from tests.support.command import call_harness
 def test_reading_a_run_imports_nothing(demo, tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "path", list(sys.path))
     (tmp_path / "their_module.py").write_text("open('imported', 'w').close()")
-    words = ("run", "--nodes", "3", "--time-limit", "0.2", "--faults", "none", "--seed", "1")
+    words = ("run", "--nodes", "3", "--time-limit", "0.2", "--faults", "none", "--seed", "1", "--json")
     assert call_harness(tmp_path, *words).returncode == 0
     file = tmp_path / "runs/latest/plan.json"
     changes = {"system": "their_module:Any", "demo": demo and f"{demo}/{DEMO.parts[0].name}"}

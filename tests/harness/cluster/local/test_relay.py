@@ -194,6 +194,7 @@ def test_relay_forwards_end_of_stream():
     trio.run(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "conditions",
     [

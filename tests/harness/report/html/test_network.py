@@ -21,6 +21,7 @@ from stormcellar.harness.report.html import page
 from stormcellar.harness.report.html.network import NODES_MAX, Unheard, network
 from stormcellar.nemesis.partition import SHAPES, draw_cut
 from tests.support.sample_run import told
+from tests.support.seeds import seeds
 
 MS = 1_000_000
 RING = {"n1": ["n3"], "n3": ["n1"], "n2": ["n3"]}
@@ -60,7 +61,7 @@ def open_links(nodes: list[str], unheard: Unheard) -> set[tuple[str, str]]:
 
 
 @pytest.mark.parametrize("count", range(2, NODES_MAX + 1))
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5))
 def test_links_of_random_partition(count: int, seed: int) -> None:
     nodes, random = names(count), Random(seed)
     cut = {node: [other for other in nodes if other != node and random.random() < 0.4] for node in nodes}
@@ -68,7 +69,7 @@ def test_links_of_random_partition(count: int, seed: int) -> None:
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_links_of_each_shape(shape: str, seed: int) -> None:
     unheard = draw_cut(shape, names(7), seed).grudge
     assert links(network(names(7), unheard, {}, "", "")) == open_links(names(7), unheard)

@@ -15,6 +15,7 @@ from tests.support.seeds import seeds
 SEEDS = seeds(12)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run", [counter_run, siblings_run, set_run, map_run, last_write_run])
 def test_acknowledged_edits_apply_once(run: Callable[[int], Outcomes]) -> None:
     outcomes = [how for seed in SEEDS for how in run(seed).values()]

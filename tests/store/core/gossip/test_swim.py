@@ -231,6 +231,7 @@ def test_no_false_deaths_with_loss() -> None:
 # Splits --------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [3, 5, 20])
 @pytest.mark.parametrize("loss", [0.0, 0.1])
 def test_separated_halves_find_each_other(nodes: int, loss: float) -> None:

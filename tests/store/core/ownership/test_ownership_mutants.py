@@ -100,6 +100,7 @@ def convicted(seeds: range, replication: int = 3, **run: Any) -> int | None:
     return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("break_it", "first_seed", "run"),
     [

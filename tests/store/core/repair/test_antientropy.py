@@ -36,6 +36,7 @@ from stormcellar.store.core.repair.inventory import others
 from stormcellar.store.net.peer_wire import decode_message
 from stormcellar.store.net.wire import frame
 from tests.support.repair_bench import COMPARING, FAST, RepairBench, cell
+from tests.support.seeds import seeds
 
 
 def planted(bench: RepairBench, rng: random.Random, keys: int) -> dict[str, DataRecord]:
@@ -53,7 +54,7 @@ def planted(bench: RepairBench, rng: random.Random, keys: int) -> dict[str, Data
     return whole
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_replicas_converge_from_any_state(seed: int) -> None:
     bench = RepairBench(seed, loss=0.05, twice=0.05, core=COMPARING)
     whole = planted(bench, random.Random(seed), 300)
