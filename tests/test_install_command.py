@@ -20,7 +20,7 @@ ROOT = Path(__file__).resolve().parents[1]
         ("pyvenv.cfg", True, ("uv", "pipx"), "/my/python -m pip install"),
         ("uv-receipt.toml", False, ("uv",), "uv pip install --python /my/python"),
         ("pipx_metadata.json", False, ("uv", "pipx"), "pipx inject stormcellar"),
-        ("pipx_metadata.json", True, (), "/my/python -m pip install"),
+        ("pipx_metadata.json", True, ("pipx",), "/my/python -m pip install"),
     ],
 )
 def test_command_fits_the_environment(file, has_pip, programs, command, tmp_path, monkeypatch):

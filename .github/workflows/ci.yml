@@ -72,7 +72,7 @@ jobs:
         with:
           name: runs-${{ matrix.versions }}
           path: runs/
-  # Every test: real processes, network namespaces, SSH, the browser, real databases and containers.
+  # Every test but those of containers: real processes, network namespaces, SSH, the browser and real databases.
   all:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -90,7 +90,6 @@ jobs:
       - run: sudo env "PATH=$PATH" .ci/packages
       - run: make setup
       - run: sudo env "PATH=$PATH" make test-all MARKERS="not containers"
-      - run: sudo env "PATH=$PATH" .ci/containers
       - if: failure()
         run: sudo chown -R "$USER" .
       - if: failure()

@@ -22,12 +22,14 @@ EXTRAS: Final = {
 
 
 def install_words(libraries: Sequence[str]) -> list[str]:
-    """Uses pipx or uv for the environments that they made, because those may have no pip."""
-    prefix = Path(sys.prefix)
-    if (prefix / "pipx_metadata.json").exists() and which("pipx"):
-        return ["pipx", "inject", prefix.name, *libraries]
-    if not find_spec("pip") and which("uv"):
-        return ["uv", "pip", "install", "--python", sys.executable, *libraries]
+    """Uses the environment's own pip, because that also works under sudo. Environments that pipx or uv
+    made may have none."""
+    if not find_spec("pip"):
+        prefix = Path(sys.prefix)
+        if (prefix / "pipx_metadata.json").exists() and which("pipx"):
+            return ["pipx", "inject", prefix.name, *libraries]
+        if which("uv"):
+            return ["uv", "pip", "install", "--python", sys.executable, *libraries]
     return [sys.executable, "-m", "pip", "install", *libraries]
 
 
