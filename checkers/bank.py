@@ -17,6 +17,7 @@ from typing import Any
 from stormcellar.checkers.history import NEMESIS, HistoryError, Op, Operation, pair
 from stormcellar.checkers.models import frozen, show
 from stormcellar.checkers.operations import counterexample, last_end, refuse_others, succeeded
+from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.transactions.probe import Finding, invalid
 from stormcellar.checkers.verdict import Status, Verdict
 
@@ -124,7 +125,8 @@ class TransfersKept:
         expected = f"{least:,}" if least == most else f"{least:,} to {most:,}"
         text = f"acknowledged transfers are lost: {account} has {found:,} at the end, not {expected}"
         if {operation.node for operation in operations} != {read.node for read in reads}:
-            return Verdict(self.name, Status.UNKNOWN, f"{text}, but not every node answered", details)
+            text += f", but not every node answered; {FINAL_READS}"
+            return Verdict(self.name, Status.UNKNOWN, text, details)
         return Verdict(self.name, Status.INVALID, text, details, explains_others=True)
 
     def _bounds(self, transfers: Iterable[Operation]) -> dict[str, tuple[int, int]]:

@@ -35,8 +35,10 @@ from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.losses import earliest, first_missing, where_lost
 from stormcellar.checkers.models import frozen, show
 from stormcellar.checkers.operations import refuse_others, some
+from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.verdict import Status, Verdict
 
 CHANGES: Final = ("add", "remove")
@@ -164,6 +166,8 @@ class CartChecker:
         details = cart_figures(found) | {"removed": len(found.removed), "returned": len(found.returned)}
         acknowledged = f"{len(found.acknowledged):,} acknowledged items"
         lost = f"{len(found.lost or ()):,} of {acknowledged} are lost: {_some_items(found.lost or ())}"
+        if found.lost and self.keeps_acknowledged:
+            lost += _where_lost(found.lost, found.reads, history)
         returned = f"{len(found.returned):,} of {len(found.removed):,} removed items returned"
         stale_reads = details["stale_reads"]
         stale = f"{stale_reads:,} of {len(found.reads):,} reads were stale"
@@ -180,7 +184,8 @@ class CartChecker:
         if not found.reads or not found.acknowledged:
             return Verdict(self.name, Status.VACUOUS, "no item was added, or no cart read", details)
         if found.lost is None:
-            return Verdict(self.name, Status.UNKNOWN, "the final value of some carts is unknown", details)
+            text = f"the final value of some carts is unknown; {FINAL_READS}"
+            return Verdict(self.name, Status.UNKNOWN, text, details)
         text = f"all {acknowledged} are present"
         if found.lost:
             text = f"{lost}, which is allowed here; {returned}"
@@ -262,6 +267,14 @@ def _judged(
 def _item(change: Operation) -> Any:
     value = change.invoke.value
     return value["item"] if isinstance(value, dict) and "item" in value else value
+
+
+def _where_lost(adds: Sequence[Operation], reads: Iterable[CartRead], history: list[Op]) -> str:
+    add = earliest(adds)
+    item = _item(add)
+    of_cart = sorted((each for each in reads if each.read.key == add.key), key=lambda each: each.read.start)
+    read = first_missing(((each.read, item not in each.lost) for each in of_cart), add)
+    return where_lost(adds, read, history, item)
 
 
 def _some_items(changes: Sequence[Operation]) -> str:

@@ -22,6 +22,14 @@ FIELDS: Final[dict[str, tuple[type, ...]]] = {
 }
 """The types of the fields of a `Verdict`."""
 
+_PROPERTIES: Final = {
+    "linearizable": ("not linearizable", "linearizability"),
+    "sequential": ("not sequentially consistent", "sequential consistency"),
+    "causal": ("not causally consistent", "causal consistency"),
+    "monotonic": ("not monotonic", "monotonicity"),
+}
+"""The checkers that are named by an adjective, with the titles of a violation and of an open question."""
+
 
 class CheckerError(ValueError):
     """A violation of the `Checker` protocol."""
@@ -42,8 +50,15 @@ def check_all(checkers: Iterable[Checker], history: list[Op], name: str = "all")
             parts[-1] = _unknown(checker, error)
             break
     status = worst(part.status for part in parts)
-    telling = [f"{part.checker}: {part.summary}" for part in deciding(status, parts)]
+    telling = [f"{title(part)}: {part.summary}" for part in deciding(status, parts)]
     return Verdict(name, status, "; ".join(telling) if telling else "nothing was checked", {}, tuple(parts))
+
+
+def title(verdict: Verdict) -> str:
+    """The words before a verdict's summary: the name of its checker, unless that would claim the opposite, as
+    `linearizable` does before a violation."""
+    broken, open_ = _PROPERTIES.get(verdict.checker, (verdict.checker, verdict.checker))
+    return {Status.VALID: verdict.checker, Status.INVALID: broken}.get(verdict.status, open_)
 
 
 def check_checker(checker: object) -> None:
@@ -69,7 +84,8 @@ def _guarded(checker: Checker, history: list[Op]) -> Verdict:
 def _unknown(checker: Checker, error: Exception) -> Verdict:
     kind = type(error).__name__
     reason = str(error) if isinstance(error, CheckerError) else f"{kind}: {error}"
-    return Verdict(_name_of(checker), Status.UNKNOWN, f"the checker failed: {reason}", {"exception": kind})
+    summary = f"the checker failed: {reason}; correct that, and check the history again"
+    return Verdict(_name_of(checker), Status.UNKNOWN, summary, {"exception": kind})
 
 
 def _name_of(checker: object) -> str:

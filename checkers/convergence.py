@@ -35,6 +35,7 @@ from stormcellar.checkers.operations import (
     some_keys,
     two_values,
 )
+from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.verdict import Status, Verdict
 
 COPIES: Final = "copies"
@@ -128,7 +129,7 @@ class Convergence:
             return Verdict(self.name, Status.INVALID, "; ".join(wrong), details)
         if found.unseen:
             text = f"not all copies of {some_keys(found.unseen)} could be read at the end"
-            return Verdict(self.name, Status.UNKNOWN, text, details)
+            return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
         if not acknowledged:
             return Verdict(self.name, Status.VACUOUS, "no change was acknowledged", details)
         at_s = details["converged_s"]
@@ -167,7 +168,7 @@ class CopiesAgree:
             )
         if unseen:
             text = f"not all copies of {some(unseen, str)} could be read"
-            return Verdict(self.name, Status.UNKNOWN, text, details)
+            return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
         text = f"all copies of {len(final):,} keys are equal, {converged_s:.1f} s after the start"
         return Verdict(self.name, Status.VALID, text, details)
 

@@ -30,6 +30,7 @@ from stormcellar.checkers.operations import (
     refuse_others,
     some_keys,
 )
+from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.verdict import Status, Verdict
 
 INTERVAL_MAX: Final = 1_000_000
@@ -151,7 +152,7 @@ class CounterBounds:
             return Verdict(self.name, Status.VACUOUS, text, details)
         if unread:
             text = f"no client read {some_keys(unread)} after the last acknowledged addition"
-            return Verdict(self.name, Status.UNKNOWN, text, details)
+            return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
         text = f"the final values include all {counts['acknowledged']:,} acknowledged additions"
         if not self.keeps_acknowledged:
             text = (

@@ -30,6 +30,7 @@ from stormcellar.checkers.models.transactions import APPENDS
 from stormcellar.checkers.models.transactions import READS as TXN_READS
 from stormcellar.checkers.operations import READS, describe, refuse_others, with_losses
 from stormcellar.checkers.registers import without_versions
+from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.transactions.accesses import TXN, well_formed
 from stormcellar.checkers.transactions.anomaly import LOST_WRITE, Anomaly
 from stormcellar.checkers.transactions.explain import evidence
@@ -130,10 +131,10 @@ class Durability:
         if details["missing"]:
             text = f"{len(details['missing']):,} of {acknowledged} are missing from the last reads, "
             text += "but not every node answered those"
-            return Verdict(self.name, Status.UNKNOWN, text, details)
+            return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
         if details["unread"]:
             text = f"no client read {details['unread']:,} of {keys:,} changed keys at the end"
-            return Verdict(self.name, Status.UNKNOWN, text, details)
+            return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
         if details["may_be_lost"]:
             text = f"{len(details['may_be_lost']):,} of {acknowledged} are lost, {self.because}"
             return Verdict(self.name, Status.VALID, text, details)

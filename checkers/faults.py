@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op, Operation
-from stormcellar.checkers.verdict import Verdict
+from stormcellar.checkers.verdict import Status, Verdict
 
 RECENT_NS: Final = 5_000_000_000
 """The time after its end for which a fault is still named, since its effects may appear late."""
@@ -38,6 +38,12 @@ ENDED: Final = {
     "member-wipe": "wiped",
 }
 """Operations that end the processes of nodes, and the state of these nodes."""
+FORGETTING: Final = {
+    "files-restore": "were replaced by an older copy",
+    "files-roll-back": "were partly replaced by an older copy",
+    "files-truncate": "were truncated",
+}
+"""Operations after which a node may pass all its own checks, although it lacks data that it had synced."""
 STARTED: Final = frozenset(
     {"start", "restart-start", "power-on", "files-start", "restart-rolling", "restart-storm", "member-wipe"}
 )
@@ -82,6 +88,12 @@ UNDONE: Final = {
 """The kind of fault that each operation ends, on every node."""
 
 
+_OF_LAST_STATE: Final = frozenset({"carts", "convergence", "copies"})
+"""The checkers that judge data at the end, and may name no operations."""
+_NO_ROLES: Final = frozenset({"one", "minority", "majority", "all"})
+"""Targets that choose nodes by their number."""
+
+
 class Moment(NamedTuple):
     """A position in the history, and nanoseconds or -1."""
 
@@ -110,6 +122,10 @@ class FaultTimeline:
         self._before: list[FaultPeriod] = []
         self._begun: tuple[str, int, Any] | None = None
         """The `f`, position and nodes of an open invocation."""
+        self._roles: list[FaultPeriod] = []
+        """The moments at which a fault chose a node by its role, which is in `words`."""
+        self._forgetting: dict[int, FaultPeriod] = {}
+        """The nodes of each operation in `FORGETTING`, by the position of its start."""
         for position, op in enumerate(history):
             if op.process == NEMESIS:
                 self.add(position, op)
@@ -127,7 +143,12 @@ class FaultTimeline:
             self._before = self._periods
         if value.keys() == {"target", "seed"}:  # the completion names the nodes
             return
+        at = Moment(position, op.time)
+        self._roles += [FaultPeriod(node, op.f, role, at) for node, role in _roles(value).items()]
+        self._forgetting.pop(begun, None)
         if op.error is None and value.get("begun") is not False:
+            if op.f in FORGETTING and value.get("bit") is not False and isinstance(nodes, list) and nodes:
+                self._forgetting[begun] = FaultPeriod(_join([*map(str, nodes)]), op.f, FORGETTING[op.f], at)
             heals = op.f in STARTED or op.f in UNDONE or "ended" in value
             self._apply(op.f, value, Moment(begun if heals else position, op.time))
 
@@ -159,6 +180,21 @@ class FaultTimeline:
         ]
         there = [period for period in own if period.since.position < end]
         return ", ".join(map(_present, there[-FAULTS_MAX:] or own[:1])) or self.situation(node, change)
+
+    def role(self, node: str, operation: Operation) -> str:
+        """`primary at 8.0 s`: the role by which a fault chose the node, the closest to `operation`. Empty if
+        no fault did, because roles are not recorded otherwise."""
+        known = [each for each in self._roles if each.node == node]
+        closest = min(known, key=lambda each: abs(each.since.position - operation.start), default=None)
+        return "" if closest is None else closest.words + _when("at", closest.since)
+
+    def forgetting(self, before: int) -> str:
+        """`the files of n2 were replaced by an older copy at 12.1 s`, for the last such fault before that
+        position; empty if there is none."""
+        earlier = [each for each in self._forgetting.values() if each.since.position < before]
+        if not earlier:
+            return ""
+        return f"the files of {earlier[-1].node} {earlier[-1].words}{_when('at', earlier[-1].since)}"
 
     def affect(self, operation: Operation, node: str | None = None) -> bool:
         """Whether a fault of `node`, or of any node, was active during `operation` or had ended shortly
@@ -242,7 +278,32 @@ class FaultTimeline:
 
 def with_faults(verdict: Verdict, faults: FaultTimeline) -> Verdict:
     """Adds the faults of the answering nodes in its counterexamples to a verdict: to their operations
-    (`situation`) and to the summary. Operations that have a `situation` already stay as they are."""
+    (`situation`) and to the summary. Operations that have a `situation` already stay as they are. If changes
+    were lost, the summary names only the faults of the node that acknowledged the first."""
+    return with_forgetting(_with_situations(verdict, faults), faults)
+
+
+def with_forgetting(verdict: Verdict, faults: FaultTimeline) -> Verdict:
+    """Says so if a violation came after a fault that made a node forget what it had acknowledged."""
+    if verdict.status is not Status.INVALID or "forgetting" in verdict.details:
+        return verdict
+    operations = verdict.details.get("operations")
+    listed = operations if isinstance(operations, list) and verdict.checker != "availability" else []
+    ends = [each["end"] for each in listed if isinstance(each, dict) and isinstance(each.get("end"), int)]
+    fault = faults.forgetting(NEVER.position if verdict.checker in _OF_LAST_STATE else max(ends, default=-1))
+    if not fault:
+        return verdict
+    caveat = (
+        f"this may be no bug, because {fault}: a node that has forgotten what it acknowledged breaks its "
+        "quorums, and few systems promise to survive that, even on one node"
+    )
+    details = verdict.details | {"forgetting": fault}
+    if isinstance(explanation := details.get("explanation"), list):
+        details["explanation"] = [*explanation, caveat]
+    return replace(verdict, summary=f"{verdict.summary}; {caveat}", details=details)
+
+
+def _with_situations(verdict: Verdict, faults: FaultTimeline) -> Verdict:
     parts = tuple(with_faults(part, faults) for part in verdict.parts)
     summary = verdict.summary
     for before, after in zip(verdict.parts, parts, strict=True):
@@ -252,13 +313,10 @@ def with_faults(verdict: Verdict, faults: FaultTimeline) -> Verdict:
     if not isinstance(operations, list) or not all(map(_is_complete, operations)):
         return replace(verdict, parts=parts, summary=summary)
     operations = [operation | {"situation": _situation(operation, faults)} for operation in operations]
-    found = dict.fromkeys(
-        f"{_server(operation)}: {operation['situation']}"
-        for operation in operations
-        if operation["situation"]
-    )
+    lost = [operation for operation in operations if operation.get("lost")]
+    found = [f"{_server(each)}: {each['situation']}" for each in lost[:1] or operations if each["situation"]]
     if found:
-        summary += f" ({'; '.join(list(found)[-FAULTS_MAX:])})"
+        summary += f" ({'; '.join(list(dict.fromkeys(found))[-FAULTS_MAX:])})"
     details = verdict.details | {"operations": operations}
     return replace(verdict, parts=parts, summary=summary, details=details)
 
@@ -289,6 +347,25 @@ def _as_dict(value: Any) -> dict[str, Any]:
     if isinstance(value, (list, tuple)) and value:
         value = value[-1] if isinstance(value[-1], dict) else {"nodes": value}
     return value if isinstance(value, dict) else {}
+
+
+def _roles(value: Mapping[str, Any]) -> dict[str, str]:
+    """The role of each node, if the target of a fault was a role. A partition names only its target and its
+    grudge, in which a single isolated node is the one that hears no other."""
+    target, nodes, grudge = value.get("target"), value.get("nodes"), value.get("grudge")
+    if str(value.get("shape")).startswith("isolate@") and isinstance(grudge, dict) and len(grudge) > 2:
+        target = value["shape"].removeprefix("isolate@")
+        nodes = [
+            node
+            for node, unheard in grudge.items()
+            if isinstance(unheard, list) and len(unheard) == len(grudge) - 1
+        ]
+        nodes = [] if target.startswith("all-") else nodes
+    if not isinstance(target, str) or not isinstance(nodes, list) or target in _NO_ROLES:
+        return {}
+    if "+" in target or target in nodes or target in (grudge if isinstance(grudge, dict) else ()):
+        return {}
+    return dict.fromkeys(map(str, nodes), target.removeprefix("all-"))
 
 
 def _cut_off(grudge: Any) -> dict[str, str]:

@@ -20,6 +20,7 @@ from stormcellar.checkers.convergence import COPIES, all_equal, value_after
 from stormcellar.checkers.history import NEMESIS, Op, Operation, pair
 from stormcellar.checkers.models import Value, frozen
 from stormcellar.checkers.operations import READS, SHOWN, counterexample, describe, some_keys
+from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.verdict import Status, Verdict
 
 Explains = Callable[[Value, Value, Sequence[Operation]], bool]
@@ -115,7 +116,7 @@ class FinalReads:
             return Verdict(self.name, Status.VACUOUS, "no key was both changed and read", details)
         if unread:
             text = f"no client read {some_keys(unread)} after the last change"
-            return Verdict(self.name, Status.UNKNOWN, text, details)
+            return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
         return Verdict(self.name, Status.VALID, self._summary(details), details)
 
     def _differing(self, one: KeyHistory, reads: Sequence[Operation]) -> tuple[Operation, Operation] | None:

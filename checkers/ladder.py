@@ -106,6 +106,9 @@ class Ladder:
         }
         status = self._status(parts, strongest, undecided)
         text = _summary(details, parts, undecided)
+        if status is Status.UNKNOWN:
+            open_level = self.at_least or undecided[0]
+            text += f"; {open_level}: {parts[open_level].summary}"
         return Verdict(self.name, status, text, details, tuple(parts.values()))
 
     def _status(self, parts: dict[str, Verdict], strongest: str | None, undecided: list[str]) -> Status:

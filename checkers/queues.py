@@ -19,8 +19,10 @@ from itertools import accumulate
 from typing import Any, Final
 
 from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.losses import where_lost
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import SHOWN, refuse_others, some, with_losses
+from stormcellar.checkers.remedies import DRAIN
 from stormcellar.checkers.verdict import Status, Verdict
 
 EMPTY: Final = frozenset({"empty", ":empty", "exhausted", ":exhausted"})
@@ -81,9 +83,9 @@ class TotalQueue:
             wrong["lost"] += lost
             counts["explained"] += explained
             counts["left"] += left
-        return self._verdict(counts, wrong)
+        return self._verdict(counts, wrong, history)
 
-    def _verdict(self, counts: Counter[str], wrong: dict[str, list[Transfer]]) -> Verdict:
+    def _verdict(self, counts: Counter[str], wrong: dict[str, list[Transfer]], history: list[Op]) -> Verdict:
         names = ("attempted", "acknowledged", "taken", "recovered", "explained", "left")
         details: dict[str, Any] = {name: counts[name] for name in names}
         details |= {name: len(found) for name, found in wrong.items()}
@@ -97,16 +99,19 @@ class TotalQueue:
                 "unexpected": "values were dequeued that no client had enqueued",
                 "duplicated": "values were dequeued more often than enqueued",
             }
-            text = "; ".join(f"{len(found):,} {words[name]}: {some(found)}" for name, found in values.items())
+            clauses = {name: f"{len(found):,} {words[name]}: {some(found)}" for name, found in values.items()}
             evidence = [operation for examples in wrong.values() for operation, _ in examples[:SHOWN]]
             lost = [operation for operation, _ in wrong["lost"]] if self.keeps_acknowledged else []
+            if lost:
+                clauses["lost"] += where_lost(lost, None, history)
+            text = "; ".join(clauses.values())
             details["operations"] = with_losses(evidence, lost)
             return Verdict(self.name, Status.INVALID, text, details)
         if counts["left"] and self.keeps_acknowledged:
             text = (
                 f"{counts['left']:,} of {acknowledged} are missing; their queues were not found empty since"
             )
-            return Verdict(self.name, Status.UNKNOWN, text, details)
+            return Verdict(self.name, Status.UNKNOWN, f"{text}; {DRAIN}", details)
         if not counts["acknowledged"] or not counts["taken"]:
             text = "no enqueue was acknowledged, or no value dequeued"
             return Verdict(self.name, Status.VACUOUS, text, details)

@@ -30,6 +30,7 @@ from stormcellar.checkers.history import HistoryError, Op, Operation, pair
 from stormcellar.checkers.models import Map, Value, frozen, show
 from stormcellar.checkers.operations import ALLOWED, CAS, READS, WRITES, counterexample, describe, two_values
 from stormcellar.checkers.registers import linearizable
+from stormcellar.checkers.remedies import UNIQUE_VALUES
 from stormcellar.checkers.verdict import Status, Verdict
 
 Name = TypeVar("Name")
@@ -306,7 +307,7 @@ def undecided(ambiguous: int) -> str:
     """The reason of an unknown verdict."""
     return (
         f"{ambiguous:,} reads may have returned one of several writes of the same value; if they returned "
-        "the latest ones, there is a violation"
+        f"the latest ones, there is a violation; {UNIQUE_VALUES}"
     )
 
 

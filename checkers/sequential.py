@@ -27,6 +27,7 @@ from stormcellar.checkers.reads_from import (
     in_real_time,
     undecided,
 )
+from stormcellar.checkers.remedies import SMALLER
 from stormcellar.checkers.transactions.dynamic_order import TooLong
 from stormcellar.checkers.transactions.models import CAUSAL, SESSIONS, IsolationModel
 from stormcellar.checkers.transactions.order_solver import SERIAL, OrderSolver, Refuted
@@ -170,7 +171,8 @@ class Sequential:
             return Verdict(self.name, Status.INVALID, details["explanation"][0], details)
         text = f"{figures['accesses']:,} accesses: sequentially consistent"
         if status is Status.UNKNOWN:
-            text = f"the budget of {self._budget(relation):,} steps is used up, and no order was found"
+            text = f"the budget of {self._budget(relation):,} steps is used up, and no order was found; "
+            text += SMALLER
         return Verdict(self.name, status, text, figures)
 
 

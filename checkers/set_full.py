@@ -17,7 +17,16 @@ from typing import Any, Final, Literal, NamedTuple, get_args
 from stormcellar.checkers.history import Op, Operation
 from stormcellar.checkers.models import Value
 from stormcellar.checkers.operations import SHOWN, operation_details, some
-from stormcellar.checkers.sets import Evidence, OneSet, duplicates, elements_of, read_details, sets_of
+from stormcellar.checkers.remedies import FINAL_READS
+from stormcellar.checkers.sets import (
+    Evidence,
+    OneSet,
+    duplicates,
+    elements_of,
+    read_details,
+    sets_of,
+    where_elements_lost,
+)
 from stormcellar.checkers.stats import quantile
 from stormcellar.checkers.verdict import Status, Verdict
 
@@ -96,7 +105,8 @@ class SetFull:
         duplicated: list[Evidence] = []
         unexpected: list[Evidence] = []
         unread = attempted = reads = 0
-        for key, one in sets_of(history).items():
+        sets = sets_of(history)
+        for key, one in sets.items():
             attempted += len(one.adds) + len(one.failed)
             reads += len(one.reads)
             own = _fates(key, one, duplicated, unexpected)
@@ -123,19 +133,23 @@ class SetFull:
             "lost_ms": _quantiles([fate.known_ms(fate.present) for fate in fates if fate.lost]),
             "worst_stale": [_stale_details(fate) for fate in worst],
         }
-        wrong, operations = self._violations(fates, duplicated, unexpected)
+        lost = [fate.add for fate in fates if self._badly_lost(fate)]
+        where = where_elements_lost(lost, sets, history) if lost else ""
+        wrong, operations = self._violations(fates, duplicated, unexpected, where)
         if wrong:
             details["operations"] = operations
             return Verdict(self.name, Status.INVALID, "; ".join(wrong), details)
         return self._verdict(counts, fates, details)
 
     def _violations(
-        self, fates: Sequence[Fate], duplicated: list[Evidence], unexpected: list[Evidence]
+        self, fates: Sequence[Fate], duplicated: list[Evidence], unexpected: list[Evidence], where: str
     ) -> tuple[list[str], list[dict[str, Any]]]:
         """A clause for each kind of violation, and the operations that show them."""
         lost = [fate for fate in fates if self._badly_lost(fate)]
         stale = [fate for fate in fates if self._too_stale(fate)]
-        wrong = [f"{len(lost):,} elements are lost: {some([fate.element for fate in lost])}"] * bool(lost)
+        wrong = [f"{len(lost):,} elements are lost: {some([fate.element for fate in lost])}{where}"] * bool(
+            lost
+        )
         operations = [operation for fate in [*lost[:SHOWN], *stale[:SHOWN]] for operation in _evidence(fate)]
         for found, words in ((duplicated, "read twice"), (unexpected, "read that no client had added")):
             values = list(dict.fromkeys(element for element, _ in found))
@@ -157,7 +171,7 @@ class SetFull:
             text = (
                 f"{counts['unread']:,} elements were acknowledged after the last read of their set had begun"
             )
-            return Verdict(self.name, Status.UNKNOWN, text, details)
+            return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
         if not counts["stable"] and not counts["lost"]:
             text = "no element was acknowledged or read before another read began"
             return Verdict(self.name, Status.VACUOUS, text, details)
@@ -227,7 +241,7 @@ def _evidence(fate: Fate) -> list[dict[str, Any]]:
     """The add, and the last reads with the element and without it."""
     reads = [read for read in (fate.present, fate.absent) if read is not None]
     return [
-        operation_details(fate.add),
+        operation_details(fate.add) | ({"lost": True} if fate.lost else {}),
         *[read_details(read) | {"shows": read is fate.present, "element": fate.element} for read in reads],
     ]
 

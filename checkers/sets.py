@@ -8,12 +8,13 @@ order. `copies` are ignored.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.losses import earliest, first_missing, where_lost
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import (
     SHOWN,
@@ -24,6 +25,7 @@ from stormcellar.checkers.operations import (
     some_keys,
     with_losses,
 )
+from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.verdict import Status, Verdict
 
 Evidence = tuple[Value, Operation]
@@ -107,6 +109,16 @@ def _elements(read: Operation) -> Sequence[Any]:
     return value
 
 
+def where_elements_lost(
+    adds: Sequence[Operation], sets: Mapping[str | None, OneSet], history: list[Op]
+) -> str:
+    """As `where_lost`, for the adds of lost elements."""
+    add = earliest(adds)
+    element = frozen(add.invoke.value)
+    reads = ((read, element in elements_of(read)) for read in sets[add.key].reads)
+    return where_lost(adds, first_missing(reads, add), history, element)
+
+
 def read_details(read: Operation) -> dict[str, Any]:
     """`operation_details`, with the number of elements in place of all elements."""
     return operation_details(read) | {"value": f"{len(_elements(read)):,} elements"}
@@ -135,7 +147,8 @@ class SetAtEnd:
         unexpected: list[Evidence] = []
         adds: list[Operation] = []
         unread: list[str | None] = []
-        for key, one in sets_of(history).items():
+        sets = sets_of(history)
+        for key, one in sets.items():
             acknowledged = {element: add for element, add in one.adds.items() if add.outcome == "ok"}
             counts["attempted"] += len(one.adds) + len(one.failed)
             counts["acknowledged"] += len(acknowledged)
@@ -148,10 +161,11 @@ class SetAtEnd:
             counts["recovered"] += sum(e in present for e in one.adds if e not in acknowledged)
             missing = [element for element in acknowledged if element not in present]
             lost += [(element, last) for element in missing]
-            adds += [acknowledged[element] for element in missing[:SHOWN]]
+            adds += [acknowledged[element] for element in missing]
             unexpected += [(element, last) for element in present if one.unexpected(element, last)]
         counts["lost"], counts["unexpected"] = len(lost), len(unexpected)
-        return self._verdict(counts, lost, unexpected, adds[:SHOWN], unread)
+        where = where_elements_lost(adds, sets, history) if adds and self.keeps_acknowledged else ""
+        return self._verdict(counts, lost, unexpected, adds[:SHOWN], unread, where)
 
     def _verdict(
         self,
@@ -160,6 +174,7 @@ class SetAtEnd:
         unexpected: list[Evidence],
         adds: list[Operation],
         unread: list[str | None],
+        where: str,
     ) -> Verdict:
         missing = [element for element, _ in lost]
         odd = [element for element, _ in unexpected]
@@ -169,12 +184,12 @@ class SetAtEnd:
         if odd or (missing and self.keeps_acknowledged):
             reads = {read.start: read for _, read in [*lost[:SHOWN], *unexpected[:SHOWN]]}
             details["operations"] = [*with_losses(adds, adds), *map(read_details, reads.values())]
-            wrong = [text] * bool(missing)
+            wrong = [text + where] * bool(missing)
             wrong += [f"{len(odd):,} elements are present that no client added: {some(odd)}"] * bool(odd)
             return Verdict(self.name, Status.INVALID, "; ".join(wrong), details)
         if unread:
             text = f"no client read {some_keys(unread)} after the last acknowledged add"
-            return Verdict(self.name, Status.UNKNOWN, text, details)
+            return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
         if not counts["acknowledged"]:
             return Verdict(self.name, Status.VACUOUS, "no add was acknowledged", details)
         if missing:

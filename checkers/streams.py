@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 from stormcellar.checkers.history import HistoryError, Op, Operation, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import SHOWN, counterexample, integer, refuse_others
+from stormcellar.checkers.remedies import DRAIN
 from stormcellar.checkers.verdict import Status, Verdict
 
 UNTOLD: Final = -1
@@ -90,7 +91,7 @@ class Streams:
             return Verdict(self.name, Status.VACUOUS, "no message was sent and polled", details)
         if details["unseen"]:
             text = f"no client polled the last {details['unseen']:,} acknowledged messages"
-            return Verdict(self.name, Status.UNKNOWN, text, details)
+            return Verdict(self.name, Status.UNKNOWN, f"{text}; {DRAIN}", details)
         text = f"all {sent:,} acknowledged messages were polled, each at its one offset"
         text += f"; polls were up to {details['lag_s']:.2f} s behind" if details.get("lag_s") else ""
         return Verdict(self.name, Status.VALID, text, details)

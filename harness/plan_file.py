@@ -51,6 +51,10 @@ def read_plan_file(path: str) -> PlanFile:
         found = json.loads(text) if source.head.lstrip().startswith("{") else tomllib.loads(text)
     except (ValueError, RecursionError) as error:
         raise PlanError(f"{path} is not a plan in TOML, nor the plan.json of a run: {error}") from None
+    if not found:
+        raise PlanError(
+            f"{path} is empty: a plan has at least one setting; leave out --plan for the defaults"
+        )
     if found.get("demo"):
         demo = str(found["demo"]).partition("/")[0]
         raise PlanError(f"{path} is part of a demo, which is repeated by: harness demo {demo}")

@@ -62,6 +62,9 @@ class Fault(ABC):
     skews_clocks: ClassVar[bool] = False
     loses_copies: ClassVar[bool] = False
     """Acknowledged data may be lost where no two replicas are sure to have it."""
+    forgetting: ClassVar[frozenset[str]] = frozenset()
+    """The kinds after which a node may serve although it has forgotten what it acknowledged. Correct quorum
+    systems lose data then, so `harness fuzz` chooses these kinds only if the user asks for them."""
     changes_members: ClassVar[bool] = False
     """It needs a spare node, and a system with a membership that the harness can change."""
     text_after_kind: ClassVar[str | None] = None

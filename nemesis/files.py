@@ -1,7 +1,9 @@
 """Damage to the files of nodes that do not run: flipped bits, a truncated end, or older content.
 
-Unless the user sets a target, all injections of a run strike the same node. Data with two copies or more then
-keeps an undamaged one, and data with three copies a majority that forgets nothing.
+Unless the user sets a target, all injections of a run strike the same node, so the other replicas stay
+intact. That does not make every kind safe. A node that cannot notice its damage votes as if it had never
+acknowledged the writes that it lost. If one of those writes is on only one other node of three, a quorum
+without that node loses it, in a correct system, too.
 """
 
 from __future__ import annotations
@@ -50,6 +52,7 @@ class FilesFault(Fault):
     preparations: ClassVar = {"files-snapshot": Effect.BRIEF}
     restarts_nodes = True
     loses_copies = True
+    forgetting = frozenset({"truncate", "roll-back", "restore"})
     text_after_kind = "PATTERN"
 
     def __init__(self, nodes: Sequence[str], spec: FaultSpec | None = None) -> None:

@@ -16,6 +16,7 @@ from stormcellar.checkers.causal.order import CausalOrder, OrderOf, Pattern, cau
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.models import Value
 from stormcellar.checkers.reads_from import PossibleReadsFrom, ReadsFrom, find_violations, undecided
+from stormcellar.checkers.remedies import SMALLER
 from stormcellar.checkers.verdict import Status, Verdict
 
 Variant = Literal["cc", "ccv", "cm"]
@@ -82,7 +83,7 @@ def _part(
     if not reads:
         return Verdict(kind, Status.VACUOUS, "there are no reads", figures)
     if kind == "cm" and figures["accesses"] > ACCESSES_MAX:
-        reason = f"not judged: {figures['accesses']:,} accesses are more than {ACCESSES_MAX:,}"
+        reason = f"not judged: {figures['accesses']:,} accesses are more than {ACCESSES_MAX:,}; {SMALLER}"
         return Verdict(kind, Status.UNKNOWN, reason, figures)
     if doubtful:
         return Verdict(kind, Status.UNKNOWN, undecided(figures["unclear_reads"]), figures)

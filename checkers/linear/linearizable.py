@@ -28,11 +28,13 @@ from stormcellar.checkers.linear.refutation import (
     core_of_path,
     core_of_search,
     refutation_by,
+    refuting_search,
 )
 from stormcellar.checkers.linear.search import SearchResult
 from stormcellar.checkers.linear.witness import linearization
 from stormcellar.checkers.models import FailedCas, Model, show
 from stormcellar.checkers.models.adapter import adapted
+from stormcellar.checkers.remedies import for_search
 from stormcellar.checkers.verdict import Status, Verdict
 
 SLICE_STEPS_MAX: Final = 16_384
@@ -183,6 +185,9 @@ class Linearizable:
     def _invalid(self, key: _KeySearch, run: _Run, history: list[Op]) -> Verdict:
         clause = ""
         if key.decision is not None and key.decision.method is not None:
+            key.search = refuting_search(key.calls, self.model)
+            key.decision = key.decision if key.search is None else None
+        if key.decision is not None and key.decision.method is not None:
             blocked, core, clause = refutation_by(
                 key.decision.method, key.decision.core[0], key.calls, self.model
             )
@@ -243,8 +248,10 @@ class Linearizable:
         summary = (
             f"{_count(len(parts), 'key')} of {len(run.keys)} undecided: {hardest.stop_reason}; "
             f"on key {show(hardest.key)}, the first {first['completions_explained']} of "
-            f"{first['completions']} completions are linearizable"
+            f"{first['completions']} completions are linearizable; "
         )
+        unknown_outcomes = sum(call.end is None for call in hardest.calls)
+        summary += for_search(unknown_outcomes, run.deadline is not None and run.clock() >= run.deadline)
         return Verdict(self.name, Status.UNKNOWN, summary, self._figures(run) | found)
 
     def _unexplained(self, key: _KeySearch, run: _Run, why: str) -> Verdict:

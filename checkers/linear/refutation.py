@@ -29,6 +29,8 @@ WHOLE_AT_MOST: Final = 2_000
 """and up to this many if no smaller invalid part is found."""
 STRETCHES: Final = (1024, 256, 64, 16)
 """The number of returns before the impossible one at which a part may begin."""
+OPTIONAL_MAX: Final = 8
+"""With more optional calls, the general search is not tried after a `Method` has refuted a history."""
 SHOWN: Final = 100
 """Calls listed of a counterexample that was not minimized."""
 
@@ -64,6 +66,15 @@ def core_of_path(decision: Decision, blocked: Call, calls: Sequence[Call], model
             if core is not None and (elsewhere or _holds(core, blocked, calls, model)):
                 return core._replace(quiet=core.begun != begun)
     return _last_of(some, blocked, initial, begun)
+
+
+def refuting_search(calls: Sequence[Call], model: Model) -> CombinedSearch | None:
+    """The general search, if it soon refutes calls that a `Method` has refuted. It is worth a try, because
+    only the general search leads to a minimal counterexample."""
+    if sum(call.end is None for call in calls) > OPTIONAL_MAX:
+        return None
+    search = CombinedSearch(Problem(calls, model))
+    return search if search.run(STEPS + 4 * len(calls)) is SearchResult.IMPOSSIBLE else None
 
 
 def refutation_by(

@@ -23,6 +23,7 @@ from stormcellar.checkers.linear.sweep import Sweep
 from stormcellar.checkers.linear.witness import linearization
 from stormcellar.checkers.models import ILLEGAL, FailedCas, Model, State, show
 from stormcellar.checkers.models.adapter import Adapter, adapted
+from stormcellar.checkers.remedies import SMALLER
 from stormcellar.checkers.verdict import Status, Verdict
 
 NAME: Final = "linearizable"
@@ -97,7 +98,7 @@ class Stream:
         details = {"model": self._model.name, "keys": len(self._keys), "events": self._position}
         if lost:
             undecided = [{"key": name, "reason": reason} for name, reason in lost]
-            summary = f"{len(lost)} of {len(self._keys)} keys undecided: {lost[0][1]}"
+            summary = f"{len(lost)} of {len(self._keys)} keys undecided: {lost[0][1]}; {SMALLER}"
             return Verdict(NAME, Status.UNKNOWN, summary, details | {"undecided": undecided})
         summary = f"{self._position:,} events on {len(self._keys):,} keys: linearizable as {self._model.name}"
         return Verdict(NAME, Status.VALID, summary, details)

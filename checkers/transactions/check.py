@@ -12,6 +12,7 @@ from stormcellar.checkers.history import Op, Operation, pair
 from stormcellar.checkers.limits import ENDED
 from stormcellar.checkers.models.transactions import APPENDS, READS
 from stormcellar.checkers.operations import refuse_others
+from stormcellar.checkers.remedies import SMALLER
 from stormcellar.checkers.transactions import lists, registers
 from stormcellar.checkers.transactions.accesses import well_formed
 from stormcellar.checkers.transactions.anomaly import Anomaly, Findings
@@ -107,7 +108,7 @@ class Transactions:
             return Verdict(self.name, Status.INVALID, text, details)
         if self._expect in open_models:
             text = f"{count}: no violation of {self._expect} found, and no order of them that satisfies it"
-            return Verdict(self.name, Status.UNKNOWN, text, details)
+            return Verdict(self.name, Status.UNKNOWN, f"{text}; {SMALLER}", details)
         if not any(_has_read(operation) for operation in operations):
             return Verdict(self.name, Status.VACUOUS, "no transaction read anything", details)
         text = f"{count}: {', '.join(details['holds'])}"

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.choice import Choice, choose, others_of, renamed
 from stormcellar.checkers.convergence import Convergence
 from stormcellar.checkers.durability import Durability
-from stormcellar.checkers.faults import FaultTimeline, with_faults
+from stormcellar.checkers.faults import FaultTimeline, with_faults, with_forgetting
 from stormcellar.checkers.formats import Format, Origin, Recording, load_history, name_of
 from stormcellar.checkers.formats.call_fields import Shape
 from stormcellar.checkers.hints import (
@@ -55,6 +55,7 @@ from stormcellar.checkers.models.revisions import is_of_older_revision, unanswer
 from stormcellar.checkers.operations import naming_all
 from stormcellar.checkers.registers import is_register
 from stormcellar.checkers.registry import CHECKERS, OF_REGISTERS
+from stormcellar.checkers.remedies import SMALLER
 from stormcellar.checkers.stats import MIN_OK, sufficiency
 from stormcellar.checkers.transactions.accesses import all_concurrent, begins_as_nil
 from stormcellar.checkers.transactions.anomaly import LOST_WRITE
@@ -151,6 +152,11 @@ class FileCheck:
             raise HistoryError(f"{file}: {error}") from None
         except ENDED as ended:
             verdict = limits.unfinished(self.checker or LINEARIZABLE, ended)
+            limits.ended = reason(ended)
+        if verdict.status is Status.INVALID:
+            verdict = with_forgetting(verdict, FaultTimeline(history))
+        elif verdict.status is Status.UNKNOWN and limits.ended:
+            verdict = _with_hint(verdict, limits.remedy)
         verdict = _with_reading(verdict, recording)
         if self.html or self.svg:
             self._draw(verdict, history, path.name if isinstance(path, Path) else file)
@@ -232,7 +238,7 @@ class FileCheck:
                 summary = f"{verdict.summary}; expected: {strongest}"
                 verdict = replace(verdict, status=Status.INVALID, summary=summary)
             elif strongest not in verdict.details["holds"]:
-                summary = f"{verdict.summary}; {strongest} is undecided"
+                summary = f"{verdict.summary}; {strongest} is undecided; {SMALLER}"
                 verdict = replace(verdict, status=Status.UNKNOWN, summary=summary)
         if verdict.status is Status.UNKNOWN and limits.ended:
             verdict = self._partly_decided(verdict, history, form, limits)

@@ -88,6 +88,15 @@ class Limits:
     known: Verdict | None = None
     _begun: float = field(default_factory=time.monotonic)
 
+    @property
+    def remedy(self) -> str:
+        """What to change about the limit that `ended` the check."""
+        if "time limit" in self.ended:
+            return "a larger --time-limit lets the check go on"
+        if self.room.source == "free memory":
+            return "more free memory or fewer --jobs let the check go on"
+        return f"a larger {self.room.source} lets the check go on"
+
     def over(self) -> str:
         """The limit that was reached, or empty."""
         return self._over(self._at(1))

@@ -47,11 +47,12 @@ def crashes(entries: Sequence[FaultEntry], requested: Sequence[RequestedFault]) 
 
 
 def coordinator(plan: Plan) -> Callable[[Op], str | None]:
-    """A function that returns the node to which an invocation was sent."""
+    """A function that returns the node to which an invocation was sent. Histories that do not record it
+    come from runs whose clients were spread over all nodes."""
 
     def of(invoke: Op) -> str | None:
         if not isinstance(invoke.process, int):
             return None
-        return plan.nodes[invoke.process % plan.concurrency % len(plan.nodes)]
+        return invoke.node or plan.nodes[invoke.process % plan.concurrency % len(plan.nodes)]
 
     return of

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from stormcellar.checkers.compose import title
 from stormcellar.checkers.durability import Durability
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.promises import Promises
@@ -97,7 +98,7 @@ def reason_for(verdict: Verdict) -> str:
         return verdict.summary
     first, is_valid = parts[0], verdict.status is Status.VALID
     subject = (
-        "" if first.checker == Promises.name else f"{'no violation found' if is_valid else first.checker}: "
+        "" if first.checker == Promises.name else f"{'no violation found' if is_valid else title(first)}: "
     )
     more = f" (and {len(parts) - 1} more, see below)" if len(parts) > 1 and not is_valid else ""
     if is_valid:

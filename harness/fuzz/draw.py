@@ -152,15 +152,18 @@ def _settings(values: Mapping[str, tuple[str, ...]], seed: int) -> tuple[str, ..
 
 def _faults(able: Cluster, seed: int) -> tuple[str, ...]:
     """Any number of those that the cluster supports, each with all its kinds or targets, or with one, which
-    may have an amount. At most one fault destroys copies: each leaves a good one, two together might not."""
+    may have an amount. At most one fault destroys copies: each leaves a good one, two together might not.
+    Kinds that make a node forget are left out, because no system promises to survive them."""
     supported = [name for name, fault in catalog.FAULTS.items() if fault.supported(able)]
     names = shuffled(seed, supported)[: uniform_int(fork(seed, "number"), len(supported) + 1)]
     losing = [name for name in names if catalog.FAULTS[name].loses_copies]
     faults = []
     for name in [name for name in names if name not in losing[1:]]:
         kinds = catalog.FAULTS[name].kinds
-        kind = choice(fork(seed, name), kinds[""].targets if "" in kinds else tuple(kinds))
-        forms = [name, f"{name}:{kind}"]
+        forgetting = catalog.FAULTS[name].forgetting
+        survivable = tuple([kind for kind in kinds if kind not in forgetting])
+        kind = choice(fork(seed, name), kinds[""].targets if "" in kinds else survivable)
+        forms = [f"{name}:{kind}"] if forgetting else [name, f"{name}:{kind}"]
         if amount := (kinds.get(kind) or kinds[""]).amount:
             forms.append(f"{name}:{kind}={amount.draw(fork(seed, f'{name} amount'))}")
         faults.append(choice(fork(seed, f"{name} or kind"), forms))

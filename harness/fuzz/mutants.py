@@ -82,6 +82,8 @@ def read_mutants(path: Path) -> tuple[str, list[Mutant]]:
     try:
         written = path.read_bytes()
         found = msgspec.convert(tomllib.loads(written.decode(encoding_of(written))), _File)
+    except RecursionError:
+        raise PlanError(f"--mutants: {path} cannot be read: its values are nested too deeply") from None
     except (OSError, ValueError) as error:
         why = getattr(error, "strerror", None) or error
         raise PlanError(f"--mutants: {path} cannot be read: {why}") from None

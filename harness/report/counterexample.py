@@ -21,6 +21,7 @@ from rich.console import Group, RenderableType
 from rich.panel import Panel
 from rich.table import Table
 
+from stormcellar.checkers.compose import title as title_of
 from stormcellar.checkers.linear.draw.picture import OperationRecord
 from stormcellar.checkers.linear.draw.text import sentence, shortened
 from stormcellar.checkers.transactions import draw_text
@@ -159,7 +160,7 @@ def _panel(found: Counterexample, width: int, glyphs: Glyphs) -> RenderableType:
         body = _with_drawing(lines, drawn)
     title = "Counterexample" if found.key is None else f"Counterexample: key {_name(found.key)}"
     if "count" in found.verdict.details:
-        title = f"{found.verdict.checker}: {brief(found.verdict.summary)}"
+        title = f"{title_of(found.verdict)}: {brief(found.verdict.summary)}"
     return Panel(
         Group(*body),
         title=Text(title, "bold red"),

@@ -20,6 +20,7 @@ from rich.console import Console, RenderableType
 from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedColumn, TimeRemainingColumn
 from rich.table import Table
 
+from stormcellar.checkers.compose import title
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.linear import Progress as SearchProgress
@@ -204,7 +205,7 @@ class Live(Observer):
         verdict = checker.check(history)
         self.display.finish(task, verdict.status.value)
         if verdict.status is Status.INVALID:
-            self.anomaly(f"{verdict.checker}: {verdict.summary}")
+            self.anomaly(f"{title(verdict)}: {verdict.summary}")
         return verdict
 
     def _after_the_limit(self, op: Op) -> None:

@@ -30,7 +30,7 @@ class Crashes:
 def test_crash_of_one_checker() -> None:
     verdict = check_all([Crashes(), Says("a", Status.VALID)], [])
     assert verdict.status is Status.UNKNOWN
-    assert verdict.summary == "crashes: the checker failed: ZeroDivisionError: by nothing"
+    assert verdict.summary.startswith("crashes: the checker failed: ZeroDivisionError: by nothing;")
     assert [part.status for part in verdict.parts] == [Status.UNKNOWN, Status.VALID]
 
 

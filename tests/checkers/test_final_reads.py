@@ -135,7 +135,7 @@ def test_failed_change_explains_nothing() -> None:
 def test_key_without_final_read() -> None:
     verdict = check(WRITE, op(0, "write", 1, key="j"), read(1, 1), read(1, 0, "fail", "j"))
     assert verdict.status is Status.UNKNOWN
-    assert verdict.summary == "no client read j after the last change"
+    assert verdict.summary.startswith("no client read j after the last change;")
     assert verdict.details["unanswered"] == [1]
 
 

@@ -300,7 +300,7 @@ def test_step_budget_used_up() -> None:
     assert verdict.details["steps"] == 3_000
     assert [each["completions_explained"] for each in verdict.details["undecided"]] == [12, 12]
     assert verdict.details["undecided"][0]["blocked"]["f"] == "get"
-    assert verdict.summary == (
+    assert verdict.summary.startswith(
         "2 keys of 2 undecided: the budget of 3,000 steps is used up; "
         "on key 'k0', the first 12 of 13 completions are linearizable"
     )

@@ -66,6 +66,7 @@ def compare(decide, events, model):
 @pytest.fixture
 def always(monkeypatch):
     monkeypatch.setattr("stormcellar.checkers.linear.fast_paths.FEW_UNKNOWN", -1)
+    monkeypatch.setattr("stormcellar.checkers.linear.refutation.OPTIONAL_MAX", -1)
 
 
 @pytest.mark.usefixtures("always")

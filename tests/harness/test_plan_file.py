@@ -82,3 +82,10 @@ def test_settings_of_system_in_plan_file(line: str, tmp_path: Path) -> None:
     file = tmp_path / "plan.toml"
     file.write_text(line)
     assert read_plan_file(str(file)).settings == {"set": ("wait=1", "safe=true")}
+
+
+@pytest.mark.parametrize("text", ["", " \n", "{}", "# nodes = 3\n"])
+def test_empty_plan_is_refused(text: str, tmp_path: Path) -> None:
+    (tmp_path / "plan").write_text(text)
+    with pytest.raises(PlanError, match="is empty"):
+        read_plan_file(str(tmp_path / "plan"))

@@ -42,6 +42,12 @@ def test_clock_faults_count_as_fault_free() -> None:
     assert fault_free_periods(entries, EVERY_FAULT) == [FaultFreePeriod(("kill",), 2 * S, None)]
 
 
+def test_coordinator_is_the_asked_node() -> None:
+    """With --clients, the processes are spread over some of the nodes only."""
+    of = coordinator(Plan(concurrency=10, nodes=("db", "app")))
+    assert of(Op(process=0, f="read", node="app")) == "app"
+
+
 def test_coordinator_of_process() -> None:
     of = coordinator(Plan(concurrency=10, nodes=("a", "b", "c")))
     assert [of(Op(process=process, f="read")) for process in (0, 4, 14, 9, 29)] == ["a", "b", "b", "a", "a"]

@@ -170,3 +170,9 @@ def test_mutant_is_found(name: str) -> None:
     [search] = in_process(mutant, given, Effort(runs=10, searches=1, shrink_s=0)).searches
     assert search.failure is not None
     assert search.failure.cause == cause
+
+
+def test_deep_nesting_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "mutants.toml").write_text("title = " + "[" * 5000 + "]" * 5000)
+    with pytest.raises(PlanError, match="nested too deeply"):
+        read_mutants(tmp_path / "mutants.toml")

@@ -1,0 +1,51 @@
+"""The clause of a verdict that says where lost elements were acknowledged, and who missed them first."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+from stormcellar.checkers.faults import FaultTimeline
+from stormcellar.checkers.history import Op, Operation
+from stormcellar.checkers.models import Value, show
+from stormcellar.checkers.operations import some
+
+
+def first_missing(reads: Iterable[tuple[Operation, bool]], add: Operation) -> Operation | None:
+    """The first read that began after `add` was acknowledged, and from which on no read shows its element.
+    `reads` are those of its key by invocation, each with whether it shows the element."""
+    first = None
+    for read, shows in reads:
+        if shows:
+            first = None
+        elif first is None and read.start > (add.end or add.start):
+            first = read
+    return first
+
+
+def earliest(adds: Iterable[Operation]) -> Operation:
+    """The one that ended first."""
+    return min(adds, key=lambda add: add.end or add.start)
+
+
+def where_lost(
+    adds: Sequence[Operation], read: Operation | None, history: Iterable[Op], element: Value = None
+) -> str:
+    """`; n1 (primary at 8.0 s) acknowledged them; the first read to miss 5 for good was at n2 at 12.310 s`,
+    as far as that is known. `adds` are the lost ones, and `read` is the `first_missing` of the `earliest`,
+    which added `element`."""
+    faults = FaultTimeline(history)
+    acknowledged = sorted((add for add in adds if add.outcome == "ok"), key=lambda add: add.end or 0)
+    counts = Counter(add.server for add in acknowledged if add.server is not None)
+    clauses = []
+    for node, count in counts.most_common():
+        role = faults.role(node, next(add for add in acknowledged if add.server == node))
+        share = f"{count:,} of them" if count < len(adds) else "it" if count == 1 else "them"
+        clauses.append(f"{node}{role and f' ({role})'} acknowledged {share}")
+    text = f"; {some(clauses, str)}" if clauses else ""
+    if read is None or read.completion is None:
+        return text
+    who = f"by process {read.process}" if read.server is None else f"at {read.server}"
+    time = read.completion.time
+    when = f"at event {read.end}" if time < 0 else f"at {time / 1e9:.3f} s"
+    return f"{text}; the first read to miss {show(element)} for good was {who} {when}"
