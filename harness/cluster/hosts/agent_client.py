@@ -96,6 +96,7 @@ class AgentClient:
     def __init__(self, node: str, connection: Connection, silence_s: float) -> None:
         self.node = node
         self.outages_s = []
+        self.start_limit_s = START_LIMIT_S
         self._connection = connection
         self._silence_s = silence_s
         self._channel: RemoteCommand | None = None
@@ -116,7 +117,7 @@ class AgentClient:
         except RemoteError as error:
             raise self._error(_sentence(error)) from None
         try:
-            with limited(START_LIMIT_S, f"{self.node}: the fault agent", "to start"):
+            with limited(self.start_limit_s, f"{self.node}: the fault agent", "to start"):
                 self.hello = await self._receive_hello(channel)
         except BaseException:
             with trio.move_on_after(CANCEL_LIMIT_S, shield=True), suppress(RemoteError):

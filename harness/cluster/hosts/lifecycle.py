@@ -31,8 +31,8 @@ from stormcellar.harness.traces.recorder import TraceRecorder
 FIRST_START_LIMIT_S: Final = 90.0
 """For the first start of all nodes, and again until they serve."""
 MACHINES_START_LIMIT_S: Final = 450.0
-"""The same on virtual machines, and also for their first login. On a busy computer, an emulated machine needs
-a minute to start a node."""
+"""The same on virtual machines, and also for the first login and the fault agent. On a busy computer, an
+emulated machine needs a minute to start a node."""
 LOGIN_PAUSE_S: Final = 1.0
 SETUP_LIMIT_S: Final = 600.0
 """For a system's `setup`, which may install a lot on an emulated machine."""
@@ -197,6 +197,8 @@ class Lifecycle(Processes):
 
     async def _start_agent(self, node: str) -> None:
         agent = AgentClient(node, self._connections[node], self._silence_s)
+        if self.name == VAGRANT:
+            agent.start_limit_s = MACHINES_START_LIMIT_S
         with trio.CancelScope(shield=True):  # a cancelled start would leave an agent for `silence_s`
             await agent.start()
         self.agents[node] = agent
