@@ -35,10 +35,6 @@ class ClusterError(Failed):
     """An operation of the cluster failed; the message names the node and the reason."""
 
 
-class DiagnosedError(ClusterError):
-    """A failure whose deadlines allowed for the load, so a shortage of processor time does not explain it."""
-
-
 class TooSlow(ClusterError):
     """Something did not happen in time, and no error explains why, so a busy machine may be the cause."""
 

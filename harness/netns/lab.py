@@ -241,7 +241,7 @@ def _write(path: Path, text: str, mode: int) -> None:
 def _start_hosts(layout: LabLayout, lifetime_pipe: Pipe | None) -> Identity:
     argv = script.init_argv(layout, str(shutil.which("sshd", path=PATH)), lifetime_pipe is not None)
     init = _start(layout, argv, _ENVIRONMENT, layout.log, lifetime_pipe)
-    _wait_for_hosts(_lab(State(layout, init, ready=False)), init)
+    _wait_until_ready(_lab(State(layout, init, ready=False)), init)
     return init
 
 
@@ -328,7 +328,7 @@ def _wait_for_machines(
     return ""
 
 
-def _wait_for_hosts(lab: Lab, init: Identity) -> None:
+def _wait_until_ready(lab: Lab, init: Identity) -> None:
     silent = list(lab.hosts)
 
     def ready() -> bool:

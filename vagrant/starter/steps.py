@@ -22,6 +22,8 @@ from .settings import LOGS, Machine, Settings
 
 POLL_S: Final = 0.1
 RETRY_S: Final = 0.5
+STALL_S: Final = 2.0
+"""A longer time between two checks of a deadline means that the whole computer was paused."""
 QUOTED_CHARACTERS: Final = 600
 """How much of a program's output an error message quotes."""
 _NOISE: Final = re.compile(r"\s*$|\s*from /|/usr/.*\.rb:\d+:in `[^']*'$|\[fog\]\[WARNING\]|==> \w+:  -- ")
@@ -96,7 +98,7 @@ class Deadline:
 
     def has_passed(self) -> bool:
         now = time.monotonic()
-        self._left_s -= (now - self._checked) / slowdown()
+        self._left_s -= min(now - self._checked, STALL_S) / slowdown()
         self._checked = now
         return self._left_s <= 0
 

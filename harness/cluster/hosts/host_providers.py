@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Protocol
 
-from stormcellar.harness.cluster.base import ClusterError, DiagnosedError
+from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.membership import spare_names
 from stormcellar.harness.netns import lab
 from stormcellar.harness.netns.layout import LabError
@@ -72,7 +72,7 @@ class OwnLab:
             ).hosts
         except LabError as error:
             pipe.close()
-            raise (DiagnosedError if machines else ClusterError)(str(error)) from None
+            raise ClusterError(str(error)) from None
         self._lifetime_pipe = pipe
         names = (*nodes, *spare_names(nodes, spares))
         return tuple([replace(host, name=name) for name, host in zip(names, made, strict=True)])

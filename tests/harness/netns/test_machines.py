@@ -103,7 +103,7 @@ def test_failed_run_keeps_logs(
     lab_script(FAILING)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(
-        "stormcellar.harness.runner.run.describe_shortages", lambda *_: "processors were busy"
+        "stormcellar.harness.runner.processors.describe_shortages", lambda *_: "processors were busy"
     )
     assert cli.main(["run", "--cluster", "vagrant", "--json"]) == 255
     (failure,) = json.loads(capfd.readouterr().out)["failures"]

@@ -12,7 +12,7 @@ from stormcellar.harness.agent.linux.proc import Identity
 from stormcellar.harness.netns import lab, state
 from stormcellar.harness.netns.client import ClientNamespace
 from stormcellar.harness.netns.lab import Lab
-from stormcellar.harness.netns.layout import LabError, LabLayout, layout_of
+from stormcellar.harness.netns.layout import LabError, layout_of
 from stormcellar.harness.ssh.host import Host
 
 KEEPER = Identity(1, 1, "boot")
@@ -31,7 +31,7 @@ def blue(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Lab:
 def test_ready_after_stall(blue: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[str] = []
 
-    def answers(layout: LabLayout, host: Host) -> bool:
+    def answers(host: Host) -> bool:
         asked.append(host.name)
         return asked.count(host.name) > 2
 
@@ -43,7 +43,7 @@ def test_ready_after_stall(blue: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_silent_host_is_named(blue: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[str] = []
 
-    def answers(layout: LabLayout, host: Host) -> bool:
+    def answers(host: Host) -> bool:
         asked.append(host.name)
         return host.name == "n1"
 
@@ -58,7 +58,7 @@ def test_silent_host_is_named(blue: Lab, monkeypatch: pytest.MonkeyPatch) -> Non
 
 def test_ended_init_is_reported(blue: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[str] = []
-    monkeypatch.setattr(lab, "_answers", lambda layout, host: asked.append(host.name))
+    monkeypatch.setattr(lab, "_answers", lambda host: asked.append(host.name))
     monkeypatch.setattr(state, "is_alive", lambda init: False)
     blue.layout.log.parent.mkdir(parents=True, exist_ok=True)
     blue.layout.log.write_text("no bridge\n")

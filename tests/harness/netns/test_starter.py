@@ -219,15 +219,15 @@ class TestSavedMachines:
         assert (lab.created.count("n1"), lab.saves) == (attempts, [])
 
 
-@pytest.mark.parametrize(("slowdown", "checks"), [(1, 10), (4, 40)])
-def test_deadline_allows_for_load(monkeypatch, slowdown, checks):
+@pytest.mark.parametrize(("slowdown", "pause_s", "elapsed_s"), [(1, 1, 10), (4, 1, 40), (1, 1000, 5000)])
+def test_deadline_allows_for_load(monkeypatch, slowdown, pause_s, elapsed_s):
     now = [0.0]
     monkeypatch.setattr(steps.time, "monotonic", lambda: now[0])
     monkeypatch.setattr(steps, "slowdown", lambda: slowdown)
     deadline = steps.Deadline(10)
     while not deadline.has_passed():
-        now[0] += 1
-    assert deadline.elapsed_s == checks
+        now[0] += pause_s
+    assert deadline.elapsed_s == elapsed_s
 
 
 def test_addresses_are_reserved():
