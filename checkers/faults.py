@@ -315,7 +315,7 @@ def _with_situations(verdict: Verdict, faults: FaultTimeline) -> Verdict:
     operations = [operation | {"situation": _situation(operation, faults)} for operation in operations]
     lost = [operation for operation in operations if operation.get("lost")]
     found = [f"{_server(each)}: {each['situation']}" for each in lost[:1] or operations if each["situation"]]
-    if found:
+    if found and "lost_by_node" not in verdict.details:  # that summary names the fault already
         summary += f" ({'; '.join(list(dict.fromkeys(found))[-FAULTS_MAX:])})"
     details = verdict.details | {"operations": operations}
     return replace(verdict, parts=parts, summary=summary, details=details)

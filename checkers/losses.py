@@ -11,6 +11,12 @@ from stormcellar.checkers.models import Value, show
 from stormcellar.checkers.operations import some
 
 
+def lost_by_node(adds: Iterable[Operation]) -> dict[str, dict[str, int]]:
+    """The `details` that go with `where_lost`: `lost_by_node`, if any of these lost adds names its node."""
+    counts = Counter(add.server for add in adds if add.outcome == "ok" and add.server is not None)
+    return {"lost_by_node": dict(counts.most_common())} if counts else {}
+
+
 def first_missing(reads: Iterable[tuple[Operation, bool]], add: Operation) -> Operation | None:
     """The first read that began after `add` was acknowledged, and from which on no read shows its element.
     `reads` are those of its key by invocation, each with whether it shows the element."""
@@ -32,16 +38,18 @@ def where_lost(
     adds: Sequence[Operation], read: Operation | None, history: Iterable[Op], element: Value = None
 ) -> str:
     """`; n1 (primary at 8.0 s) acknowledged them; the first read to miss 5 for good was at n2 at 12.310 s`,
-    as far as that is known. `adds` are the lost ones, and `read` is the `first_missing` of the `earliest`,
-    which added `element`."""
+    as far as that is known. Only the node that lost the most comes with its fault. `adds` are the lost ones,
+    and `read` is the `first_missing` of the `earliest`, which added `element`."""
     faults = FaultTimeline(history)
     acknowledged = sorted((add for add in adds if add.outcome == "ok"), key=lambda add: add.end or 0)
-    counts = Counter(add.server for add in acknowledged if add.server is not None)
-    clauses = []
-    for node, count in counts.most_common():
-        role = faults.role(node, next(add for add in acknowledged if add.server == node))
+    clauses: list[str] = []
+    for node, count in lost_by_node(adds).get("lost_by_node", {}).items():
+        own = [add for add in acknowledged if add.server == node]
+        typical = own[len(own) // 2]
+        notes = [faults.role(node, typical), "" if clauses else faults.loss(node, typical)]
+        about = ", ".join(note for note in notes if note)
         share = f"{count:,} of them" if count < len(adds) else "it" if count == 1 else "them"
-        clauses.append(f"{node}{role and f' ({role})'} acknowledged {share}")
+        clauses.append(f"{node}{about and f' ({about})'} acknowledged {share}")
     text = f"; {some(clauses, str)}" if clauses else ""
     if read is None or read.completion is None:
         return text

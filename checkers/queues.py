@@ -19,7 +19,7 @@ from itertools import accumulate
 from typing import Any, Final
 
 from stormcellar.checkers.history import HistoryError, Op, Operation, pair
-from stormcellar.checkers.losses import where_lost
+from stormcellar.checkers.losses import lost_by_node, where_lost
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import SHOWN, refuse_others, some, with_losses
 from stormcellar.checkers.remedies import DRAIN
@@ -104,6 +104,7 @@ class TotalQueue:
             lost = [operation for operation, _ in wrong["lost"]] if self.keeps_acknowledged else []
             if lost:
                 clauses["lost"] += where_lost(lost, None, history)
+                details |= lost_by_node(lost)
             text = "; ".join(clauses.values())
             details["operations"] = with_losses(evidence, lost)
             return Verdict(self.name, Status.INVALID, text, details)

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from typing import Any, Final, Literal, NamedTuple, get_args
 
 from stormcellar.checkers.history import Op, Operation
+from stormcellar.checkers.losses import lost_by_node
 from stormcellar.checkers.models import Value
 from stormcellar.checkers.operations import SHOWN, operation_details, some
 from stormcellar.checkers.remedies import FINAL_READS
@@ -137,7 +138,7 @@ class SetFull:
         where = where_elements_lost(lost, sets, history) if lost else ""
         wrong, operations = self._violations(fates, duplicated, unexpected, where)
         if wrong:
-            details["operations"] = operations
+            details |= {"operations": operations, **lost_by_node(lost)}
             return Verdict(self.name, Status.INVALID, "; ".join(wrong), details)
         return self._verdict(counts, fates, details)
 

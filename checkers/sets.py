@@ -14,7 +14,7 @@ from typing import Any
 
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import HistoryError, Op, Operation, pair
-from stormcellar.checkers.losses import earliest, first_missing, where_lost
+from stormcellar.checkers.losses import earliest, first_missing, lost_by_node, where_lost
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import (
     SHOWN,
@@ -134,7 +134,8 @@ class SetAtEnd:
     failed). Unknown: a key with acknowledged elements has no such read. Vacuous: no add was acknowledged.
 
     `details`, numbers of elements: `attempted`, `acknowledged`, `present`, `lost`, `unexpected` and
-    `recovered` (present, though never acknowledged); `examples`, `operations` of the counterexample.
+    `recovered` (present, though never acknowledged); `examples`, `operations` of the counterexample,
+    `lost_by_node`.
     """
 
     name = "set"
@@ -165,7 +166,7 @@ class SetAtEnd:
             unexpected += [(element, last) for element in present if one.unexpected(element, last)]
         counts["lost"], counts["unexpected"] = len(lost), len(unexpected)
         where = where_elements_lost(adds, sets, history) if adds and self.keeps_acknowledged else ""
-        return self._verdict(counts, lost, unexpected, adds[:SHOWN], unread, where)
+        return self._verdict(counts, lost, unexpected, adds, unread, where)
 
     def _verdict(
         self,
@@ -183,7 +184,8 @@ class SetAtEnd:
         text = f"{len(missing):,} of {acknowledged} are missing: {some(missing)}"
         if odd or (missing and self.keeps_acknowledged):
             reads = {read.start: read for _, read in [*lost[:SHOWN], *unexpected[:SHOWN]]}
-            details["operations"] = [*with_losses(adds, adds), *map(read_details, reads.values())]
+            details["operations"] = [*with_losses(adds[:SHOWN], adds), *map(read_details, reads.values())]
+            details |= lost_by_node(adds if where else ())
             wrong = [text + where] * bool(missing)
             wrong += [f"{len(odd):,} elements are present that no client added: {some(odd)}"] * bool(odd)
             return Verdict(self.name, Status.INVALID, "; ".join(wrong), details)

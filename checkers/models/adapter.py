@@ -7,11 +7,15 @@ that are still possible.
 
 from __future__ import annotations
 
+from contextvars import ContextVar
 from inspect import Parameter, isgeneratorfunction, signature
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.history import HistoryError
-from stormcellar.checkers.models.model import ILLEGAL, Illegal, Model, State, Value, show
+from stormcellar.checkers.models.model import ILLEGAL, Illegal, Model, State, Value, frozen, show
+
+_compared: Final[ContextVar[Value]] = ContextVar("compared")
+"""The value with which `UNKNOWN` was last compared."""
 
 
 class Unknown:
@@ -20,6 +24,7 @@ class Unknown:
     __hash__ = None  # type: ignore[assignment]
 
     def __eq__(self, other: object) -> bool:
+        _compared.set(other)
         return True
 
     def __bool__(self) -> bool:
@@ -86,13 +91,29 @@ class Adapter(Model):
                 raise HistoryError(f"the step of {self.name} {kind}, so its `{name}` is not used; remove it")
 
     def step(self, state: State, f: str, value: Value) -> State | Illegal:
-        values = (
-            (value.request, value.answer if value.is_answered else UNKNOWN) if self.takes_both else (value,)
-        )
         if not self._yields:
-            return self._model.step(state, f, *values)
-        states = {after for before in state for after in self._model.step(before, f, *values)}  # type: ignore[union-attr]
-        return frozenset(states - {ILLEGAL}) or ILLEGAL
+            return next(iter(self._states(state, f, value)), ILLEGAL)
+        return frozenset().union(*(self._states(before, f, value) for before in state)) or ILLEGAL
+
+    def _states(self, state: State, f: str, value: Value) -> set[State]:
+        """The states after an operation. A step such as `return answer if answer == state + request else
+        ILLEGAL` goes on to use an unknown answer. It is repeated with the value that it compared the answer
+        with, because on that path the answer had that value."""
+        if not self.takes_both:
+            return self._after(state, f, value)
+        if value.is_answered:
+            return self._after(state, f, value.request, value.answer)
+        _compared.set(UNKNOWN)
+        try:
+            return self._after(state, f, value.request, UNKNOWN)
+        except TypeError:
+            if _compared.get() is UNKNOWN:
+                raise
+            return self._after(state, f, value.request, frozen(_compared.get()))
+
+    def _after(self, state: State, f: str, *values: Value) -> set[State]:
+        after: Any = self._model.step(state, f, *values)
+        return {*(after if self._yields else [after])} - {ILLEGAL}
 
     def with_initial(self, value: Any) -> Model:
         return adapted(self._model.with_initial(value))

@@ -16,7 +16,7 @@ ModelSpec = str | Model | type[Model]
 """The name of a built-in model, MODULE:CLASS, or a model or its class."""
 
 _ADVICE: Final = {
-    "'Unknown'": "; if the outcome is unknown the answer is UNKNOWN, so test `answer is UNKNOWN` first",
+    "'Unknown'": "; the answer is UNKNOWN while an operation has not returned, so test `answer is UNKNOWN`",
     "unhashable": "; a state is a number, text or tuple, and a step with several possible states yields them",
 }
 

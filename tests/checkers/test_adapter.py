@@ -20,6 +20,11 @@ class Log(Model):
         return length + request if answer == length + request else ILLEGAL
 
 
+class TrustingLog(Log):
+    def step(self, length, f, request, answer):
+        return answer if length + request == answer else ILLEGAL
+
+
 class Cache(Model):
     """A swap may drop its value."""
 
@@ -61,6 +66,8 @@ def in_turn(*operations):
         (Log(), [("append", 2, 2), ("append", 3, 4)], Status.INVALID),
         (Log(), [("append", 2, UNKNOWN), ("append", 3, 5)], Status.VALID),
         (Log(), [("append", 2, UNKNOWN), ("append", 3, 4)], Status.INVALID),
+        (TrustingLog(), [("append", 2, UNKNOWN), ("append", 3, 5)], Status.VALID),
+        (TrustingLog(), [("append", 2, 2), ("append", 3, 4)], Status.INVALID),
         (Cache(), [("swap", 1, None), ("get", None, None)], Status.VALID),
         (Cache(), [("swap", 1, None), ("get", None, None), ("get", None, 1)], Status.INVALID),
         (Coin(), [("toss", None, None), ("look", None, 1), ("look", None, 1)], Status.VALID),

@@ -53,11 +53,11 @@ def failover(first_fault):
 @pytest.mark.parametrize(
     ("fault", "who"),
     [
-        (isolate("n1", "primary"), "n1 (primary at 1.0 s)"),
-        (("pause", {"target": "all-leader", "nodes": ["n1"]}), "n1 (leader at 1.0 s)"),
-        (("pause", {"target": "n1", "nodes": ["n1"]}), "n1"),
-        (isolate("n1", "n1"), "n1"),
-        (isolate("n1", "one"), "n1"),
+        (isolate("n1", "primary"), "n1 (primary at 1.0 s, cut off from n2 and n3 since 1.0 s)"),
+        (("pause", {"target": "all-leader", "nodes": ["n1"]}), "n1 (leader at 1.0 s, paused since 1.0 s)"),
+        (("pause", {"target": "n1", "nodes": ["n1"]}), "n1 (paused since 1.0 s)"),
+        (isolate("n1", "n1"), "n1 (cut off from n2 and n3 since 1.0 s)"),
+        (isolate("n1", "one"), "n1 (cut off from n2 and n3 since 1.0 s)"),
     ],
 )
 def test_lost_elements_name_their_node(checker, fault, who):
@@ -66,7 +66,7 @@ def test_lost_elements_name_their_node(checker, fault, who):
         events = [op if op.f != "read" or op.type != "ok" else as_cart(op) for op in events]
     summary = check_all([CHECKERS[checker]()], events).summary
     assert f"; {who} acknowledged them; the first read to miss 2 for good was at n2 at 6.000 s" in summary
-    assert "n3: cut off" not in summary
+    assert summary.endswith("6.000 s")
 
 
 def as_cart(read):

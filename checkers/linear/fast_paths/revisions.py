@@ -173,10 +173,13 @@ class _Search:
         return None
 
     def _next(self, state: Store) -> Iterator[tuple[Store, list[Call]]]:
-        """Each way to make the next revision: the state, and the write with the calls that saw it."""
+        """Each way to make the next revision: the state, and the write with the calls that saw it. The most
+        likely write comes first."""
         revision = state.revision + 1
-        tried: list[Value] = []
-        for call in self._candidates(revision):
+        tried: set[Value] = set()
+        candidates = self._candidates(revision)
+        self._effort.spend(len(candidates) // 4)
+        for call in sorted(candidates, key=lambda call: (self._doubt(call, revision), -call.start)):
             if call.start in self._used or (call.end is None and call.value in tried):
                 continue
             self._effort.spend(1)
@@ -184,7 +187,7 @@ class _Search:
             if after is ILLEGAL or after.revision != revision:
                 continue
             if call.end is None:
-                tried.append(call.value)
+                tried.add(call.value)
                 if not self._has_future(after, call):
                     continue
             readers = [other for other in self._at[revision] if other is not call]
@@ -192,7 +195,7 @@ class _Search:
                 yield after, [call, *readers]
 
     def _candidates(self, revision: int) -> list[Call]:
-        """The calls that may have made a revision, the most likely first."""
+        """The calls that may have made a revision."""
         answered = self._at[revision]
         if answered and _is_change(answered[0]):
             return answered[:1]
@@ -202,8 +205,7 @@ class _Search:
         else:
             calls = [call for call in self._writers[seen.key] if _may_put(call, seen)]
         horizon = self._first_ends[bisect_left(self._revisions, revision)]
-        calls = [call for call in calls if call.start < horizon]
-        return sorted(calls, key=lambda call: (self._doubt(call, revision), -call.start))
+        return [call for call in calls if call.start < horizon]
 
     def _doubt(self, call: Call, revision: int) -> int:
         """0 if a read shows the call's value at that revision, 2 if at another one, and 1 if none does."""
