@@ -8,7 +8,7 @@ from typing import Any
 
 import redis
 
-from stormcellar.systems import Database, Example, Node, OptimisticClient, Refused
+from stormcellar.systems import Answer, Database, Example, Node, OptimisticClient, Refused
 
 READ = """local found = {} for i, key in ipairs(KEYS) do found[i] = redis.call('TYPE', key).ok == 'set' and
 cjson.encode(redis.call('SMEMBERS', key)) or redis.call('GET', key) or 'null' end return found"""
@@ -29,13 +29,16 @@ class RedisClient(OptimisticClient):
         texts = [{key: json.dumps(value) for key, value in values.items()} for values in (old, new)]
         return bool(self.ask("EVAL", WRITE, 0, *map(json.dumps, texts)))
 
-    def add(self, key: str, element: object) -> None:
+    def add(self, key: str, element: object) -> Answer:
+        """Names the primary that acknowledged it, because `self.node` is only the sentinel that was asked."""
         self.ask("SADD", key, str(element))
+        return Answer(None, via=next((node.name for node in self.nodes if node.address == self.asked), None))
 
     def ask(self, *command: object) -> Any:
         """Reads wait for as many replicas as writes, or a failover could discard what they returned. The
         message makes `WAIT` count those that still follow, so no former primary answers."""
-        primary = self.server(*self.sentinel.sentinel_get_master_addr_by_name(self.database.master))
+        host, port = self.sentinel.sentinel_get_master_addr_by_name(self.database.master)
+        primary, self.asked = self.server(host, port), f"{host}:{port}"
         steps = primary.pipeline(transaction=False).execute_command(*command).publish("any", "")
         answer, _, replicas = steps.execute_command("WAIT", self.database.wait, 500).execute(False)
         if isinstance(answer, Exception):
