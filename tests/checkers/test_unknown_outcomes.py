@@ -81,7 +81,7 @@ def test_counter_agrees_with_brute_force(seed, least):
 
 
 @pytest.mark.parametrize("sign", [1, -1])
-@pytest.mark.parametrize("seed", seeds(4))
+@pytest.mark.parametrize("seed", range(4))
 def test_counter_with_many_unknown_additions(seed, sign):
     events = counted(Random(seed), 160, lambda number: sign**number * (number + 1), 0.35)
     assert Linearizable(Counter(), steps=STEPS).check(events).status is Status.VALID
@@ -167,6 +167,7 @@ def test_reads_order_timed_out_writes():
     assert Linearizable(Etcd(), steps=STEPS).check(events_of(records)).status is Status.INVALID
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_etcd_with_many_unknown_writes(seed):
     records = served(Random(seed), 200, 0.4, "abcde")

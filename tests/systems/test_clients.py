@@ -41,6 +41,8 @@ def test_redis_read_waits_like_write(followers: int, is_certain: bool) -> None:
     client.server = lambda *address: SimpleNamespace(pipeline=lambda transaction: Pipeline())
     if is_certain:
         assert client.read("x") == 7
+        client.nodes = [client.node._replace(name="primary", host="127.0.0.1", port=1)]
+        assert client.add("x", 1).via == "primary"
     else:
         with pytest.raises(TimeoutError):
             client.read("x")
