@@ -11,7 +11,9 @@
 #include <pthread.h>
 #include <semaphore.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/time.h>
 #include <sys/timerfd.h>
@@ -37,12 +39,15 @@ static const struct page *page;
 
 /* When this program was last given a time that is not the machine's (on CLOCK_MONOTONIC), as evidence that a
  * fault reached it. The fault agent reads it in the memory page before the clock's (process_clock.py), or in the
- * file that STORMCELLAR_CLOCK_ASKED names. Children that are forked share it. */
+ * file that STORMCELLAR_CLOCK_ASKED names, which only the processes of a container's service write. Children
+ * that are forked share it. */
 static volatile int64_t *asked_ns;
 
 #define REAL(name) \
     static __typeof__(name) *real; \
     if (!real) real = (__typeof__(name) *)dlsym(RTLD_NEXT, #name)
+
+#pragma weak dlvsym /* musl has none */
 
 static int kernel_clock(clockid_t clock, struct timespec *at)
 {
@@ -65,6 +70,25 @@ static struct timespec timespec_of(int64_t ns)
     return at;
 }
 
+/* Whether this process descends from the first one of its container. A program of `docker exec`, such as a health
+ * check, does not: its parent is outside the container, and so has the id 0. */
+static int is_of_service(void)
+{
+    for (int process = getpid(); process != 1;) {
+        char text[128] = {0};
+        snprintf(text, sizeof text, "/proc/%d/stat", process);
+        int file = open(text, O_RDONLY | O_CLOEXEC);
+        if (file < 0) return 0;
+        ssize_t size = read(file, text, sizeof text - 1);
+        close(file);
+        const char *digit = size > 0 ? strrchr(text, ')') : NULL; /* "PID (NAME) STATE PARENT ..." */
+        if (!digit) return 0;
+        for (process = 0, digit += 4; *digit >= '0' && *digit <= '9'; digit++) process = process * 10 + *digit - '0';
+        if (!process) return 0;
+    }
+    return 1;
+}
+
 __attribute__((constructor)) static void begin(void)
 {
     const char *path = getenv("STORMCELLAR_CLOCK");
@@ -72,7 +96,7 @@ __attribute__((constructor)) static void begin(void)
     if (file < 0) return;
     size_t before = sysconf(_SC_PAGESIZE), size = sizeof(struct page);
     const char *asked = getenv("STORMCELLAR_CLOCK_ASKED");
-    int shared = asked ? open(asked, O_RDWR | O_CLOEXEC) : -1;
+    int shared = asked && is_of_service() ? open(asked, O_RDWR | O_CLOEXEC) : -1;
     int flags = MAP_SHARED | (shared < 0 ? MAP_ANONYMOUS : 0);
     char *own = mmap(NULL, before + size, PROT_READ | PROT_WRITE, flags, shared, 0);
     if (shared >= 0) close(shared);
@@ -159,7 +183,10 @@ int timespec_get(struct timespec *at, int base)
 int pthread_cond_timedwait(pthread_cond_t *restrict cond, pthread_mutex_t *restrict mutex,
                            const struct timespec *restrict until)
 {
-    REAL(pthread_cond_timedwait);
+    /* Before glibc 2.36, dlsym finds an obsolete version of this function, for another layout of `cond`. */
+    static __typeof__(pthread_cond_timedwait) *real;
+    if (!real && dlvsym) real = dlvsym(RTLD_NEXT, "pthread_cond_timedwait", "GLIBC_2.3.2");
+    if (!real) real = dlsym(RTLD_NEXT, "pthread_cond_timedwait");
     struct timespec room;
     return real(cond, mutex, deadline(until, &room));
 }

@@ -42,6 +42,9 @@ VARIABLE = "STORMCELLAR_CLOCK"
 ASK_LIMIT_S = 1.0
 """For daemons to read the clock after a change. A later reading is found when the clock is reset."""
 POLL_S = 0.01
+PORTABLE = ("-fno-stack-protector", "-U_FORTIFY_SOURCE", "-nostdlib", "-Wl,--no-as-needed", "-l:libdl.so.2")
+"""Options of the compiler that leave out the versions of this machine's symbols, such as `dlsym@GLIBC_2.34`.
+The library then also loads in containers with an older glibc, where `dlsym` is in libdl, or with musl."""
 _LINE = struct.Struct("=5q")
 _LINES = 64
 _HEADER_BYTES = 64
@@ -213,8 +216,11 @@ def build_library(directory: Path) -> Path:
     library = directory / f"process-clock-{hashlib.sha256(source).hexdigest()[:16]}.so"
     if not library.exists():
         built = directory / f".{library.name}.{os.getpid()}"
-        words = ["cc", "-O2", "-shared", "-fPIC", "-x", "c", "-o", str(built), "-", "-ldl", "-lpthread"]
-        command.run(words, stdin=source.decode())
+        words = ["cc", "-O2", "-shared", "-fPIC", "-x", "c", "-o", str(built), "-"]
+        try:
+            command.run([*words, *PORTABLE], stdin=source.decode())
+        except HostError:  # this machine has another C library than glibc
+            command.run([*words, "-ldl", "-lpthread"], stdin=source.decode())
         built.replace(library)
     return library
 
