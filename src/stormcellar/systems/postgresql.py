@@ -1,12 +1,13 @@
 """PostgreSQL: a primary, which takes all writes, and its standbys."""
 
 import json
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import psycopg
 
-from stormcellar.systems import Database, Example, Node, TransactionalClient
+from stormcellar.systems import Database, Example, Node, TransactionalClient, WrongSetting
 
 INIT = """initdb -U postgres -A scram-sha-256 --pwfile={0.home}/password \
  && echo host all,replication all all scram-sha-256 >>$PGDATA/pg_hba.conf"""
@@ -30,6 +31,12 @@ EVENT = """INSERT INTO events VALUES (%s, %s, %s) ON CONFLICT (key, position) DO
 EVENTS = "SELECT position, event FROM events WHERE key = %s AND position > %s ORDER BY position"
 TABLES = f"""CREATE TABLE IF NOT EXISTS kv (key text PRIMARY KEY, value jsonb, place {PLACE});
 CREATE TABLE IF NOT EXISTS events (key text, position int, event jsonb, PRIMARY KEY (key, position))"""
+SCHEMA = "stormcellar"
+"""In containers the tables are in this schema, because the user's database may have an `events` of its
+own."""
+REJECTED = re.compile(
+    r"FATAL: +(.*(?:does not exist|authentication failed|no pg_hba).*)|no password supplied"
+)
 MODELS = {"read committed": "read-committed", "repeatable read": "snapshot-isolation"}
 
 
@@ -103,11 +110,38 @@ class Postgresql(Database):
         ),
     }
 
-    def __init__(self, isolation: str = "read committed", standby_reads: bool = False) -> None:
+    def __init__(
+        self,
+        isolation: str = "read committed",
+        standby_reads: bool = False,
+        user: str = "",
+        password: str = "",
+        database: str = "",
+        port: int = 0,
+    ) -> None:
+        """The last four are for containers, where they replace what the container's environment says."""
         self.isolation, self.standby_reads = isolation, standby_reads
         self.transactions = MODELS.get(isolation, "serializable")
+        self.given = user, password, database, port
+        self.login: dict[str, Any] = {"user": "postgres"}
+
+    def read_container(self, environment: Mapping[str, str], command: Sequence[str]) -> None:
+        def variable(*names: str) -> str:  # of the official image, or of Bitnami's
+            return next(filter(None, map(environment.get, names)), "")
+
+        user, password, database, port = self.given
+        user = user or variable("POSTGRES_USER", "POSTGRESQL_USERNAME", "POSTGRESQL_USER") or "postgres"
+        database = database or variable("POSTGRES_DB", "POSTGRESQL_DATABASE", "POSTGRES_USER") or "postgres"
+        self.secret = password or self.secret or variable("POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD")
+        self.port = port or int(variable("PGPORT", "POSTGRESQL_PORT_NUMBER") or type(self).port)
+        options = f"-c search_path={SCHEMA},public"
+        if self.isolation != "read committed":  # otherwise the server's own default holds
+            options += " -c default_transaction_isolation=" + self.isolation.replace(" ", "\\ ")
+        self.login = {"user": user, "dbname": database, "options": options}
 
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
+        if any(self.given):
+            raise WrongSetting("user, password, database and port are settings for containers only")
         return {"password": self.secret, "pgpass": f"*:*:*:*:{self.secret}"}
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Sequence[str]]:
@@ -116,15 +150,22 @@ class Postgresql(Database):
         return {"postgresql": ("sh", "-c", START.format(node=node, create=create, sync=sync, **vars(self)))}
 
     def once(self, nodes: Sequence[Node]) -> None:
-        self.connect(nodes[0]).execute(TABLES)
+        schema = f"CREATE SCHEMA IF NOT EXISTS {SCHEMA};" if "options" in self.login else ""
+        self.connect(nodes[0]).execute(schema + TABLES)
 
     def healthy(self, node: Node) -> bool:
-        return not self.connect(node).closed
+        try:
+            return not self.connect(node).closed
+        except psycopg.OperationalError as error:
+            if not (rejected := REJECTED.search(str(error))):
+                raise
+            remedy = "--set user=NAME, --set database=NAME, and the password in STORMCELLAR_SECRET"
+            raise WrongSetting(f"{rejected[1] or rejected[0]}; the login is set by {remedy}") from None
 
     def primaries(self, nodes: Sequence[Node]) -> Sequence[str]:
-        status = {node.name: self.connect(node).info.parameter_status("in_hot_standby") for node in nodes}
-        return [name for name, standby in status.items() if standby == "off"]
+        is_primary = "SELECT NOT pg_is_in_recovery()"
+        return [node.name for node in nodes if self.connect(node).execute(is_primary).fetchone()[0]]
 
     def connect(self, node: Node) -> Any:
-        options: Any = {"user": "postgres", "password": self.secret, "autocommit": True}
+        options: Any = {**self.login, "password": self.secret, "autocommit": True}
         return psycopg.connect(host=node.host, port=node.port, **options)

@@ -1,26 +1,40 @@
-"""Redis with Sentinel: replicas follow a primary, and the sentinels replace it when it does not answer."""
+"""Redis with Sentinel: replicas follow a primary, and the sentinels replace it when it does not answer.
+
+In containers it may also be a single server, or a fixed primary with its replicas."""
 
 import json
+import re
 import time
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import cache, partial
 from typing import Any
 
 import redis
 
-from stormcellar.systems import Answer, Database, Example, Node, OptimisticClient, Refused
+from stormcellar.systems import Answer, Database, Example, Node, OptimisticClient, Refused, WrongSetting
 
 READ = """local found = {} for i, key in ipairs(KEYS) do found[i] = redis.call('TYPE', key).ok == 'set' and
 cjson.encode(redis.call('SMEMBERS', key)) or redis.call('GET', key) or 'null' end return found"""
 WRITE = """for key, old in pairs(cjson.decode(ARGV[1])) do if (redis.call('GET', key) or 'null') ~= old then
 return 0 end end for key, new in pairs(cjson.decode(ARGV[2])) do redis.call('SET', key, new) end return 1"""
 OPTIONS: Any = {"socket_timeout": 2, "retry": None, "decode_responses": True}  # retries could write twice
+SENTINEL = 26379
+SENTINEL_START_S = 10
+"""The time that sentinels in containers get to start after their servers."""
 
 
 class RedisClient(OptimisticClient):
     def open(self) -> None:
-        self.sentinel = self.database.connect(self.node, 26379)
-        self.server: Any = cache(partial(redis.Redis, password=self.database.secret, **OPTIONS))
+        self.sentinel = None if self.database.primary else self.database.connect(self.node, SENTINEL)
+        self.server: Any = cache(partial(redis.Redis, password=self.database.password_at(6379), **OPTIONS))
+
+    def primary(self) -> Any:
+        """Its host and port."""
+        if self.sentinel is not None:
+            return self.sentinel.sentinel_get_master_addr_by_name(self.database.master)
+        (node,) = [node for node in self.nodes if node.name == self.database.primary]
+        return node.host, node.port
 
     def read_all(self, keys: Sequence[str]) -> Sequence[Any]:
         return [json.loads(value) for value in self.ask("EVAL", READ, len(keys), *keys)]
@@ -37,7 +51,7 @@ class RedisClient(OptimisticClient):
     def ask(self, *command: object) -> Any:
         """Reads wait for as many replicas as writes, or a failover could discard what they returned. The
         message makes `WAIT` count those that still follow, so no former primary answers."""
-        host, port = self.sentinel.sentinel_get_master_addr_by_name(self.database.master)
+        host, port = self.primary()
         primary, self.asked = self.server(host, port), f"{host}:{port}"
         steps = primary.pipeline(transaction=False).execute_command(*command).publish("any", "")
         answer, _, replicas = steps.execute_command("WAIT", self.database.wait, 500).execute(False)
@@ -69,17 +83,52 @@ class Redis(Database):
         ),
     }
 
-    def __init__(self, wait: int = 0, appendfsync: str = "everysec", master: str = "main") -> None:
+    def __init__(
+        self,
+        wait: int = 0,
+        appendfsync: str = "everysec",
+        master: str = "main",
+        password: str = "",
+        port: int = 0,
+    ) -> None:
         """`wait`: the number of replicas that must have a write before it is acknowledged. `master`: the name
-        of the primary in Sentinel."""
+        of the primary in Sentinel. `password` and `port` are for containers, where they replace what the
+        container says."""
         self.wait, self.fsync, self.master = wait, appendfsync, master
+        self.given = password, port
+        self.in_containers = False
+        self.has_sentinels = True
+        """In containers this is False until `once` has found them."""
+        self.open_ports: set[int] = set()
+        """In containers, the ports that ask for no password."""
+        self.primary = ""
+        """The name of the fixed primary, if there are no sentinels."""
+
+    def read_container(self, environment: Mapping[str, str], command: Sequence[str]) -> None:
+        words = [*command, environment.get("REDIS_ARGS", "")]
+
+        def option(name: str) -> str:
+            if name in words[:-2]:
+                return words[words.index(name) + 1]
+            found = re.search(rf"""{name} +["']?([^\s"']+)""", " ".join(words))  # in a script for a shell
+            return (
+                re.sub(r"\$\{?(\w+)}?", lambda used: environment.get(used[1], ""), found[1]) if found else ""
+            )
+
+        password, port = self.given
+        in_environment = environment.get("REDIS_PASSWORD") or environment.get("VALKEY_PASSWORD", "")
+        self.secret = password or self.secret or option("--requirepass") or in_environment
+        self.port = port or int(option("--port") or environment.get("REDIS_PORT_NUMBER") or type(self).port)
+        self.in_containers, self.has_sentinels, self.open_ports, self.primary = True, False, set(), ""
 
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
+        if any(self.given):
+            raise WrongSetting("password and port are settings for containers only")
         common = f"bind {node.listen}\nrequirepass {self.secret}\nport"
         server = f"{common} {node.port}\ndir {node.data}\nappendonly yes\nappendfsync {self.fsync}\n"
         server += f"masterauth {self.secret}\nrepl-diskless-sync-delay 0\nreplica-announce-ip {node.host}\n"
         server += f"replicaof {nodes[0].host} {nodes[0].port}\n" if node != nodes[0] else ""
-        sentinel = f"{common} {node.port_for(26379)}\nsentinel announce-ip {node.host}\n"
+        sentinel = f"{common} {node.port_for(SENTINEL)}\nsentinel announce-ip {node.host}\n"
         return {"server.conf": server, "sentinel.conf": sentinel}
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
@@ -88,24 +137,80 @@ class Redis(Database):
     def form_cluster(self, nodes: Sequence[Node]) -> None:
         """Sentinels look for replicas when they begin, then every 10 s. So they begin when all follow."""
         options = f"down-after-milliseconds 2000 failover-timeout 5000 auth-pass {self.secret}"
-        for sentinel in [self.connect(node, 26379) for node in nodes]:
+        for sentinel in [self.connect(node, SENTINEL) for node in nodes]:
             sentinel.sentinel_monitor(self.master, nodes[0].host, nodes[0].port, len(nodes) // 2 + 1)
             sentinel.execute_command("SENTINEL", "SET", self.master, *options.split())
 
     def once(self, nodes: Sequence[Node]) -> None:
         """Waits until the sentinels know each other and all replicas, as they cannot replace a primary
         before."""
-        for sentinel in [self.connect(node, 26379) for node in nodes]:
+        is_asked = self.in_containers and self.fsync != "everysec"
+        if is_asked and self.connect(nodes[0]).config_get("appendfsync") != {"appendfsync": self.fsync}:
+            raise WrongSetting(f"--set does not change containers: give them --appendfsync {self.fsync}")
+        self.has_sentinels = self.has_sentinels or self.find_sentinels(nodes)
+        if not self.has_sentinels:
+            self.find_primary(nodes)
+            return
+        for sentinel in [self.connect(node, SENTINEL) for node in nodes]:
             for ask in (sentinel.sentinel_sentinels, sentinel.sentinel_slaves):
                 while len(ask(self.master)) < len(nodes) - 1:
                     time.sleep(0.1)
 
+    def find_sentinels(self, nodes: Sequence[Node]) -> bool:
+        deadline = time.monotonic() + SENTINEL_START_S * (len(nodes) > 1)
+        while True:
+            with suppress(redis.ConnectionError, redis.TimeoutError, ValueError):  # or it is not published
+                names = [*self.log_in(nodes[0], SENTINEL).sentinel_masters()]
+                if self.master not in names and (self.master != "main" or len(names) != 1):
+                    raise WrongSetting(
+                        f"Sentinel knows the primaries {names}: choose one with --set master=NAME"
+                    )
+                self.master = self.master if self.master in names else names[0]
+                return True
+            if time.monotonic() >= deadline:
+                return False
+            time.sleep(0.2)
+
+    def find_primary(self, nodes: Sequence[Node]) -> None:
+        found = {node.name: self.connect(node).info() for node in nodes}
+        if any(info.get("cluster_enabled") for info in found.values()):
+            raise WrongSetting(
+                "this client does not know Redis Cluster: write your own, as in docs/systems.md"
+            )
+        primaries = [name for name, info in found.items() if info["role"] == "master"]
+        if len(primaries) != 1:
+            raise WrongSetting(
+                f"no Sentinel answers at port {SENTINEL}, and {len(primaries)} of the nodes are primaries: "
+                "name one primary and its replicas in --clients"
+            )
+        self.primary = primaries[0]
+
+    def log_in(self, node: Node, port: int) -> Any:
+        """Finds out whether a server in a container wants the password, because it refuses a needless one."""
+        with suppress(redis.AuthenticationError):
+            redis.Redis(node.host, self.port_of(node, port), **OPTIONS).ping()
+            self.open_ports.add(port)
+        try:
+            (server := self.connect(node, port)).ping()
+        except redis.AuthenticationError as error:
+            raise WrongSetting(f"{error} Put the password into STORMCELLAR_SECRET") from None
+        return server
+
     def healthy(self, node: Node) -> bool:
-        replication = self.connect(node).info("replication")
-        return bool(self.connect(node, 26379).ping() and "down" not in replication.values())
+        replication = (self.log_in if self.in_containers else self.connect)(node, 6379).info("replication")
+        is_watched = not self.has_sentinels or self.connect(node, SENTINEL).ping()
+        return bool(is_watched and "down" not in replication.values())
 
     def primaries(self, nodes: Sequence[Node]) -> Iterable[str]:
+        if self.primary:
+            return [self.primary]
         return [node.name for node in nodes if self.connect(node).info("replication")["connected_slaves"]]
 
     def connect(self, node: Node, port: int = 6379) -> Any:
-        return redis.Redis(node.host, node.port_for(port), password=self.secret, **OPTIONS)
+        return redis.Redis(node.host, self.port_of(node, port), password=self.password_at(port), **OPTIONS)
+
+    def port_of(self, node: Node, port: int) -> int:
+        return node.port if port == 6379 else node.port_for(port)
+
+    def password_at(self, port: int) -> str:
+        return "" if port in self.open_ports else self.secret
