@@ -72,6 +72,19 @@ jobs:
         with:
           name: runs-${{ matrix.versions }}
           path: runs/
+  # The tests of containers on the runner's own Docker, without root and with the privileged helper.
+  containers:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+        with:
+          python-version: "3.13"
+      - run: sudo .ci/containers --only-install installed
+      - run: .ci/containers installed
   # Every test but those of containers: real processes, network namespaces, SSH, the browser and real databases.
   all:
     runs-on: ubuntu-24.04

@@ -282,7 +282,7 @@ class _Run:
                     tick=tick,
                 )
                 beside.cancel_scope.cancel()
-            if isinstance(cluster, Settling) and not should_stop():
+            if isinstance(cluster, Settling) and not cluster.unexpected_deaths():
                 await cluster.settle()
         finally:
             self._conclude(cluster)

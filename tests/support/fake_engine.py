@@ -1,6 +1,6 @@
 """A container engine without containers: a program `podman` that keeps its state in a file beside it.
 
-state.json    {"containers": {ID: as `podman inspect` prints it}, "volumes": [names]}
+state.json    {"containers": {ID: as `podman inspect` prints it}, "services": as in a Compose file, ...}
 commands      the words of each call, a JSON list in each line
 """
 
@@ -26,9 +26,10 @@ class FakeEngine:
         self._directory = directory
         self.write({found["Id"]: found for found in containers})
 
-    def write(self, containers: dict[str, Any], volumes: list[str] | None = None) -> None:
-        state = {"containers": containers, "volumes": volumes or []}
-        fake_podman.replace(str(self._directory), state)
+    def write(self, containers: dict[str, Any], **others: Any) -> None:
+        services = {"a": {}, "b": {}}
+        usual = {"volumes": [], "images": ["helper"], "services": services, "refuses_privileges": False}
+        fake_podman.replace(str(self._directory), {"containers": containers, **usual, **others})
 
     @property
     def containers(self) -> dict[str, Any]:

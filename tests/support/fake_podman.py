@@ -11,6 +11,8 @@ if TYPE_CHECKING:
     from typing import Any
 
 STATUS = {"kill": "exited", "stop": "exited", "start": "running", "pause": "paused", "unpause": "running"}
+LISTENING = "0: 00000000:0050 00000000:0000 0A"
+"""The output of every command in a container's network: a row of /proc/net/tcp."""
 
 
 def container(id: str, status: str = "running", **labels: str) -> dict[str, Any]:
@@ -28,7 +30,7 @@ def container(id: str, status: str = "running", **labels: str) -> dict[str, Any]
         "HostConfig": {"RestartPolicy": {"Name": "no"}},
         "Mounts": [],
         "NetworkSettings": {
-            "Networks": {"net": {"IPAddress": "10.9.0.2", "IPPrefixLen": 24, "Gateway": "10.9.0.1"}},
+            "Networks": {"net": {"IPAddress": "127.0.0.1", "IPPrefixLen": 8, "Gateway": "127.0.0.1"}},
             "Ports": {},
         },
     }
@@ -65,12 +67,19 @@ def answer(state: dict[str, Any], words: list[str]) -> int:
         case ["rm", *_]:
             for id in ids:
                 del known[id]
+        case ["run", *_] if "--privileged" in words and state["refuses_privileges"]:
+            print("operation not permitted", file=sys.stderr)
+            return 125
         case ["run", *_]:
             labels = [words[at + 1].partition("=") for at, word in enumerate(words) if word == "--label"]
             known["helper"] = container("helper", **{name: value for name, _, value in labels})
             print("helper")
         case ["exec", *_]:
-            print("END 0\n" * sys.stdin.read().count('echo "END'), end="")
+            print(f"{LISTENING}\nEND 0\n" * sys.stdin.read().count('echo "END'), end="")
+        case ["compose", *_, "config"]:
+            print(json.dumps({"services": state["services"]}))
+        case ["images", *_]:
+            print("\n".join(state["images"]))
         case ["logs", *_]:
             print("last words")
         case [word, *_] if word in STATUS:

@@ -3,6 +3,7 @@ equals."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from pathlib import Path
@@ -13,6 +14,7 @@ SERVICE: Final = "com.docker.compose.service"
 NUMBER: Final = "com.docker.compose.container-number"
 FILES: Final = "com.docker.compose.project.config_files"
 DIRECTORY: Final = "com.docker.compose.project.working_dir"
+ONE_OFF: Final = "com.docker.compose.oneoff"
 """The labels that docker compose and podman-compose give to containers."""
 
 
@@ -26,9 +28,10 @@ class Attachment(NamedTuple):
 
 class Container(NamedTuple):
     """`pid`: its first process in the engine's kernel; 0 if it does not run. `started`: the time of its last
-    start. `ports`: the port of the engine's machine by each published port. `restarts`: whether the engine
-    starts it again after an end by itself. `volumes`: their names by path; directories of the machine have
-    none."""
+    start. `ports`: the port of the engine's machine by each published port, and `bound`: the address at which
+    that port listens, or "" for all addresses. `restarts`: whether the engine restarts it when it exits.
+    `volumes`: their names by path; directories of the machine have none. `network_mode`: such as `host` or
+    `container:ID`. `is_transient`: the engine removes it when it exits. `image`: the id of its image."""
 
     id: str
     labels: Mapping[str, str]
@@ -40,6 +43,24 @@ class Container(NamedTuple):
     ports: tuple[tuple[int, int], ...]
     restarts: bool
     volumes: Mapping[str, str]
+    bound: Mapping[int, str] = {}
+    name: str = ""
+    network_mode: str = ""
+    is_transient: bool = False
+    image: str = ""
+    environment: Mapping[str, str] = {}
+    command: tuple[str, ...] = ()
+
+    @property
+    def network_owner(self) -> str:
+        """The id of the container whose network namespace it uses, usually its own."""
+        kind, _, other = self.network_mode.partition(":")
+        return other if kind == "container" else self.id
+
+    @property
+    def is_one_off(self) -> bool:
+        """Whether `compose run` made it. podman-compose shows that only in the name."""
+        return self.labels.get(ONE_OFF) == "True" or bool(re.search(r"[_-]tmp\d+$", self.name))
 
     @property
     def project(self) -> str:
@@ -69,17 +90,26 @@ def parse(found: Mapping[str, Any]) -> Container:
     state, network = found["State"], found["NetworkSettings"]
     networks = (network.get("Networks") or {}).values()
     mounts = [mount for mount in found["Mounts"] if mount["Type"] == "volume"]
+    config, host = found["Config"], found["HostConfig"]
+    published = _published(network.get("Ports") or {})
     return Container(
         id=found["Id"],
-        labels=found["Config"].get("Labels") or {},
+        labels=config.get("Labels") or {},
         status=state["Status"],
         exit_status=state["ExitCode"],
-        pid=state["Pid"],
+        pid=0 if state["Status"] == "restarting" else state["Pid"],
         started=state["StartedAt"],
         attachments=tuple([attachment for each in networks for attachment in _attachments(each)]),
-        ports=_published(network.get("Ports") or {}),
-        restarts=found["HostConfig"]["RestartPolicy"]["Name"] not in ("", "no"),
+        ports=tuple([(port, int(binding["HostPort"])) for port, binding in published.items()]),
+        restarts=host["RestartPolicy"]["Name"] not in ("", "no"),
         volumes={mount["Destination"]: mount["Name"] for mount in mounts},
+        bound={port: _address(binding) for port, binding in published.items()},
+        name=found.get("Name", "").removeprefix("/"),
+        network_mode=host.get("NetworkMode", ""),
+        is_transient=host.get("AutoRemove", False),
+        image=found.get("Image", ""),
+        environment=dict([pair.partition("=")[::2] for pair in config.get("Env") or ()]),
+        command=tuple(config.get("Cmd") or ()),
     )
 
 
@@ -97,10 +127,15 @@ def _attachments(network: Mapping[str, Any]) -> list[Attachment]:
     ]
 
 
-def _published(ports: Mapping[str, Any]) -> tuple[tuple[int, int], ...]:
-    """From `{"6379/tcp": [{"HostIp": "", "HostPort": "16379"}]}`."""
-    return tuple(
-        (int(port.removesuffix("/tcp")), int(bindings[0]["HostPort"]))
+def _published(ports: Mapping[str, Any]) -> dict[int, Mapping[str, str]]:
+    """One binding of each port, for IPv4 if possible: `{"6379/tcp": [{"HostIp": "", "HostPort":
+    "16379"}]}`."""
+    return {
+        int(port.removesuffix("/tcp")): min(bindings, key=lambda binding: ":" in binding["HostIp"])
         for port, bindings in ports.items()
         if bindings and port.endswith("/tcp")
-    )
+    }
+
+
+def _address(binding: Mapping[str, str]) -> str:
+    return "" if binding["HostIp"] in ("0.0.0.0", "::") else binding["HostIp"]

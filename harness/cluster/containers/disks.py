@@ -1,16 +1,18 @@
-"""Full disks: the volumes of nodes are small file systems in memory, which the helper fills.
+"""Full disks: the volumes of nodes are small file systems in memory, which a helper fills.
 
-An overriding Compose file makes them so, and the helper keeps them mounted while their containers are down. A
+The private copy declares them so, and a helper keeps them mounted while their containers are down. A
 volume is filled only if it is seen to be small and in memory, as others share the machine's disk.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Any, Final
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
 
-from stormcellar.harness.cluster.base import ClusterError, Evidence, check_nodes, listed
-from stormcellar.harness.cluster.containers.container import Container
+from stormcellar.harness.cluster.base import ClusterError, Evidence, check_nodes
+from stormcellar.harness.cluster.containers.engine import Engine
+from stormcellar.harness.cluster.containers.helper import Helper
+from stormcellar.harness.cluster.containers.model import Model, mounts
 from stormcellar.harness.cluster.containers.nodes import ContainerNodes
 
 SIZE_MB: Final = 256
@@ -26,44 +28,58 @@ stat -f -c '%a free' .
 EMPTY: Final = 'rm -f "/volumes/$1/stormcellar.full"'
 
 
-class DiskFaults(ContainerNodes):
-    """Implements `Disk`, but for slow disks."""
-
-    _full: tuple[str, ...] = ()
-
-    def override_volumes(self, run: str, containers: Iterable[Container]) -> dict[str, Any]:
-        """The volumes of these containers, as a Compose file defines them. Raises `ClusterError`."""
-        names = {name for container in containers for name in container.volumes.values()}
-        keys = [name.removeprefix(f"{run}_") for name in sorted(names) if name.startswith(f"{run}_")]
-        if not keys:
-            raise ClusterError("the fault disk needs nodes whose data are in volumes that have names")
-        size = f"nr_blocks={SIZE_MB << 8}"  # podman has another use for `size`
+def make_volumes_small(model: Model, services: Iterable[str]) -> None:
+    """Turns the named volumes of these services into file systems in memory. Raises `ClusterError`."""
+    sources = {
+        mount.source for name in services for mount in mounts(model["services"][name]) if mount.is_writable
+    }
+    keys = [key for key, volume in model["volumes"].items() if key in sources and not volume.get("external")]
+    if not keys:
+        raise ClusterError("the fault disk needs nodes whose data are in volumes that have names")
+    size = f"nr_blocks={SIZE_MB << 8}"  # podman has another use for `size`
+    for key in keys:
         options = {"type": "tmpfs", "device": "tmpfs", "o": size}
-        return {key: {"driver": "local", "driver_opts": options} for key in keys}
+        model["volumes"][key] |= {"driver": "local", "driver_opts": options}
+
+
+class DiskFaults:
+    """Fills and empties the volumes of nodes. All methods raise `ClusterError`."""
+
+    def __init__(self, helper: Helper, volumes: Mapping[str, Sequence[str]]) -> None:
+        self._helper = helper
+        self._volumes = volumes
+        self._full: tuple[str, ...] = ()
+
+    @classmethod
+    async def start(cls, engine: Engine, run: str, nodes: ContainerNodes) -> DiskFaults:
+        """Must be called before the containers start. Volumes that the run has not made are left alone."""
+        volumes = {
+            name: sorted(
+                {v for one in nodes.members(name) for v in one.volumes.values() if v.startswith(run)}
+            )
+            for name in nodes.names
+        }
+        mounted = sorted({volume for own in volumes.values() for volume in own})
+        options = [word for volume in mounted for word in ("--volume", f"{volume}:/volumes/{volume}")]
+        return cls(await Helper.start(engine, run, *options), volumes)
 
     async def fill(self, nodes: tuple[str, ...]) -> Evidence:
-        check_nodes(nodes, self.nodes)
+        check_nodes(nodes, list(self._volumes))
         self._full = nodes
-        self._deaths.strike(nodes)  # which may end now
         found = {name: await self._on_volumes(name, FILL) for name in nodes}
-        detail = ", ".join([f"{name}: {' '.join(answers)}" for name, answers in found.items()])
+        detail = ", ".join([f"{name}: {' '.join(answers) or 'no volume'}" for name, answers in found.items()])
         return Evidence(all(set(answers) == {"0 free"} for answers in found.values()), detail)
 
-    async def slow(self, nodes: tuple[str, ...]) -> Evidence:
-        raise ClusterError(NO_SLOW_DISKS)
-
-    async def mend_disks(self) -> Evidence:
-        """Also starts the nodes that ended meanwhile."""
+    async def empty(self) -> tuple[str, ...]:
+        """Returns the nodes whose volumes were full."""
         nodes, self._full = self._full, ()
         for name in nodes:
             await self._on_volumes(name, EMPTY)
-        ended = tuple(self._in_state(nodes, "down"))
-        started = (await self.start(ended)).detail if ended else "all went on"
-        return Evidence(bool(nodes), f"have space again: {listed(nodes)}; {started}")
+        return nodes
 
     async def _on_volumes(self, name: str, script: str) -> list[str]:
         """Runs a script for each volume of a node, whose name is its argument."""
-        volumes = sorted(
-            {volume for container in self.members(name) for volume in container.volumes.values()}
-        )
-        return [(await self._helper.run("sh", "-c", script, "sh", volume)).strip() for volume in volumes]
+        return [
+            (await self._helper.run("sh", "-c", script, "sh", volume)).strip()
+            for volume in self._volumes[name]
+        ]

@@ -9,109 +9,224 @@ from __future__ import annotations
 import json
 import os
 import shlex
+import signal
 import subprocess
-from collections.abc import Iterable, Sequence
+import tempfile
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import IO, Final, Literal
+from urllib.parse import urlsplit
 
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness import moved
+from stormcellar.harness.cluster.base import ClusterError, TooSlow
 from stormcellar.harness.cluster.containers.container import Container, parse
 
 ENGINE: Final = "STORMCELLAR_ENGINE"
-COMPOSE: Final = "STORMCELLAR_COMPOSE"
-"""Environment variables with the programs to use, such as `podman` and `podman-compose`."""
+"""The environment variable with the program to use, such as `podman`."""
 PROGRAMS: Final = ("docker", "podman")
 LIMIT_S: Final = 60.0
+END_S: Final = 10.0
+"""The time that an interrupted command gets to clean up before it is killed."""
 LINES: Final = 3
-"""Of the output of a failed command."""
+"""The number of lines that an error quotes from the output of a failed command."""
 SHOWN: Final = 200
-"""Characters of its words."""
+"""The number of characters that it quotes from the command itself."""
+
+Event = Literal["short", "long", "ended"]
+"""A short or a long command has started, or a command has exited."""
 
 
-class Engine(NamedTuple):
-    """`compose`: the words of the program that reads Compose files; none if it is not installed. All methods
-    raise `ClusterError`."""
+class Engine:
+    """All methods raise `ClusterError`.
 
-    program: str
-    compose: tuple[str, ...] = ()
+    The engine carries out a request even if its client dies, so a cancelled `docker run` could create a
+    container after the clean-up. Short commands therefore always run to their end. Long ones, such as builds,
+    are interrupted and then awaited. `on_command` is told the process group of each, so that the guard can do
+    the same if the harness is killed."""
+
+    def __init__(self, program: str) -> None:
+        self.program = program
+        self.on_command: Callable[[Event, int], None] = lambda event, group: None
 
     async def run(self, *words: str, stdin: str | bytes = "", limit_s: float = LIMIT_S) -> str:
-        return await run([self.program, *words], stdin, limit_s)
+        return await self.call([self.program, *words], stdin=stdin, limit_s=limit_s)
+
+    async def attempt(self, *words: str) -> None:
+        """Runs a command that may well fail, such as the removal of an image that something else needs."""
+        with suppress(ClusterError):
+            await self.run(*words)
 
     async def inspect(self, ids: Iterable[str]) -> list[Container]:
-        """Those that exist."""
+        """Those of the containers that exist."""
         words = [self.program, "inspect", "--type", "container", *ids]
         if len(words) == 4:
             return []
-        done = await _completed(words, "", LIMIT_S, None)
+        done = await self.completed(words)
         if done.returncode and b"no such" not in done.stderr.lower():
             raise _failure(words, done)
         return [parse(found) for found in json.loads(done.stdout)]
 
     async def containers(self, label: str) -> list[Container]:
-        """All with a label, NAME or NAME=VALUE, also those that do not run."""
+        """All containers with a label, NAME or NAME=VALUE, including those that do not run."""
         ids = await self.run("ps", "--all", "--quiet", "--no-trunc", "--filter", f"label={label}")
         return await self.inspect(ids.split())
 
+    async def running(self) -> list[Container]:
+        return await self.inspect((await self.run("ps", "--quiet", "--no-trunc")).split())
+
     async def logs(self, id: str, *options: str) -> str:
         """Both outputs of a container."""
-        done = await _completed([self.program, "logs", *options, id], "", LIMIT_S, None)
+        done = await self.completed([self.program, "logs", *options, id])
         return (done.stdout + done.stderr).decode(errors="replace")
 
+    async def remote_host(self) -> str:
+        """The name of the engine's machine, or "" if it is this one or a virtual machine that publishes
+        ports on this one."""
+        if "podman" in Path(self.program).name:
+            url = os.environ.get("CONTAINER_HOST", "")
+            if not url and (name := os.environ.get("CONTAINER_CONNECTION")):
+                known = await self.run("system", "connection", "list", "--format", "{{.Name}} {{.URI}}")
+                url = next(
+                    (line.split()[1] for line in known.splitlines() if line.startswith(f"{name} ")), ""
+                )
+        elif not (url := os.environ.get("DOCKER_HOST", "")):
+            with suppress(ClusterError):  # Podman under the name of Docker has no contexts
+                url = await self.run("context", "inspect", "--format", "{{.Endpoints.docker.Host}}")
+        return remote_host(url.strip())
 
-async def find_engine(needs_compose: bool = True) -> Engine:
+    async def call(
+        self,
+        words: Sequence[str],
+        *,
+        stdin: str | bytes = "",
+        limit_s: float = LIMIT_S,
+        cwd: Path | None = None,
+        environment: Mapping[str, str] = {},
+        log: Path | None = None,
+    ) -> str:
+        """The output of any program that talks to the engine. A command with a `log` is a long one, and both
+        of its outputs are appended there."""
+        done = await self.completed(words, stdin, limit_s, cwd, environment, log)
+        if done.returncode:
+            raise _failure(words, done)
+        return done.stdout.decode(errors="replace")
+
+    async def completed(
+        self,
+        words: Sequence[str],
+        stdin: str | bytes = "",
+        limit_s: float = LIMIT_S,
+        cwd: Path | None = None,
+        environment: Mapping[str, str] = {},
+        log: Path | None = None,
+    ) -> subprocess.CompletedProcess[bytes]:
+        """The same, whatever the exit status."""
+        await trio.lowlevel.checkpoint()
+        # Files and not pipes, because a command must not die of SIGPIPE halfway when the harness is killed.
+        with _file(stdin) as given, _file() as out, log.open("a+b") if log else _file() as errors:
+            begin = errors.tell()
+            with trio.move_on_after(limit_s, shield=log is None) as limit:
+                try:
+                    process = await trio.lowlevel.open_process(
+                        words,
+                        stdin=given,
+                        stdout=errors if log else out,
+                        stderr=errors,
+                        cwd=cwd,
+                        env={**os.environ, **environment},
+                        start_new_session=True,  # ctrl-C is for the harness, which decides what to interrupt
+                    )
+                except OSError as error:
+                    raise ClusterError(f"{words[0]}: {error.strerror}") from None
+                await self._wait(process, "long" if log else "short")
+            if limit.cancelled_caught:
+                raise TooSlow(f"{shlex.join(words)[:SHOWN]}: still running after {limit_s:g} s")
+            out.seek(0)
+            errors.seek(begin)
+            return subprocess.CompletedProcess(words, process.returncode or 0, out.read(), errors.read())
+
+    async def _wait(self, process: trio.Process, kind: Event) -> None:
+        self.on_command(kind, process.pid)
+        try:
+            await process.wait()
+        finally:
+            if process.returncode is None:
+                with trio.CancelScope(shield=True):
+                    await end_group(process.pid, process.poll)
+            self.on_command("ended", process.pid)
+
+
+async def end_group(group: int, reap: Callable[[], object] = lambda: None, is_long: bool = True) -> None:
+    """Waits until a command and its children have exited. A long command is interrupted first."""
+    if is_long:
+        await _fail_builds(group)
+    with suppress(ProcessLookupError, PermissionError):
+        os.killpg(group, signal.SIGTERM if is_long else 0)
+        with trio.move_on_after(END_S):
+            while True:
+                await trio.sleep(0.05)
+                reap()
+                os.killpg(group, 0)
+        os.killpg(group, signal.SIGKILL)
+
+
+async def _fail_builds(group: int) -> None:
+    """Makes the builds of Podman in a process group fail, by stopping their `RUN` steps. Podman removes its
+    working containers after a failed build but not after a signal, and nothing says whose they are."""
+    with trio.move_on_after(END_S):
+        while any(words[0].endswith(b"podman") and b"build" in words for words in _members(group).values()):
+            for pid, words in _members(group).items():
+                if words[0] == b"buildah-oci-runtime":
+                    with suppress(OSError):
+                        os.kill(pid, signal.SIGTERM)
+            await trio.sleep(0.2)
+
+
+def _members(group: int) -> dict[int, list[bytes]]:
+    """The command lines in a process group, by process id. They are known only on Linux."""
+    found = {}
+    for folder in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if os.getpgid(int(folder.name)) == group:
+                found[int(folder.name)] = (folder / "cmdline").read_bytes().split(b"\0")
+    return found
+
+
+def remote_host(url: str) -> str:
+    """The host in an engine's address such as `ssh://me@builder`, or "" for this machine."""
+    if not url or url.startswith(("unix:", "npipe:", "fd:")):
+        return ""
+    host = urlsplit(url if "://" in url else f"tcp://{url}").hostname or ""
+    return "" if host in ("localhost", "::1") or host.startswith("127.") else host
+
+
+async def find_engine() -> Engine:
     """The first program that reaches an engine. Raises `ClusterError`."""
     errors = []
     for program in (chosen,) if (chosen := os.environ.get(ENGINE)) else PROGRAMS:
         try:
-            await run([program, "ps", "--quiet"])
+            await Engine(program).run("ps", "--quiet")
         except ClusterError as error:
             errors.append(str(error))
-            continue
-        return Engine(program, await _find_compose(program) if needs_compose else ())
+        else:
+            return Engine(program)
     raise ClusterError(f"no container engine can be used: {'; '.join(errors)}")
 
 
-async def _find_compose(program: str) -> tuple[str, ...]:
-    if chosen := os.environ.get(COMPOSE):
-        return tuple(shlex.split(chosen))
-    candidates = ((program, "compose"), (f"{program}-compose",), ("docker-compose",))
-    for words in candidates:
-        try:
-            await run([*words, "version"])
-        except ClusterError:
-            continue
-        return words
-    tried = ", ".join([" ".join(words) for words in candidates])
-    raise ClusterError(f"no program for Compose files is installed, of {tried}; {COMPOSE} can name another")
-
-
-async def run(
-    words: Sequence[str], stdin: str | bytes = "", limit_s: float = LIMIT_S, cwd: Path | None = None
-) -> str:
-    """The output of a command. Raises `ClusterError`."""
-    done = await _completed(words, stdin, limit_s, cwd)
-    if done.returncode:
-        raise _failure(words, done)
-    return done.stdout.decode(errors="replace")
-
-
-async def _completed(
-    words: Sequence[str], stdin: str | bytes, limit_s: float, cwd: Path | None
-) -> subprocess.CompletedProcess[bytes]:
-    given = stdin.encode() if isinstance(stdin, str) else stdin
-    with trio.move_on_after(limit_s):
-        try:
-            return await trio.run_process(
-                words, stdin=given, capture_stdout=True, capture_stderr=True, check=False, cwd=cwd
-            )
-        except OSError as error:
-            raise ClusterError(f"{words[0]}: {error.strerror}") from None
-    raise ClusterError(f"{shlex.join(words)[:SHOWN]}: still running after {limit_s:g} s")
+def _file(content: str | bytes = b"") -> IO[bytes]:
+    file = tempfile.TemporaryFile()  # noqa: SIM115 -- the caller closes it
+    file.write(content.encode() if isinstance(content, str) else content)
+    file.seek(0)
+    return file
 
 
 def _failure(words: Sequence[str], done: subprocess.CompletedProcess[bytes]) -> ClusterError:
-    lines = done.stderr.decode(errors="replace").strip().splitlines()[-LINES:]
-    return ClusterError(f"{shlex.join(words)[:SHOWN]}: exit status {done.returncode}: {' / '.join(lines)}")
+    lines = [line.strip() for line in done.stderr.decode(errors="replace").splitlines() if line.strip()]
+    said = " / ".join(lines[-LINES:])
+    return ClusterError(f"{shlex.join(words)[:SHOWN]}: exit status {done.returncode}: {said}")
+
+
+__getattr__ = moved.names(COMPOSE="cluster.containers.compose")

@@ -6,8 +6,9 @@ they leave, as on hosts."""
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
-from types import MappingProxyType
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field, replace
+from ipaddress import ip_address
 from typing import Final
 
 import trio
@@ -26,36 +27,60 @@ from stormcellar.harness.cluster.base import (
     listed,
 )
 from stormcellar.harness.cluster.containers.container import Container
-from stormcellar.harness.cluster.containers.helper import Command
+from stormcellar.harness.cluster.containers.engine import Engine
+from stormcellar.harness.cluster.containers.helper import Command, Helper
 from stormcellar.harness.cluster.containers.nodes import POLL_S, ContainerNodes
 from stormcellar.harness.cluster.containers.rules import SHOW, Rules, dropped
 from stormcellar.harness.fault import HostNeed
 
 PROBE_S: Final = 3.0
 """For the first packet that a fault drops or delays."""
+NEEDS: Final = frozenset({HostNeed.IPTABLES, HostNeed.HTB, HostNeed.NETEM})
+"""Every fault of the network has one of these needs."""
 
 
-class NetworkFaults(ContainerNodes):
-    """Implements `Partition`, `ClientPartition` and `Packets`."""
+@dataclass(frozen=True, slots=True)
+class _InForce:
+    grudge: Grudge = field(default_factory=dict)
+    without_clients: tuple[str, ...] = ()
+    shaped: tuple[str, ...] = ()
+    conditions: PacketConditions = field(default_factory=PacketConditions)
 
-    _grudge: Grudge = MappingProxyType({})
-    _without_clients: tuple[str, ...] = ()
-    _shaped: tuple[str, ...] = ()
-    _conditions: PacketConditions = PacketConditions()
-    _is_changed = False
-    """Whether containers have rules or queues of ours."""
-    _earlier: Mapping[str, int] = MappingProxyType({})
-    """The packets that earlier rules and queues of the present faults met."""
-    _queues: Sequence[tuple[str, str]] = ()
-    """The containers with a queue, and its device."""
 
-    async def check_queues(self, needs: Collection[HostNeed]) -> None:
-        """Raises `ClusterError` if the engine's kernel lacks queues that faults need."""
+class NetworkFaults:
+    """Implements `Partition`, `ClientPartition` and `Packets`. `sources` returns the addresses from which a
+    node sees its clients come."""
+
+    def __init__(
+        self, engine: Engine, helper: Helper, nodes: ContainerNodes, sources: Callable[[str], Sequence[str]]
+    ) -> None:
+        self._engine = engine
+        self._helper = helper
+        self._nodes = nodes
+        self._sources = sources
+        self._now = _InForce()
+        self._is_changed = False
+        """Whether containers have rules or queues of ours."""
+        self._earlier = Counter[str]()
+        """The packets that earlier rules and queues of the present faults met."""
+        self._readings: dict[tuple[str, str, str], Counter[str]] = {}
+        """The last counts of the present rules and queues, by container, its start and the command."""
+        self._queues: Sequence[tuple[str, str]] = ()
+        """The containers with a queue, and its device."""
+
+    async def check(self, needs: Collection[HostNeed]) -> None:
+        """Raises `ClusterError` if the networks of the containers cannot be entered, or if the engine's
+        kernel lacks queues that faults need."""
+        running = self._running()
+        if running and not any(await self._helper.enter([Command(one, "ip link") for _, one in running])):
+            raise ClusterError(
+                "the processes of the containers cannot be found, so their networks cannot be entered. "
+                "STORMCELLAR_ENTER=root works only on the engine's own machine, outside of containers"
+            )
         for need, kind in ((HostNeed.HTB, "htb"), (HostNeed.NETEM, "netem")):
-            if need in needs:
+            if need in needs and running:
                 changes = [
-                    Command(self._running()[0][1], f"tc qdisc {do} dev lo root {kind}")
-                    for do in ("add", "del")
+                    Command(running[0][1], f"tc qdisc {do} dev lo root {kind}") for do in ("add", "del")
                 ]
                 try:
                     await self._helper.enter(changes)
@@ -66,35 +91,38 @@ class NetworkFaults(ContainerNodes):
                     ) from None
 
     async def cut(self, grudge: Grudge) -> Evidence:
-        check_nodes([name for target, unheard in grudge.items() for name in (target, *unheard)], self.nodes)
-        self._grudge = grudge
+        check_nodes(
+            [name for target, unheard in grudge.items() for name in (target, *unheard)], self._nodes.names
+        )
+        self._now = replace(self._now, grudge=grudge)
         return await self._strike("unheard", f"{sum(map(len, grudge.values()))} directions cut")
 
     async def heal(self) -> Evidence:
-        return await self._relent("unheard", SILENT_NODES, _grudge={})
+        return await self._relent("unheard", SILENT_NODES, replace(self._now, grudge={}))
 
     async def cut_clients(self, nodes: tuple[str, ...]) -> Evidence:
-        check_nodes(nodes, self.nodes)
-        self._without_clients = nodes
+        check_nodes(nodes, self._nodes.names)
+        self._now = replace(self._now, without_clients=nodes)
         return await self._strike("clients", f"cut off from clients: {listed(nodes)}")
 
     async def heal_clients(self) -> Evidence:
-        return await self._relent("clients", SILENT_CLIENTS, _without_clients=())
+        return await self._relent("clients", SILENT_CLIENTS, replace(self._now, without_clients=()))
 
     async def shape(self, nodes: tuple[str, ...], behaviour: PacketConditions) -> Evidence:
-        check_nodes(nodes, self.nodes)
+        check_nodes(nodes, self._nodes.names)
         await self.unshape()
-        self._shaped, self._conditions = nodes, behaviour
+        self._now = replace(self._now, shaped=nodes, conditions=behaviour)
         return await self._strike("shaped", f"worse links of {listed(nodes)}")
 
     async def unshape(self) -> Evidence:
-        return await self._relent("shaped", SILENT_NODES, _shaped=(), _conditions=PacketConditions())
+        healed = replace(self._now, shaped=(), conditions=PacketConditions())
+        return await self._relent("shaped", SILENT_NODES, healed)
 
     async def _strike(self, kind: str, detail: str) -> Evidence:
         """Puts a fault in force, and waits for a packet that it meets."""
-        async with self._changing:
+        async with self._nodes.changing:
             await self.readdress()
-        self._earlier = {**self._earlier, kind: 0}
+        self._earlier[kind] = 0
         count = 0
         with trio.move_on_after(PROBE_S):
             while not count:
@@ -102,74 +130,88 @@ class NetworkFaults(ContainerNodes):
                 count = await self._met(kind)
         return Evidence(count > 0, f"{detail}; it met {count} packets so far")
 
-    async def _relent(self, kind: str, remedy: str, **healed: object) -> Evidence:
-        """Ends a fault: the attributes get their values without it."""
-        if all(getattr(self, name) == value for name, value in healed.items()):
+    async def _relent(self, kind: str, remedy: str, healed: _InForce) -> Evidence:
+        """Ends a fault. `healed` is what remains in force without it."""
+        if healed == self._now:
             return Evidence(False, "nothing was in force")
         count = await self._met(kind)
-        for name, value in healed.items():
-            setattr(self, name, value)
-        async with self._changing:
+        self._now = healed
+        async with self._nodes.changing:
             await self.readdress()
         return Evidence(count > 0, f"it met {count} packets", remedy="" if count else remedy)
 
     async def _met(self, kind: str) -> int:
         """The number of packets that a fault has dropped or delayed: `unheard`, `clients` or `shaped`."""
-        return self._earlier.get(kind, 0) + (await self._counts())[kind]
+        return self._earlier[kind] + (await self._counts())[kind]
 
     async def _counts(self) -> Counter[str]:
-        """Those of the present rules and queues."""
+        """Those of the present rules and queues. A container that has exited keeps its last reading, because
+        its counters have gone with its namespace."""
         rules = [Command(container, "nft -f -", SHOW) for _, container in self._running()]
         queues = [
-            Command(self._containers[id], f"tc -s class show dev {device}")
+            Command(self._nodes.containers[id], f"tc -s class show dev {device}")
             for id, device in self._queues
-            if self._containers[id].pid
+            if self._nodes.containers[id].pid
         ]
-        shown = await self._helper.enter([*rules, *queues])
-        counts = sum(map(dropped, shown[: len(rules)]), Counter[str]())
-        counts["shaped"] += sum(netem.passed(classes)["left"] for classes in shown[len(rules) :])
-        return counts
+        for command, shown in zip(
+            [*rules, *queues], await self._helper.enter([*rules, *queues]), strict=True
+        ):
+            if shown:
+                counts = dropped(shown) if command in rules else Counter(shaped=netem.passed(shown)["left"])
+                self._readings[command.container.id, command.container.started, command.words] = counts
+        return sum(self._readings.values(), Counter[str]())
 
     # The rules and queues of all containers ----------------------------------------------------------
 
     async def readdress(self) -> None:
         """Replaces all rules and queues, as a container that starts again has a new namespace, and may have a
         new address."""
-        is_needed = bool(self._grudge or self._without_clients or self._shaped)
+        is_needed = self._now != _InForce()
         if not (is_needed or self._is_changed):
             return
         if self._is_changed:
-            self._earlier = Counter(self._earlier) + await self._counts()
-        running = (await self._engine.run("ps", "--quiet", "--no-trunc")).split() if self._grudge else []
-        known = [address for found in await self._engine.inspect(running) for address in found.addresses]
+            self._earlier += await self._counts()
+        self._readings = {}
+        running = await self._engine.running() if self._now.grudge else []
+        known = [address for found in running for address in found.addresses]
         changes = [
             Command(container, "nft -f -", self._rules(name, container, known).script(container.attachments))
             for name, container in self._running()
         ]
+        self._is_changed = True
         await self._helper.enter([*changes, *await self._queue_changes()])
         self._is_changed = is_needed
 
     def _rules(self, name: str, container: Container, known: list[str]) -> Rules:
-        unheard = [address for source in self._grudge.get(name, ()) for address in self._addresses(source)]
-        is_cut = name in self._without_clients
-        clients = [one.gateway for one in container.attachments if one.gateway and is_cut]
-        lossy = [source for source in self._shaped if source != name and self._conditions.loss]
-        losses = {address: self._conditions.loss for source in lossy for address in self._addresses(source)}
-        return Rules(unheard, clients, losses, known)
+        unheard = [
+            address for source in self._now.grudge.get(name, ()) for address in self._addresses(source)
+        ]
+        sources = [source for source in self._sources(name) if not ip_address(source).is_loopback]
+        gateways = [one.gateway for one in container.attachments if one.gateway]
+        clients = sorted({*gateways, *sources}) if name in self._now.without_clients else []
+        lossy = [source for source in self._now.shaped if source != name and self._now.conditions.loss]
+        losses = {
+            address: self._now.conditions.loss for source in lossy for address in self._addresses(source)
+        }
+        return Rules(unheard, clients, losses, [*known, *sources] if known else [])
 
     async def _queue_changes(self) -> list[Command]:
         """The commands that replace all queues."""
         changes = [
-            Command(self._containers[id], f"sh -c 'tc qdisc del dev {device} root || true'")
+            Command(self._nodes.containers[id], f"sh -c 'tc qdisc del dev {device} root || true'")
             for id, device in self._queues
-            if self._containers[id].pid
+            if self._nodes.containers[id].pid
         ]
         queues: list[tuple[str, str]] = []
         shaped = (
-            [] if self._conditions.loss else [pair for pair in self._running() if pair[0] in self._shaped]
+            []
+            if self._now.conditions.loss
+            else [pair for pair in self._running() if pair[0] in self._now.shaped]
         )
         peers = {
-            name: [address for other in self.nodes if other != name for address in self._addresses(other)]
+            name: [
+                address for other in self._nodes.names if other != name for address in self._addresses(other)
+            ]
             for name, _ in shaped
         }
         asked = [
@@ -178,8 +220,8 @@ class NetworkFaults(ContainerNodes):
         ]
         for (name, found), routes in zip(shaped, await self._helper.enter(asked), strict=True):
             try:
-                for device, reached in netem.devices(routes, peers[name]).items():
-                    lines = netem.additions(device, [netem.Share(reached, asdict(self._conditions))])
+                for device, reached in (netem.devices(routes, peers[name]) if routes else {}).items():
+                    lines = netem.additions(device, [netem.Share(reached, asdict(self._now.conditions))])
                     changes.append(Command(found, "tc -batch -", "\n".join(lines)))
                     queues.append((found.id, device))
             except HostError as error:
@@ -188,8 +230,13 @@ class NetworkFaults(ContainerNodes):
         return changes
 
     def _addresses(self, name: str) -> list[str]:
-        return [address for container in self.members(name) for address in container.addresses]
+        return [address for container in self._networks(name) for address in container.addresses]
+
+    def _networks(self, name: str) -> list[Container]:
+        """The containers that own the network namespaces of a node."""
+        owners = [self._nodes.network_of(container) for container in self._nodes.members(name)]
+        return list({owner.id: owner for owner in owners}.values())
 
     def _running(self) -> list[tuple[str, Container]]:
         """The running containers, each with its node."""
-        return [(name, found) for name in self._ids for found in self.members(name) if found.pid]
+        return [(name, found) for name in self._nodes.names for found in self._networks(name) if found.pid]

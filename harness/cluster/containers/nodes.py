@@ -1,131 +1,129 @@
-"""The nodes of a run as containers: their last known state, and the faults that end or pause them."""
+"""The nodes of a run as containers: their last known state, and the faults that kill or pause them."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from ipaddress import ip_address
 from typing import Final
 
 import trio
 
+from stormcellar.harness import moved
 from stormcellar.harness.cluster.base import ClusterError, Evidence, NodeState, check_nodes
 from stormcellar.harness.cluster.containers.container import Container
 from stormcellar.harness.cluster.containers.engine import Engine
-from stormcellar.harness.cluster.containers.helper import Helper
 from stormcellar.harness.cluster.deaths import Deaths
-from stormcellar.harness.cluster.real_nodes import RealNodes, effect, source_towards
-from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.node import Node
-from stormcellar.harness.systems.running_database import RunningDatabase
+from stormcellar.harness.cluster.real_nodes import effect
 
 POLL_S: Final = 0.1
 WATCH_S: Final = 2.0
-"""Between two questions to the engine about all containers."""
-SERVE_LIMIT_S: Final = 5.0
-"""For a node to serve after a later start. This may fail, as it may be cut off from all others."""
+"""The time between two requests to the engine about all containers."""
 STOP_S: Final = 10
-"""The time within which a container must end after a graceful stop."""
+"""The time within which a container must exit after a graceful stop."""
 
 
-class ContainerNodes(RealNodes):
-    """Implements `Kill`, `Stop` and `Pause`. `client_nodes`: those that clients use."""
+class ContainerNodes:
+    """`ids` are the containers of each node, of which clients use the first. `project` has these and the
+    other containers of the project. All methods raise `ClusterError`.
 
-    _engine: Engine
-    _helper: Helper
+    `on_change` is awaited, with `changing` held, when containers may have new addresses or namespaces.
+    `restarted` are the nodes that exited by themselves under a restart policy, and `struck` those that a
+    fault has ever stopped."""
 
-    def __init__(self, database: Database, nodes: tuple[str, ...], clients: tuple[str, ...] = ()) -> None:
-        self.nodes = nodes
-        self.client_nodes = clients or nodes
-        check_nodes(clients, nodes)
-        self._running_database = RunningDatabase(database, ())
-        self._ids: dict[str, tuple[str, ...]] = {}
-        """The containers of each node; clients use the first."""
-        self._containers: dict[str, Container] = {}
+    def __init__(
+        self, engine: Engine, ids: Mapping[str, tuple[str, ...]], project: Iterable[Container], deaths: Deaths
+    ) -> None:
+        self.names = tuple(ids)
+        self.containers = {container.id: container for container in project}
         """By id, as last seen."""
-        self._ended: set[str] = set()
-        """Nodes that are down because of a fault."""
-        self._deaths = Deaths()
-        self._changing = trio.Lock()
+        self.changing = trio.Lock()
         """Held while the harness changes containers, so that no old state is taken for a death."""
+        self.on_change: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+        self.restarted: set[str] = set()
+        self.struck: set[str] = set()
+        self.ended: set[str] = set()
+        """The nodes that are down because of a fault."""
+        self._engine = engine
+        self._ids = ids
+        self._deaths = deaths
+        self._since_s: dict[str, float] = {}
+        """By id, when the current start of a container was first seen."""
 
     # Their state -----------------------------------------------------------------------------------
 
-    def states(self) -> dict[str, NodeState]:
-        return {name: self._state(name) for name in self.nodes}
-
     def members(self, name: str) -> list[Container]:
-        return [self._containers[id] for id in self._ids[name]]
+        return [self.containers[id] for id in self._ids[name]]
 
-    def _state(self, name: str) -> NodeState:
-        statuses = {container.status for container in self.members(name)} if name in self._ids else {"absent"}
+    def network_of(self, container: Container) -> Container:
+        """The container that has its addresses and ports: another one under `network_mode: service:db`."""
+        owner = self.containers.get(container.network_owner, container)
+        return container if owner.id == container.id else self.network_of(owner)
+
+    def state(self, name: str) -> NodeState:
+        statuses = {container.status for container in self.members(name)}
         return "up" if statuses == {"running"} else "paused" if "paused" in statuses else "down"
 
-    def _in_state(self, names: Iterable[str], *wanted: NodeState) -> list[str]:
+    def in_state(self, names: Iterable[str], *wanted: NodeState) -> list[str]:
         names = list(names)
-        check_nodes(names, self.nodes)
-        return [name for name in names if self._state(name) in wanted]
+        check_nodes(names, self.names)
+        return [name for name in names if self.state(name) in wanted]
+
+    def uptime_s(self, name: str) -> float:
+        """For how long the node has been seen to run without a restart."""
+        now = trio.current_time()
+        return (
+            0.0
+            if self.state(name) == "down"
+            else now - max(self._since_s.get(id, now) for id in self._ids[name])
+        )
 
     async def watch(self) -> None:
-        """Looks for containers that ended or started again by themselves, until it is cancelled."""
+        """Looks for containers that exited or restarted by themselves, until it is cancelled."""
         while True:
             await trio.sleep(WATCH_S)
             with suppress(ClusterError):  # the next fault reports it
-                async with self._changing:
-                    await self._look()
+                await self.look()
 
-    async def _look(self) -> None:
+    async def look(self) -> None:
         """Asks the engine about all containers."""
-        before = self._containers
-        found = await self._engine.inspect([id for ids in self._ids.values() for id in ids])
-        self._containers = {**self._removed(), **{container.id: container for container in found}}
-        self._running_database.nodes = tuple([self.node(name) for name in self.client_nodes])
-        changed = [name for name in self._ids if self._has_changed(name, before)]
+        async with self.changing:
+            await self._look()
+
+    async def _look(self, started: Collection[str] = ()) -> None:
+        """`started`: the ids of containers that the harness has just started."""
+        before = self.containers
+        found = {container.id: container for container in await self._engine.inspect(before)}
+        self.containers = {
+            id: found.get(id) or old._replace(status="removed", pid=0) for id, old in before.items()
+        }
+        again = {id for id, new in found.items() if id in self._since_s and new.started != before[id].started}
+        self._since_s |= dict.fromkeys(again | found.keys() - self._since_s.keys(), trio.current_time())
+        changed = [
+            name
+            for name in self.names
+            if name not in self.ended | self._deaths.keys()
+            and any(not one.pid or one.id in again - {*started} for one in self.members(name))
+        ]
         for name in changed:
             await self._note_change(name)
-        if changed:
-            await self.readdress()
-
-    def _removed(self) -> dict[str, Container]:
-        """All containers as they would be if the engine knew them no more."""
-        return {id: old._replace(status="removed", pid=0) for id, old in self._containers.items()}
-
-    def _has_changed(self, name: str, before: Mapping[str, Container]) -> bool:
-        """Whether it ended, and perhaps started again, without a fault."""
-        return name not in self._ended | self._deaths.keys() and any(
-            not new.pid or new.started != before.get(new.id, new).started for new in self.members(name)
-        )
+        if changed or again:
+            await self.on_change()
 
     async def _note_change(self, name: str) -> None:
         ended = next((container for container in self.members(name) if not container.pid), None)
-        if ended is None or ended.restarts:
-            note = f"{name} ended by itself, and its restart policy starts it again"
-            self._deaths.notes += [note] if note not in self._deaths.notes else []
-            return
-        if ended.status == "removed":
+        if ended is not None and ended.status == "removed":
             self._deaths.add(name, f"the container of {name} was removed")
-            return
-        log = (await self._engine.logs(ended.id, "--tail", "1")).strip()
-        why = (
-            f"the container of {name} ended by itself: exit status {ended.exit_status}; {log or 'no output'}"
-        )
-        self._deaths.add(name, why)
+        elif ended is not None and not ended.restarts:
+            self._deaths.add(name, f"the container of {name} ended by itself: {await self.last_words(name)}")
+        elif name not in self.restarted:
+            self.restarted.add(name)
+            self._deaths.notes.append(f"{name} ended by itself, and its restart policy starts it again")
 
-    async def readdress(self) -> None:
-        """Called when containers may have new addresses."""
-
-    def node(self, name: str) -> Node:
-        """As clients reach it: by the container's address, or, where that is in another machine or namespace,
-        by published ports."""
-        container, port = self.members(name)[0], self._running_database.database.port
-        for attachment in container.attachments:
-            with suppress(OSError):
-                if ip_address(source_towards(attachment.address)) in attachment.network:
-                    return Node(name, attachment.address, port)
-        if not container.ports:
-            return Node(name, next(iter(container.addresses), ""), port)
-        published = dict(container.ports).get(port, port)
-        return Node(name, "127.0.0.1", published, published=container.ports)
+    async def last_words(self, name: str) -> str:
+        """The last line of a node's output, with its exit status if it is down."""
+        found = min(self.members(name), key=lambda container: container.pid > 0)
+        line = " ".join((await self._engine.logs(found.id, "--tail", "1")).split()) or "no output"
+        return line if found.pid else f"exit status {found.exit_status}; {line}"
 
     # Kill, Stop and Pause --------------------------------------------------------------------------
 
@@ -136,49 +134,79 @@ class ContainerNodes(RealNodes):
         return await self._end(nodes, "stop", "-t", str(STOP_S))
 
     async def _end(self, nodes: Collection[str], *words: str) -> Evidence:
-        async with self._changing:
-            struck = self._in_state(nodes, "up", "paused")
-            self._ended.update(struck)
+        async with self.changing:
+            struck = self.in_state(nodes, "up", "paused")
+            if lost := [name for name in struck if any(one.is_transient for one in self.members(name))]:
+                raise ClusterError(f"the engine would remove {lost[0]} when it stops: start it without --rm")
+            self.ended.update(struck)
+            self.struck.update(struck)
             self._deaths.strike(struck)
-            await self._command([name for name in struck if self._state(name) == "paused"], "unpause")
-            await self._command(struck, *words)
-            ids = [id for name in struck for id in self._ids[name]]
-            while any(self._containers[id].pid for id in ids):
+            await self._command(self.in_state(struck, "paused"), "unpause")
+            try:
+                await self._command(struck, *words)
+            except ClusterError:  # a container has just crashed, and its policy would restart it
+                await self._command(struck, "stop", "-t", "0")
+            while any(container.pid for name in struck for container in self.members(name)):
                 await trio.sleep(POLL_S)
                 await self._look()
         statuses = {name: f"exit status {self.members(name)[0].exit_status}" for name in struck}
         return effect("ended", struck, struck, nodes, statuses)
 
-    async def start(self, nodes: tuple[str, ...]) -> Evidence:
-        began = trio.current_time()
-        async with self._changing:
-            down = self._in_state(nodes, "down")
-            await self.readdress()  # a new container may get an old address
-            await self._command(down, "start")
-            await self._look()
-            await self.readdress()
-            self._ended.difference_update(down)
-        return await self._serving_again(down, began, SERVE_LIMIT_S)
+    async def start(self, nodes: Iterable[str]) -> list[str]:
+        """Starts those of the nodes that are down, and returns them."""
+        async with self.changing:
+            down = self.in_state(nodes, "down")
+            await self.on_change()  # a new container may get an old address
+            members = [container for name in down for container in self.members(name) if not container.pid]
+            started = await start_containers(self._engine, members, self.containers.values())
+            await self._look(started)
+            self.ended.difference_update(down)
+        return down
 
     async def pause(self, nodes: tuple[str, ...]) -> Evidence:
         struck = await self._freeze("pause", nodes, "up")
-        return effect("paused", self._in_state(struck, "paused"), struck, nodes)
+        return effect("paused", self.in_state(struck, "paused"), struck, nodes)
 
     async def resume(self, nodes: tuple[str, ...]) -> Evidence:
         struck = await self._freeze("unpause", nodes, "paused")
-        return effect("resumed", self._in_state(struck, "up"), struck, struck)
+        return effect("resumed", self.in_state(struck, "up"), struck, struck)
 
     async def _freeze(self, command: str, nodes: Iterable[str], state: NodeState) -> list[str]:
         """Carries out the command for those of `nodes` that are in this state, and returns them."""
-        async with self._changing:
-            struck = self._in_state(nodes, state)
-            await self._command(struck, command)
-            await self._look()
+        async with self.changing:
+            struck = self.in_state(nodes, state)
+            try:
+                await self._command(struck, command)
+            finally:
+                await self._look()
         return struck
 
     async def _command(self, nodes: Iterable[str], *words: str) -> None:
         if ids := [id for name in nodes for id in self._ids[name]]:
             await self._engine.run(*words, *ids)
 
-    async def _is_ready(self, node: str) -> bool:
-        return node not in self.client_nodes or await self._running_database.serves(self.node(node))
+
+async def start_containers(
+    engine: Engine, down: Sequence[Container], project: Iterable[Container]
+) -> list[str]:
+    """Starts containers, and returns the ids of all that were started.
+
+    A container gets a new network namespace, while those of the `project` that share its network would stay
+    behind in the old one, so they are restarted too. So is a container that waits for its restart policy,
+    because Docker's delay grows to a minute."""
+    owners = {container.id for container in down if container.network_owner == container.id}
+    guests = [one for one in project if one.pid and one.network_owner in owners]
+    steps = [
+        ("start", [one for one in down if one.id in owners and one.status != "restarting"]),
+        ("restart -t 0", [one for one in down if one.status == "restarting"]),
+        ("unpause", [one for one in guests if one.status == "paused"]),
+        (f"restart -t {STOP_S}", guests),
+        ("start", [one for one in down if one.id not in owners and one.status != "restarting"]),
+    ]
+    for command, containers in steps:
+        if containers:
+            await engine.run(*command.split(), *[container.id for container in containers])
+    return [container.id for container in (*down, *guests)]
+
+
+__getattr__ = moved.names(SERVE_LIMIT_S="cluster.containers.cluster")

@@ -1,7 +1,7 @@
 """Undoes all faults of a run: at its end, after it was killed, and for `harness heal --compose`.
 
-All that is needed is in the engine: the helper's labels name the run's project and the containers of its
-nodes."""
+All that is needed is in the engine: the labels of the run's helper name its Compose file, its project, and
+the user's containers that are its nodes."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -18,10 +19,13 @@ import trio
 from stormcellar.harness.agent.faults import netem
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.containers import project as projects
-from stormcellar.harness.cluster.containers.container import Container
-from stormcellar.harness.cluster.containers.engine import Engine, find_engine
-from stormcellar.harness.cluster.containers.helper import NODES, RUN, Command, Helper
+from stormcellar.harness.cluster.containers.container import PROJECT, Container
+from stormcellar.harness.cluster.containers.engine import Engine, Event, end_group, find_engine
+from stormcellar.harness.cluster.containers.helper import FILE, NODES, RUN, Command, Helper
+from stormcellar.harness.cluster.containers.nodes import start_containers
+from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.rules import REMOVE, SHOW
+from stormcellar.harness.cluster.containers.running_project import of_file
 
 DONE: Final = b"done\n"
 TRIES: Final = 5
@@ -33,34 +37,44 @@ async def undo(engine: Engine, run: str) -> list[str]:
     """Returns a sentence for each thing that was undone. `run`: the name of the project, or of a run without
     one. Raises `ClusterError`."""
     done: list[str] = []
-    for found in await engine.containers(f"{RUN}={run}"):
-        if not run.startswith(projects.OWN):
-            if not found.pid:
-                await engine.run("start", found.id)
-            nodes = found.labels[NODES].split(",")
-            done += await _start_again(engine, nodes)
-            done += await _open_networks(Helper(engine, found.id), await engine.inspect(nodes))
-        await engine.run("rm", "--force", found.id)
-    if run.startswith(projects.OWN):
+    helpers = await engine.containers(f"{RUN}={run}")
+    if projects.is_own(run):
+        # The helper that names the file goes last, so that `heal` can still find what an error leaves behind.
+        if others := [helper.id for helper in helpers if FILE not in helper.labels]:
+            await engine.run("rm", "--force", *others)
+        helpers = [helper for helper in helpers if FILE in helper.labels]
         await projects.remove(engine, run)
         done.append(f"{run} was removed")
+    for helper in helpers:
+        if helper.labels.get(NODES) and helper.status not in (
+            "created",
+            "configured",
+        ):  # else it never started
+            if not helper.pid:
+                await engine.run("start", helper.id)
+            nodes = helper.labels[NODES].split(",")
+            done += await _start_again(engine, run, nodes)
+            done += await _open_networks(Helper(engine, helper.id), await engine.inspect(nodes))
+        await engine.run("rm", "--force", helper.id)
     return done
 
 
 async def heal(file: Path) -> list[str]:
-    """Undoes the faults of all runs with this Compose file. Returns the same as `undo`."""
-    engine = await find_engine(needs_compose=False)
-    runs = {found.project for found in await projects.of_file(engine, file)}
+    """Undoes the faults of all runs with this Compose file or directory. Returns the same as `undo`."""
+    engine = await find_engine()
+    file = (ComposeOptions((file,)).files()[0] if file.is_dir() else file).resolve()  # noqa: ASYNC240
+    runs = {found.project for found in await of_file(engine, file)}
+    runs |= {helper.labels[RUN] for helper in await engine.containers(f"{FILE}={file}")}
     return [sentence for run in sorted(runs) for sentence in await undo(engine, run)]
 
 
-async def _start_again(engine: Engine, nodes: Sequence[str]) -> list[str]:
+async def _start_again(engine: Engine, run: str, nodes: Sequence[str]) -> list[str]:
     found = await engine.inspect(nodes)
     paused = [node for node in found if node.status == "paused"]
-    down = [node for node in found if not node.pid]
-    for word, some in (("unpause", paused), ("start", down)):
-        if some:
-            await engine.run(word, *[node.id for node in some])
+    if paused:
+        await engine.run("unpause", *[node.id for node in paused])
+    if down := [node for node in found if not node.pid]:
+        await start_containers(engine, down, await engine.containers(f"{PROJECT}={run}"))
     return [*[f"{_name(node)} was paused" for node in paused], *[f"{_name(node)} was down" for node in down]]
 
 
@@ -84,25 +98,37 @@ def _name(node: Container) -> str:
 
 
 class Guard:
-    """A process in a session of its own, which calls `undo` if its standard input ends without `DONE`: the
-    harness was killed."""
+    """A process in a session of its own, which calls `undo` if its standard input ends without `DONE`,
+    because the harness was killed then. It is told of each command for the engine, and first lets those end
+    that are still under way."""
 
     def __init__(self, engine: Engine, run: str, log: Path) -> None:
         with log.open("ab") as output:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", __name__, engine.program, run],
+                [sys.executable, "-P", "-m", __name__, engine.program, run],
+                bufsize=0,
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=output,
                 start_new_session=True,
             )
+        engine.on_command = self._tell
 
-    def dismiss(self) -> None:
-        """Ends it; all is undone."""
-        self._process.communicate(DONE)
+    def _tell(self, event: Event, group: int) -> None:
+        assert self._process.stdin is not None
+        with suppress(OSError, ValueError):  # it was killed or dismissed
+            self._process.stdin.write(f"{event} {group}\n".encode())
+
+    def dismiss(self, is_done: bool = True) -> None:
+        """Waits until it has exited. Unless all is undone, it tries that once more."""
+        self._process.communicate(DONE if is_done else b"")
 
 
-async def _undo_all(engine: Engine, run: str) -> None:
+async def _undo_all(engine: Engine, run: str, commands: dict[int, bool]) -> None:
+    for group, is_long in commands.items():
+        await end_group(group, is_long=is_long)
+    if commands:
+        await trio.sleep(TRY_AGAIN_S)  # the engine itself may still work on their last request
     for _ in range(TRIES):
         try:
             print("; ".join(await undo(engine, run)) or "nothing was left", flush=True)
@@ -116,8 +142,15 @@ def main() -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     os.chdir("/")
-    if sys.stdin.buffer.read() != DONE:
-        trio.run(_undo_all, Engine(sys.argv[1]), sys.argv[2])
+    commands: dict[int, bool] = {}
+    for line in sys.stdin.buffer:
+        if line == DONE:
+            return
+        event, group = line.split()
+        commands[int(group)] = event == b"long"
+        if event == b"ended":
+            del commands[int(group)]
+    trio.run(_undo_all, Engine(sys.argv[1]), sys.argv[2], commands)
 
 
 if __name__ == "__main__":

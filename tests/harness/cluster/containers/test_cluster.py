@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import io
+import socket
 import subprocess
 import sys
-from pathlib import Path
+from contextlib import asynccontextmanager
 from unittest.mock import Mock
 
 import pytest
@@ -13,228 +15,280 @@ import trio
 from stormcellar.harness.cluster.base import ClusterError, Evidence
 from stormcellar.harness.cluster.containers import cluster as cluster_module
 from stormcellar.harness.cluster.containers.cluster import ContainerCluster
+from stormcellar.harness.cluster.containers.engine import Engine
+from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.recovery import Guard, heal
+from stormcellar.harness.cluster.containers.target import Private, Running, of_project
 from stormcellar.harness.fault import HostNeed
-from stormcellar.systems import Client, Database
+from stormcellar.systems import Client, Database, WrongSetting
 from tests.support.fake_engine import FakeEngine, container
 
 pytestmark = pytest.mark.real
 
 GUARD = (sys.executable, "-m", "stormcellar.harness.cluster.containers.recovery")
-
-
-class Silent(Database):
-    """Has no port, as the containers are none."""
-
-    client = Client
+BOTH = {"a": "a", "b": "b"}
+HELPER = container("helper", **{"stormcellar.run": "shop", "stormcellar.nodes": "a,b"})
 
 
 @pytest.fixture
-def file(tmp_path: Path) -> Path:
+def database():
+    """Its port accepts connections at the address that all fake containers have."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        yield type("Listening", (Database,), {"client": Client, "port": listener.getsockname()[1]})()
+
+
+@pytest.fixture
+def file(tmp_path):
     found = tmp_path / "compose.yaml"
     found.touch()
     return found
 
 
-@pytest.fixture
-def engine(tmp_path: Path, file: Path, monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
+@pytest.fixture(autouse=True)
+def engine(tmp_path, file, monkeypatch):
     """Its clusters start no process that guards them."""
     monkeypatch.setattr(cluster_module, "Guard", Mock())
     (tmp_path / "bin").mkdir()
     monkeypatch.setenv("STORMCELLAR_ENGINE", str(tmp_path / "bin" / "podman"))
     monkeypatch.setenv("PATH", "/usr/bin:/bin")
+    for name in ("STORMCELLAR_ENTER", "STORMCELLAR_COMPOSE", "CONTAINER_HOST", "CONTAINER_CONNECTION"):
+        monkeypatch.delenv(name, raising=False)
     nodes = [container(name, project="shop", service=name, file=str(file)) for name in ("a", "b")]
     return FakeEngine(tmp_path / "bin", *nodes)
 
 
-def cluster(file: Path, **nodes: str) -> ContainerCluster:
-    """No node is for clients but `a`, which never serves: the tests begin after a setup that waits for it."""
-    return ContainerCluster(Silent(), nodes or {"a": "a", "b": "b"}, file, ("a",), ready_s=0)
+@pytest.fixture
+def running(database, file, tmp_path):
+    """Sets up a cluster, whose clients use its first node."""
+
+    @asynccontextmanager
+    async def run(nodes=BOTH, needs=(), place=file):
+        made = ContainerCluster(database, nodes, place, tuple(nodes)[:1])
+        made.needs = needs
+        try:
+            await made.setup(tmp_path)
+            yield made
+        finally:
+            await made.teardown()
+
+    return run
 
 
-async def set_up(made: ContainerCluster, tmp_path: Path) -> None:
-    with pytest.raises(ClusterError, match="do not serve"):
-        await made.setup(tmp_path)
+async def refusal(running, *arguments, **named):
+    with pytest.raises(ClusterError) as raised:
+        async with running(*arguments, **named):
+            pass
+    return str(raised.value)
 
 
-def test_kill_and_start_with_guard(
-    engine: FakeEngine, file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def change(engine, id, part, **fields):
+    found = engine.containers
+    found[id][part] |= fields
+    engine.write(found)
+
+
+async def until(holds):
+    with trio.fail_after(60):
+        while not holds():  # noqa: ASYNC110 -- it has no event
+            await trio.sleep(0.1)
+
+
+async def test_kill_and_start_with_guard(engine, running, monkeypatch):
     monkeypatch.setattr(cluster_module, "Guard", Guard)
-
-    async def run() -> None:
-        made = cluster(file)
-        await set_up(made, tmp_path)
+    async with running() as made:
         assert (await made.kill(("b",))).took_effect
         assert made.states() == {"a": "up", "b": "down"}
         assert (await made.start(("a", "b"))).took_effect
         assert made.unexpected_deaths() == []
-        await made.teardown()
-
-    trio.run(run)
     assert engine.containers.keys() == {"a", "b"}
 
 
-def test_resume_of_running_and_paused_nodes(engine: FakeEngine, file: Path, tmp_path: Path) -> None:
-    async def run() -> None:
-        made = cluster(file)
-        await set_up(made, tmp_path)
+async def test_resume_of_running_and_paused_nodes(running):
+    async with running() as made:
         assert (await made.pause(("b",))).took_effect
         assert await made.resume(("a", "b")) == Evidence(True, "resumed: b")
         assert made.states() == {"a": "up", "b": "up"}
-        await made.teardown()
-
-    trio.run(run)
 
 
-@pytest.mark.parametrize("ending", ["exit status 3; last words", "removed"])
-def test_container_ends_by_itself(engine: FakeEngine, file: Path, tmp_path: Path, ending: str) -> None:
-    async def run() -> None:
-        made = cluster(file)
-        await set_up(made, tmp_path)
-        found = engine.containers
-        if ending == "removed":
-            del found["b"]
-        else:
-            found["b"]["State"] |= {"Status": "exited", "Pid": 0, "ExitCode": 3}
-        engine.write(found)
-        with trio.fail_after(60):
-            while not made.unexpected_deaths():  # noqa: ASYNC110 -- it has no event
-                await trio.sleep(0.1)
-        assert ending in made.unexpected_deaths()[0]
-        await made.teardown()
-
-    trio.run(run)
+async def test_container_exits_by_itself(engine, running):
+    async with running() as made:
+        change(engine, "b", "State", Status="exited", Pid=0, ExitCode=3)
+        await until(made.unexpected_deaths)
+        assert "exit status 3; last words" in made.unexpected_deaths()[0]
 
 
-def test_restart_policy_is_no_death(engine: FakeEngine, file: Path, tmp_path: Path) -> None:
-    async def run() -> None:
-        made = cluster(file)
-        await set_up(made, tmp_path)
-        found = engine.containers
-        found["b"]["State"]["StartedAt"] = "2"
-        engine.write(found)
-        with trio.fail_after(60):
-            while not made.notes():  # noqa: ASYNC110 -- it has no event
-                await trio.sleep(0.1)
-        assert made.unexpected_deaths() == []
-        await made.teardown()
-
-    trio.run(run)
+async def test_container_is_removed(engine, running):
+    async with running() as made:
+        engine.write({id: found for id, found in engine.containers.items() if id != "b"})
+        await until(made.unexpected_deaths)
+        assert "removed" in made.unexpected_deaths()[0]
 
 
-def test_unknown_service_is_named(engine: FakeEngine, file: Path, tmp_path: Path) -> None:
-    async def run() -> None:
-        made = cluster(file, a="a", c="c")
-        with pytest.raises(ClusterError, match=r"'c'.* a, b"):
-            await made.setup(tmp_path)
-        await made.teardown()
+async def test_single_restart_is_no_death(engine, running, monkeypatch):
+    monkeypatch.setattr(cluster_module, "STABLE_S", 0.1)
+    async with running() as made:
+        change(engine, "b", "State", StartedAt="2")
+        await until(lambda: "restart policy" in made.notes()[-1])
+        await made.settle()
+        assert (made.unexpected_deaths(), made.stayed_down()) == ([], {})
 
-    trio.run(run)
+
+@pytest.mark.parametrize("is_killed", [False, True])
+async def test_crash_loop_is_a_death(engine, running, monkeypatch, is_killed):
+    monkeypatch.setattr(cluster_module, "SETTLE_LIMIT_S", 0.1)
+    change(engine, "b", "HostConfig", RestartPolicy={"Name": "always"})
+    async with running() as made:
+        if is_killed:
+            await made.kill(("b",))
+            await made.start(("b",))
+        change(engine, "b", "State", Status="restarting")
+        await until(lambda: "restart policy" in made.notes()[-1])
+        await made.settle()
+        assert (len(made.stayed_down()), len(made.unexpected_deaths())) == (is_killed, not is_killed)
 
 
-def test_guard_undoes_faults_of_killed_harness(engine: FakeEngine, file: Path, tmp_path: Path) -> None:
-    found = engine.containers
-    found["a"]["State"]["Status"] = "paused"
-    found["b"]["State"] |= {"Status": "exited", "Pid": 0}
-    labels = {"stormcellar.run": "shop", "stormcellar.nodes": "a,b"}
-    engine.write({**found, "helper": container("helper", **labels)})
+async def test_transient_container_is_not_killed(engine, running):
+    change(engine, "b", "HostConfig", AutoRemove=True)
+    async with running() as made:
+        with pytest.raises(ClusterError, match="--rm"):
+            await made.kill(("b",))
+    assert not engine.commands("kill")
+
+
+async def test_unknown_service_is_named(running):
+    assert "'c'; there are a, b" in await refusal(running, {"a": "a", "c": "c"})
+
+
+async def test_missing_container_is_named(running):
+    assert "'gone'" in await refusal(running, {"n1": "gone"}, place=None)
+
+
+async def test_host_network_is_refused(engine, running):
+    change(engine, "b", "HostConfig", NetworkMode="host")
+    assert "network_mode: host" in await refusal(running)
+    assert not engine.commands("run")
+
+
+async def test_network_of_stranger_is_refused(engine, running):
+    change(engine, "b", "HostConfig", NetworkMode="container:vpn")
+    assert "outside the project" in await refusal(running)
+
+
+async def test_refused_privileges_have_a_remedy(engine, running):
+    engine.write(engine.containers, refuses_privileges=True)
+    assert "STORMCELLAR_ENTER=root" in await refusal(running)
+
+
+async def test_wrong_setting_fails_at_once(database, running):
+    database.healthy = Mock(side_effect=WrongSetting("no such role"))
+    assert (await refusal(running)).endswith("a: no such role")
+
+
+async def test_second_run_on_a_project_is_refused(engine, running):
+    engine.write({**engine.containers, "helper": HELPER})
+    assert "harness heal --compose" in await refusal(running)
+    assert "helper" in engine.containers
+
+
+async def test_one_node_of_several_containers(engine, running):
+    async with running({"a": "a+b"}) as made:
+        await made.kill(("a",))
+    assert {"a", "b"} <= set(engine.commands("kill")[0])
+
+
+async def test_replicas_have_numbers(engine, file, running):
+    replicas = {id: container(id, project="shop", service="db", file=str(file)) for id in ("first", "second")}
+    replicas["second"]["Config"]["Labels"]["com.docker.compose.container-number"] = "2"
+    engine.write(replicas)
+    async with running({"a": "db.1", "b": "db.2"}) as made:
+        assert [[one.id for one in made.members(name)] for name in ("a", "b")] == [["first"], ["second"]]
+    assert "db.1, db.2" in await refusal(running, {"a": "db"})
+
+
+async def test_one_off_container_is_no_replica(engine, file, running):
+    labels = {"project": "shop", "service": "b", "file": str(file), "com.docker.compose.oneoff": "True"}
+    engine.write({**engine.containers, "once": container("once", **labels)})
+    async with running() as made:
+        assert [one.id for one in made.members("b")] == ["b"]
+
+
+# Which project is tested ------------------------------------------------------------------------------------
+
+
+async def target(engine, file, needs=(), **options):
+    return await of_project(Engine(str(engine.program)), ComposeOptions((file,), **options), BOTH, needs)
+
+
+async def test_running_project_is_the_default(engine, file):
+    assert isinstance(await target(engine, file), Running)
+    assert isinstance(await target(engine, file, project="private"), Private)
+
+
+async def test_partly_running_project_is_left_alone(engine, file):
+    change(engine, "a", "State", Status="exited", Pid=0)
+    assert isinstance(await target(engine, file), Private)
+    with pytest.raises(ClusterError, match="does not run a"):
+        await target(engine, file, project="running")
+
+
+@pytest.mark.parametrize("need", [HostNeed.OWN_CLOCK, HostNeed.OWN_DISK])
+async def test_clocks_and_disks_need_a_copy(engine, file, need):
+    assert isinstance(await target(engine, file, {need}), Private)
+    with pytest.raises(ClusterError, match="--project private"):
+        await target(engine, file, {need}, project="running")
+
+
+async def test_changed_variable_is_refused(engine, file):
+    engine.write(engine.containers, services={"a": {"environment": {"MODE": "unsafe"}}, "b": {}})
+    with pytest.raises(ClusterError, match="a in the variable MODE"):
+        await target(engine, file)
+
+
+async def test_unknown_profile_is_refused(engine, file):
+    with pytest.raises(ClusterError, match="--profile tools"):
+        await target(engine, file, project="private", profiles=("tools",))
+
+
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
+
+
+@pytest.mark.parametrize(("answer", "is_used"), [("y\n", True), ("\n", False), ("", False)])
+def test_terminal_is_asked_first(engine, database, file, tmp_path, monkeypatch, answer, is_used):
+    monkeypatch.setattr(sys, "stdin", Terminal(answer))
+    monkeypatch.setattr(sys, "stderr", Terminal())
+    monkeypatch.setattr(ContainerCluster, "_use", Mock(side_effect=ClusterError("yours")))
+    monkeypatch.setattr(ContainerCluster, "_start_copy", Mock(side_effect=ClusterError("a copy")))
+    made = ContainerCluster(database, BOTH, file)
+    made.confirm()
+    assert "YOUR RUNNING PROJECT shop" in sys.stderr.getvalue()
+    with pytest.raises(ClusterError, match="yours" if is_used else "a copy"):
+        trio.run(made.setup, tmp_path)
+
+
+# After a killed run -----------------------------------------------------------------------------------------
+
+
+def test_guard_undoes_faults_of_killed_harness(engine):
+    change(engine, "a", "State", Status="paused")
+    change(engine, "b", "State", Status="exited", Pid=0)
+    engine.write({**engine.containers, "helper": HELPER})
     subprocess.run([*GUARD, str(engine.program), "shop"], stdin=subprocess.DEVNULL, check=True, timeout=60)
-    assert {id: found["State"]["Status"] for id, found in engine.containers.items()} == {
-        "a": "running",
-        "b": "running",
-    }
+    statuses = {id: found["State"]["Status"] for id, found in engine.containers.items()}
+    assert statuses == {"a": "running", "b": "running"}
 
 
-def test_dismissed_guard_changes_nothing(engine: FakeEngine) -> None:
+def test_dismissed_guard_changes_nothing(engine):
     subprocess.run([*GUARD, str(engine.program), "shop"], input=b"done\n", check=True, timeout=60)
     assert not engine.program.with_name("commands").exists()
 
 
-def test_heal_removes_projects_of_killed_runs(engine: FakeEngine, file: Path) -> None:
-    own = container("own", project="stormcellar-12", service="a", file=str(file))
-    engine.write({**engine.containers, "own": own})
-    trio.run(heal, file)
-    assert engine.containers.keys() == {"a", "b"}
-
-
-@pytest.mark.parametrize("need", [HostNeed.OWN_CLOCK, HostNeed.OWN_DISK, HostNeed.STRACE])
-def test_running_project_refuses_clocks_and_disks(
-    engine: FakeEngine, file: Path, tmp_path: Path, need: HostNeed
-) -> None:
-    async def run() -> None:
-        made = cluster(file)
-        made.needs = {need}
-        with pytest.raises(ClusterError, match="disk"):
-            await made.setup(tmp_path)
-        await made.teardown()
-
-    trio.run(run)
-    assert engine.containers.keys() == {"a", "b"}
-
-
-def test_one_node_of_several_containers(engine: FakeEngine, file: Path, tmp_path: Path) -> None:
-    async def run() -> None:
-        made = cluster(file, a="a+b")
-        await set_up(made, tmp_path)
-        await made.kill(("a",))
-        await made.teardown()
-
-    trio.run(run)
-    assert {"a", "b"} <= set(engine.commands("kill")[0])
-
-
-def test_published_port_of_unreachable_container(engine: FakeEngine, file: Path, tmp_path: Path) -> None:
-    found = engine.containers
-    found["a"]["NetworkSettings"]["Ports"] = {"0/tcp": [{"HostIp": "", "HostPort": "18080"}]}
-    engine.write(found)
-
-    async def run() -> None:
-        made = cluster(file)
-        await set_up(made, tmp_path)
-        assert made.node("a").address == "127.0.0.1:18080"
-        await made.teardown()
-
-    trio.run(run)
-
-
-def test_second_run_on_a_project_is_refused(engine: FakeEngine, file: Path, tmp_path: Path) -> None:
-    labels = {"stormcellar.run": "shop", "stormcellar.nodes": "a,b"}
-    engine.write({**engine.containers, "helper": container("helper", **labels)})
-
-    async def run() -> None:
-        made = cluster(file)
-        with pytest.raises(ClusterError, match="harness heal --compose"):
-            await made.setup(tmp_path)
-        await made.teardown()
-
-    trio.run(run)
-    assert "helper" in engine.containers
-
-
-def test_missing_container_is_named(engine: FakeEngine, tmp_path: Path) -> None:
-    async def run() -> None:
-        made = ContainerCluster(Silent(), {"n1": "gone"}, None)
-        with pytest.raises(ClusterError, match="'gone'"):
-            await made.setup(tmp_path)
-        await made.teardown()
-
-    trio.run(run)
-
-
-def test_replicas_have_numbers(engine: FakeEngine, file: Path, tmp_path: Path) -> None:
-    replicas = {id: container(id, project="shop", service="db", file=str(file)) for id in ("first", "second")}
-    replicas["second"]["Config"]["Labels"]["com.docker.compose.container-number"] = "2"
-    engine.write(replicas)
-
-    async def run() -> None:
-        made = cluster(file, a="db.1", b="db.2")
-        await set_up(made, tmp_path)
-        assert [[one.id for one in made.members(name)] for name in ("a", "b")] == [["first"], ["second"]]
-        await made.teardown()
-        made = cluster(file, a="db")
-        with pytest.raises(ClusterError, match=r"db\.1, db\.2"):
-            await made.setup(tmp_path)
-        await made.teardown()
-
-    trio.run(run)
+async def test_heal_removes_only_copies(engine, file):
+    own = container("own", project="stormcellar-0123abcd", service="a", file=str(file))
+    similar = container("similar", project="stormcellar-demo", service="a", file=str(file))
+    images = ["myapp:1.0", "localhost/stormcellar-0123abcd-0-app:latest", "mine/stormcellar-0123abcd-app:1"]
+    engine.write({**engine.containers, "own": own, "similar": similar}, images=images)
+    await heal(file)
+    assert engine.containers.keys() == {"a", "b", "similar"}
+    assert engine.commands("rmi") == [["rmi", "--no-prune", images[1]]]

@@ -15,7 +15,10 @@ def test_parse_compose_labels() -> None:
 
 def test_parse_addresses_of_both_families() -> None:
     described = container("1")
-    described["NetworkSettings"]["Networks"]["net"] |= {
+    described["NetworkSettings"]["Networks"]["net"] = {
+        "IPAddress": "10.9.0.2",
+        "IPPrefixLen": 24,
+        "Gateway": "10.9.0.1",
         "GlobalIPv6Address": "fd00::2",
         "GlobalIPv6PrefixLen": 64,
         "IPv6Gateway": "fd00::1",

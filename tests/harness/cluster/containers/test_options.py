@@ -40,3 +40,43 @@ def test_file_name_with_separator(tmp_path):
 def test_options_need_compose(given):
     with pytest.raises(PlanError, match="only for --compose"):
         Plan(**given).validate()
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    monkeypatch.delenv("COMPOSE_FILE", raising=False)
+    monkeypatch.delenv("COMPOSE_PROFILES", raising=False)
+    (tmp_path / "sub").mkdir()
+    for name in ("compose.yaml", "compose.override.yaml", "test.yaml"):
+        (tmp_path / name).touch()
+    return tmp_path
+
+
+def files(project, *names, **options):
+    return [file.name for file in ComposeOptions(tuple(project / name for name in names), **options).files()]
+
+
+@pytest.mark.parametrize("name", ["compose.yaml", ".", "sub"])
+def test_override_file_is_added(project, name):
+    assert files(project, name) == ["compose.yaml", "compose.override.yaml"]
+    assert files(project, name, skip_override=True) == ["compose.yaml"]
+
+
+@pytest.mark.parametrize("names", [["test.yaml"], ["compose.yaml", "test.yaml"]])
+def test_other_files_stand_alone(project, names):
+    assert files(project, *names) == names
+
+
+def test_variables_of_compose(project, monkeypatch):
+    text = '\ufeffexport COMPOSE_FILE="compose.yaml:test.yaml" # both\r\nCOMPOSE_PROFILES=a, b\r\n'
+    (project / ".env").write_text(text)
+    assert files(project, ".") == files(project, "compose.yaml") == ["compose.yaml", "test.yaml"]
+    assert ComposeOptions(()).enabled_profiles(project) == ("a", "b")
+    assert ComposeOptions((), ("c",)).enabled_profiles(project) == ("c",)
+    monkeypatch.setenv("COMPOSE_FILE", "test.yaml")
+    assert files(project, ".") == ["test.yaml"]
+
+
+def test_missing_file_is_named(project):
+    with pytest.raises(PlanError, match=r"none\.yaml"):
+        files(project, "compose.yaml", "none.yaml")
