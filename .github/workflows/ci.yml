@@ -85,6 +85,11 @@ jobs:
           python-version: "3.13"
       - run: sudo .ci/containers --only-install installed
       - run: .ci/containers installed
+      - if: failure()
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: runs-containers
+          path: runs/
   # Every test but those of containers: real processes, network namespaces, SSH, the browser and real databases.
   all:
     runs-on: ubuntu-24.04
