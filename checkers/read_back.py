@@ -39,22 +39,28 @@ class _KeyTimes:
     changed: float = inf
     read: list[int] = field(default_factory=list)
     replaced: list[int] = field(default_factory=list)
+    read_with_all: Sequence[int] = ()
 
     def was_read_back(self, crash: Crash) -> bool:
         if self.changed >= crash.begun_ns:
             return False
-        read, replaced = _next(self.read, crash.over_ns), _next(self.replaced, crash.begun_ns)
+        read = min(_next(self.read, crash.over_ns), _next(self.read_with_all, crash.over_ns))
+        replaced = _next(self.replaced, crash.begun_ns)
         return read < inf and read <= replaced
 
 
 @dataclass
 class ReadBack:
     """A `Checker`. `is_read_only`: whether an invocation leaves the data as they are.
+    `reads_everything`: whether it is a read of all keys. `advice` is added to a vacuous verdict.
 
     Vacuous: there were crashes, and no key that was changed before one of them was read after it, before
     being replaced. An operation counts as a read if it is read-only or conditional, or returned something
     else than its argument. So a lock that was used before a crash is read by an acquire after it, which was
     granted, or refused because another client has the lock.
+
+    Unless it `knows_reads`, an operation without an argument that always gives the same answer for a key does
+    not count as a change of that key, because it may be a read that nobody has declared.
 
     `details`: `crashes` ([{fault, at_s, keys: the number of keys read back}]).
     """
@@ -63,6 +69,9 @@ class ReadBack:
 
     crashes: Sequence[Crash]
     is_read_only: Callable[[Op], bool]
+    reads_everything: Callable[[Op], bool] = lambda _: False
+    advice: str = ""
+    knows_reads: bool = True
 
     def check(self, history: list[Op]) -> Verdict:
         keys = self._keys(history)
@@ -75,32 +84,56 @@ class ReadBack:
         }
         if not read_back:
             return Verdict(self.name, Status.VALID, "no node crashed", details)
+        if all(self.is_read_only(op) for op in history if op.type == "invoke") and keys:
+            return Verdict(
+                self.name, Status.VALID, "all operations were reads, so nothing could be lost", details
+            )
         count = sum(map(bool, read_back))
         if not count:
             text = (
                 "no client read, after a crash, data acknowledged before it: lost data would not have shown"
             )
-            return Verdict(self.name, Status.VACUOUS, text, details)
+            return Verdict(
+                self.name, Status.VACUOUS, f"{text}; {self.advice}" if self.advice else text, details
+            )
         text = f"keys changed before a crash were read after {count} of {len(read_back)} crashes"
         return Verdict(self.name, Status.VALID, text, details)
 
     def _keys(self, history: list[Op]) -> list[_KeyTimes]:
         keys: dict[str | None, _KeyTimes] = {}
-        for operation in pair(history):
+        operations = pair(history)
+        answers: dict[tuple[str, str | None], set[str]] = {}
+        of_all: list[int] = []
+        for operation in operations:
+            if operation.outcome == "ok" and self._may_only_read(operation):
+                answers.setdefault((operation.f, operation.key), set()).add(repr(operation.answer))
+        for operation in operations:
             key = keys.setdefault(operation.key, _KeyTimes())
             if operation.outcome == "fail" and operation.f in CONDITIONAL and is_answered(operation):
                 key.read.append(operation.invoke.time)
             if operation.outcome != "ok" or operation.completion is None:
                 continue
             if self._reads(operation):
-                key.read.append(operation.invoke.time)
-            if not self.is_read_only(operation.invoke):
+                (of_all if self.reads_everything(operation.invoke) else key.read).append(
+                    operation.invoke.time
+                )
+            is_constant = self._may_only_read(operation) and len(answers[operation.f, operation.key]) == 1
+            if not (self.is_read_only(operation.invoke) or is_constant):
                 key.changed = min(key.changed, operation.completion.time)
             if operation.f in REPLACE:
                 key.replaced.append(operation.completion.time)
         for key in keys.values():
             key.replaced.sort()
+            key.read_with_all = of_all
         return list(keys.values())
+
+    def _may_only_read(self, operation: Operation) -> bool:
+        is_known = operation.f in CONDITIONAL or operation.f in REPLACE or self.is_read_only(operation.invoke)
+        return (
+            not (is_known or self.knows_reads)
+            and operation.invoke.value is None
+            and operation.answer is not None
+        )
 
     def _reads(self, operation: Operation) -> bool:
         invoke = operation.invoke

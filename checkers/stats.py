@@ -26,8 +26,12 @@ MIN_OK: Final = 0.05
 """The default share of each kind of operation that must succeed. Random faults may leave three nodes without
 a majority for nine tenths of a short run, and such a run still finds lost data."""
 
+DECLINED_PREFIX: Final = "declined: "
+"""The start of the error of an operation that the service turned down for a reason of its own, such as "sold
+out"."""
+
 ANSWERS: Final = re.compile(
-    r"\W*(?:mismatch|precondition-failed|did-not-succeed|cas-failed|held|locked|empty|exists|not-found)\b"
+    rf"{DECLINED_PREFIX}|\W*(?:mismatch|precondition-failed|did-not-succeed|cas-failed|held|locked|empty|exists|not-found)\b"
     r"|.*(?:\bconflict|\baborted\b|deadlock|serializ|another transaction|already exists)",
     re.IGNORECASE | re.DOTALL,
 )

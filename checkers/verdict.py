@@ -24,10 +24,27 @@ class Status(Enum):
     """The whole history was checked, and no violation was found."""
 
 
+class Cause(msgspec.Struct, frozen=True):
+    """What went wrong in a run, without the particulars, so that two failures can be compared. `checker`
+    found a violation of these `kinds`. For a run that was not completed, `checker` says why."""
+
+    checker: str
+    kinds: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        return f"{self.checker}: {', '.join(self.kinds)}" if self.kinds else self.checker
+
+    def covers(self, other: Cause | None) -> bool:
+        """Whether `other` was found by the same checker, and has no other kinds."""
+        if other is None or other.checker != self.checker:
+            return False
+        return set(other.kinds) <= set(self.kinds) if other.kinds else not self.kinds
+
+
 class Verdict(msgspec.Struct, frozen=True):
     """The result of a checker: a sentence for people, figures for programs, and the verdicts of its parts.
     `explains_others`: for the same reason, other checkers may have found violations, or too little to
-    judge."""
+    judge. `kinds`: the names of the violations that it found, such as the rules that were broken."""
 
     checker: str
     status: Status
@@ -35,6 +52,23 @@ class Verdict(msgspec.Struct, frozen=True):
     details: dict[str, Any] = {}
     parts: tuple[Verdict, ...] = ()
     explains_others: bool = False
+    kinds: tuple[str, ...] = ()
+
+    @property
+    def cause(self) -> Cause | None:
+        """The most basic violation among the parts, or this verdict's own. None unless it is invalid."""
+        if self.status is not Status.INVALID:
+            return None
+        first = next(iter(deciding(Status.INVALID, self.parts)), self)
+        return Cause(first.checker, first.kinds or _anomalies(first.details))
+
+
+def _anomalies(details: dict[str, Any]) -> tuple[str, ...]:
+    """The anomalies that the built-in checkers name in their details."""
+    found = details.get("anomaly") or details.get("anomalies") or details.get("examples") or ()
+    if isinstance(found, dict):
+        return tuple([str(kind) for kind, examples in found.items() if examples])
+    return tuple(map(str, found)) if isinstance(found, list | tuple) else (str(found),)
 
 
 class Checker(Protocol):

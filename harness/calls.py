@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any, Final, NamedTuple, Protocol
 
 
@@ -56,6 +57,17 @@ CHANGES: Final = frozenset({"write", "put", "add", "enqueue"})
 """The operations that succeed or raise an exception, whatever they return."""
 RETURNED_FALSE: Final = "returned False"
 """The `error` of a change that counts as done, though its client may have meant a failure."""
+MISTAKE_PREFIX: Final = "a client function "
+"""The start of an error that makes the whole run useless, such as a result that cannot be recorded."""
+
+ALIASES: Final = (("increment", "add"), ("read", "get"), ("write", "put"))
+"""The names of operations, each with the name that some models have for it."""
+
+
+def named_in(name: str, available: Collection[str]) -> str | None:
+    """Returns `name` or its alias, whichever is `available`; None if neither is."""
+    names = next((pair if pair[0] == name else pair[::-1] for pair in ALIASES if name in pair), (name,))
+    return next((each for each in names if each in available), None)
 
 
 class Results:

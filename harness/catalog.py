@@ -5,23 +5,27 @@ workloads and nemesis."""
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.base import Cluster
-from stormcellar.harness.cluster.local.cluster import LocalCluster
+from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
+from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.cluster.store_calls import operations_at
+from stormcellar.harness.defined_workload import defined_workload
+from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.fault import FaultSpec, HostNeed, RequestedFault
 from stormcellar.harness.generators.recorded import read_invocations
 from stormcellar.harness.own_workload import check_operations, own_workload
 from stormcellar.harness.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.runner.run import Pieces
+from stormcellar.harness.service.description import Service
 from stormcellar.harness.simulator.python_programs import is_python
 from stormcellar.harness.simulator.world.conditions import parse_conditions
 from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.lookup import create
 from stormcellar.harness.systems.traits import Adapts, OpensSessions, Simulated
 from stormcellar.harness.workload import Workload
 from stormcellar.nemesis.base import Fault
@@ -46,18 +50,39 @@ class Place(NamedTuple):
 
     summary: str
     fits: Callable[[Any], bool]
-    place: Callable[[Plan, Any], Cluster]
+    place: Callable[[Plan, Any, Definition], Cluster]
     run: Mapping[str, Any] = {}
 
-    def make(self, plan: Plan) -> Cluster:
-        """Raises `PlanError`."""
-        system = create(plan.system, plan.set)
+    def make(
+        self, plan: Plan, definition: Definition = NAMES_ONLY, workload: Workload | None = None
+    ) -> Cluster:
+        """If `workload` has client functions, they replace the system's clients. Raises `PlanError`."""
+        system = definition.create_system(plan.system, plan.set)
         if not self.fits(system):
             where = f"--cluster {' or '.join(places_of(system))}, and this is {plan.cluster}"
             raise PlanError(f"--system {plan.system} is only for {where}")
+        if workload is not None and workload.functions is not None:
+            if not isinstance(system, Database) or isinstance(system, OpensSessions) or _has_program(system):
+                raise PlanError(
+                    f"--system {plan.system} has only its own clients; describe yours with Service"
+                )
+            system.traits = system.traits._replace(functions=workload.functions)
+        if isinstance(system, Service):
+            definition = _of_service(plan, system, definition)
         if isinstance(system, Adapts):
             system.adapt(plan)
-        return self.place(plan, system)
+        return self.place(plan, system, definition)
+
+
+def _of_service(plan: Plan, service: Service, definition: Definition) -> Definition:
+    """Adds the service's directory and its time to start. Raises `PlanError` if the plan does not fit it."""
+    if unknown := [name for name in plan.nodes if name not in service.nodes]:
+        raise PlanError(f"--nodes has {unknown[0]}, but the service's nodes are {', '.join(service.nodes)}")
+    if service.classes and definition.system is None:
+        raise PlanError(
+            f"--system {plan.system} has classes as nodes, so give it to stormcellar.run or pytest"
+        )
+    return dataclasses.replace(definition, cwd=service.cwd, ready_s=service.ready_s)
 
 
 def places_of(system: object) -> tuple[str, ...]:
@@ -65,18 +90,20 @@ def places_of(system: object) -> tuple[str, ...]:
     return tuple([name for name, place in CLUSTERS.items() if place.fits(system)])
 
 
-def assemble(plan: Plan) -> Pieces:
+def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     """Raises `PlanError` for an unknown name, a fault that the cluster does not support, or an operation
     that the system does not have."""
     plan.validate()
     if plan.world and plan.cluster not in (*SIMULATED, "maelstrom"):
         raise PlanError(f"--world is only for --cluster sim and maelstrom, and this is {plan.cluster}")
-    cluster = cluster_for(plan)
-    workload, _ = asked_for(plan)
+    cluster = cluster_for(plan, definition)
+    workload, _ = asked_for(plan, definition)
+    if workload.functions is not None:
+        cluster = cluster_for(plan, definition, workload)
     nemesis = faults_for(plan.fault_specs, plan.nodes, cluster)
     if plan.repair == "majority":
         _check_majority(plan, nemesis)
-    if ":" in plan.workload:
+    if ":" in plan.workload or definition.workload is not None:
         check_operations(workload, plan)
     if plan.stop_on_violation and workload.stream() is None:
         raise PlanError(
@@ -110,21 +137,22 @@ def _recorded(plan: Plan, nemesis: Nemesis) -> list[Op]:
     return operations
 
 
-def cluster_for(plan: Plan) -> Cluster:
+def cluster_for(plan: Plan, definition: Definition = NAMES_ONLY, workload: Workload | None = None) -> Cluster:
     """Raises `PlanError` for an unknown name, or a system that cannot run there."""
     if plan.cluster not in CLUSTERS:
         raise PlanError(f"--cluster is {plan.cluster!r}; allowed: {', '.join(CLUSTERS)}")
-    return CLUSTERS[plan.cluster].make(plan)
+    return CLUSTERS[plan.cluster].make(plan, definition, workload)
 
 
-def asked_for(plan: Plan) -> tuple[Workload, tuple[RequestedFault, ...]]:
+def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload, tuple[RequestedFault, ...]]:
     """The parts of the plan that the analysis of its history needs. Raises as `assemble`."""
     plan.validate()
     nemesis = faults_for(plan.fault_specs, plan.nodes)
     changing = [fault.name for fault in nemesis.faults if fault.changes_members]
     if changing and "members" not in plan.offers:
         raise PlanError(f"--faults: {changing[0]} is for systems whose members the harness can change")
-    return workload_of(plan), nemesis.requested
+    workload = defined_workload(plan, definition, workload_of) if definition.given else workload_of(plan)
+    return workload, nemesis.requested
 
 
 def workload_of(plan: Plan) -> Workload:
@@ -221,18 +249,28 @@ def _declared(specs: Iterable[FaultSpec]) -> list[type[Fault]]:
 # Places ----------------------------------------------------------------------------------------------
 
 
-def _simulated(plan: Plan, system: Any) -> Cluster:
+def _simulated(plan: Plan, system: Any, definition: Definition) -> Cluster:
     if isinstance(system, Simulated):
+        if plan.clients:
+            raise PlanError("--clients is not for the simulated store, whose nodes all have clients")
         return system.simulated(spares(plan.fault_specs))
     from stormcellar.harness.simulator.programs.cluster import ProgramCluster  # few runs need it
 
-    cluster = ProgramCluster(system, plan.nodes, plan.seed, conditions=parse_conditions(plan.world))
+    ready_s, conditions = definition.ready_s or READY_S, parse_conditions(plan.world)
+    cluster = ProgramCluster(system, plan.nodes, plan.seed, ready_s, definition.cwd, conditions, plan.clients)
     cluster.abilities = abilities(plan.fault_specs)
     return cluster
 
 
-def _local(plan: Plan, system: Database) -> Cluster:
-    cluster = LocalCluster(system, plan.nodes, spares(plan.fault_specs), clients=plan.clients)
+def _local(plan: Plan, system: Database, definition: Definition) -> Cluster:
+    cluster = LocalCluster(
+        system,
+        plan.nodes,
+        spares(plan.fault_specs),
+        definition.ready_s or READY_S,
+        definition.cwd,
+        plan.clients,
+    )
     if not plan.demo:  # which has faults of its own
         cluster.abilities = abilities(plan.fault_specs)
     return cluster
@@ -243,7 +281,7 @@ def abilities(specs: Iterable[FaultSpec]) -> frozenset[type]:
     return frozenset(ability for fault in _declared(specs) for ability in fault.abilities)
 
 
-def _of_maelstrom(plan: Plan, system: Any) -> Cluster:
+def _of_maelstrom(plan: Plan, system: Any, definition: Definition) -> Cluster:
     from stormcellar.harness.maelstrom.cluster import MaelstromCluster  # few runs need it
 
     latency_ms, topology = system.latency, system.topology
@@ -251,7 +289,7 @@ def _of_maelstrom(plan: Plan, system: Any) -> Cluster:
     return MaelstromCluster(plan.nodes, plan.bin, plan.workload, plan.seed, latency_ms, topology, conditions)
 
 
-def _on_hosts(plan: Plan, system: Any) -> Cluster:
+def _on_hosts(plan: Plan, system: Any, definition: Definition) -> Cluster:
     # Imported here, as they bring SSH with them, which takes a while to import.
     from stormcellar.harness.cluster.hosts.cluster import on_hosts
     from stormcellar.harness.systems import loader
@@ -260,12 +298,13 @@ def _on_hosts(plan: Plan, system: Any) -> Cluster:
     return on_hosts(plan, hosted, spares(plan.fault_specs), host_needs(plan.fault_specs))
 
 
-def _in_containers(plan: Plan, system: Database) -> Cluster:
+def _in_containers(plan: Plan, system: Database, definition: Definition) -> Cluster:
     from stormcellar.harness.cluster.containers.cluster import ContainerCluster  # few runs need it
     from stormcellar.harness.cluster.containers.options import ComposeOptions
 
-    nodes = dict(zip(plan.nodes, plan.services or plan.nodes, strict=True))
-    cluster = ContainerCluster(system, nodes, ComposeOptions.of_plan(plan), plan.clients)
+    nodes = definition.containers or dict(zip(plan.nodes, plan.services or plan.nodes, strict=True))
+    place = ComposeOptions.of_plan(plan) if plan.compose else None
+    cluster = ContainerCluster(system, nodes, place, plan.clients, definition.ready_s or READY_S)
     cluster.needs = host_needs(plan.fault_specs)
     return cluster
 
@@ -276,6 +315,11 @@ def _has_commands(system: Any) -> bool:
     return not is_only_client and not _has_program(system)
 
 
+def _is_for_hosts(system: Any) -> bool:
+    """Command lines with placeholders name this machine's programs and files."""
+    return _has_commands(system) and not isinstance(system, CommandLine)
+
+
 def _has_program(system: Any) -> bool:
     return isinstance(system, Database) and "program" in system.traits.offers
 
@@ -283,7 +327,7 @@ def _has_program(system: Any) -> bool:
 CLUSTERS: Final[dict[str, Place]] = {
     "sim": Place(
         "nodes, network, disks and clocks simulated in virtual time; one seed, one history",
-        lambda system: isinstance(system, Simulated) or is_python(system),
+        lambda system: isinstance(system, Simulated | CommandLine) or is_python(system),
         _simulated,
     ),
     "local": Place(
@@ -293,23 +337,23 @@ CLUSTERS: Final[dict[str, Place]] = {
     ),
     "netns": Place(
         "hosts in network namespaces of this machine, reached by SSH (Linux, root)",
-        _has_commands,
+        _is_for_hosts,
         _on_hosts,
     ),
     "vagrant": Place(
         "virtual machines with kernels and clocks of their own, emulated if need be (Debian, root)",
-        _has_commands,
+        _is_for_hosts,
         _on_hosts,
         {"nodes": 3, "rate": 10, "concurrency": 6, "op-timeout": 5, "fault-interval": 15},
     ),
     "ssh": Place(
         "any hosts that are reached by SSH, named in a file",
-        _has_commands,
+        _is_for_hosts,
         _on_hosts,
     ),
     "containers": Place(
         "the containers of a Compose project, with Docker or Podman",
-        lambda system: isinstance(system, Database) and not isinstance(system, OpensSessions),
+        lambda system: isinstance(system, Database) and not isinstance(system, OpensSessions | CommandLine),
         _in_containers,
     ),
     "maelstrom": Place(

@@ -25,6 +25,7 @@ MODULES = {
     "cluster.programs": "simulator.programs",
     "cluster.sim": "simulator.world",
     "cluster.store_session": "systems.store_session",
+    "commands.repetition": "repetition",
     "plugin.client_functions": "client_functions",
     "plugin.session": "systems.function_session",
     "report.performance": "analysis.performance",

@@ -11,6 +11,8 @@ from stormcellar.harness.cluster.store_calls import message
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.plan import Plan, PlanError
 from stormcellar.harness.runner.client_exceptions import recorded
+from stormcellar.harness.scenario.declarations import Scenario
+from stormcellar.harness.scenario.workload import ScenarioWorkload
 from stormcellar.harness.user_class import user_class
 from stormcellar.harness.workload import Workload
 from stormcellar.store.core.coordinator import refusal
@@ -22,17 +24,23 @@ OPERATIONS_TRIED: Final = 200
 def own_workload(plan: Plan) -> Workload:
     """Raises `PlanError`."""
     try:
-        made = user_class(plan.workload)()
+        kind = user_class(plan.workload)
+        is_scenario = isinstance(kind, type) and issubclass(kind, Scenario)
+        made = ScenarioWorkload(kind, plan.concurrency, plan.nodes) if is_scenario else kind()
     except (Exception, SystemExit) as error:
         raise PlanError(f"--workload: {plan.workload} cannot be created: {recorded(error)}") from None
     if not isinstance(made, Workload):
-        raise PlanError(f"--workload: {plan.workload} is not a `Workload` (docs/workloads.md)")
+        raise PlanError(
+            f"--workload: {plan.workload} is not a `Scenario` or a `Workload` (docs/workloads.md)"
+        )
     made.level = plan.levels[0]
     return made
 
 
 def check_operations(workload: Workload, plan: Plan) -> None:
     """Raises `PlanError` if the system does not have one of the workload's first operations."""
+    if isinstance(workload, ScenarioWorkload):
+        return
     try:
         for call in _first_calls(workload, plan):
             if reason := _refusal(call, plan):

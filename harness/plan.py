@@ -31,7 +31,7 @@ DAY_S: Final = 86_400
 DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
 
 SERVICE: Final = "service"
-"""The cluster of the pytest plugin."""
+"""The cluster in the plans that the pytest plugin of earlier releases recorded."""
 
 SIMULATED: Final = frozenset({"sim"})
 """The clusters that run in virtual time, and where a seed fixes the whole history."""
@@ -107,6 +107,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
     `demo` is NAME/PART for a part of `harness demo NAME`, which defines the operations and faults itself.
     `argv` and `versions` record how the run was made; nothing depends on them.
+
+    `objects` names the arguments that a program gave as Python objects (`harness/definition.py`); `system`
+    and `workload` may then be mere descriptions. If the program was a test, `test` is its id in pytest, and
+    `call` counts its runs from 1.
 
     The last six describe the system, so that the history can be analyzed without its class. `promises`: the
     model that each of its levels promises, the default level first. `transactions`: the isolation model that
@@ -231,7 +235,11 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     clients: Annotated[
         tuple[str, ...],
         Setting(
-            "nodes that clients use, on containers or local", "NAMES", parse_names, ",".join, default="all"
+            "nodes that clients use, on containers, local or sim",
+            "NAMES",
+            parse_names,
+            ",".join,
+            default="all",
         ),
     ] = ()
     replication: Annotated[
@@ -290,6 +298,9 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         ),
     ] = 0
     demo: str = ""
+    objects: tuple[str, ...] = ()
+    test: str = ""
+    call: int = 0
     argv: tuple[str, ...] = ()
     versions: dict[str, str] = {}
     promises: dict[str, str] = {}
@@ -306,8 +317,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
     @property
     def is_test(self) -> bool:
-        """Whether a test of pytest defines the run, with operations and checkers of its own."""
-        return self.cluster == SERVICE
+        """Whether a program defines parts of the run, so that the plan alone cannot repeat it."""
+        return bool(self.objects) or self.cluster == SERVICE
 
     @property
     def levels(self) -> tuple[str, ...]:
@@ -345,15 +356,15 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             demand(bool(_SET.fullmatch(text)), "--set", repr(text), "NAME=VALUE")
 
     def _check_containers(self) -> None:
-        if bool(self.compose) != (self.cluster == "containers"):
+        if bool(self.compose or "containers" in self.objects) != (self.cluster == "containers"):
             raise PlanError("--cluster containers needs --compose FILE, which is only for it")
         demand(self.project in PROJECTS, "--project", repr(self.project), ", ".join(PROJECTS))
         for name in ("profile", "project", "share", "skip_override"):
             if not self.compose and getattr(self, name) != getattr(Plan(), name):
                 raise PlanError(f"{flag(name)} is only for --compose, and the cluster is {self.cluster}")
-        if self.clients and self.cluster not in ("containers", "local"):
+        if self.clients and self.cluster not in ("containers", "local", "sim"):
             raise PlanError(
-                f"--clients is only for --cluster containers or local, and this is {self.cluster}"
+                f"--clients is only for --cluster containers, local or sim, and this is {self.cluster}"
             )
         unknown = [name for name in self.clients if name not in self.nodes]
         demand(not unknown, "--clients", ",".join(unknown), f"some of {', '.join(self.nodes)}")
@@ -399,19 +410,29 @@ def defaults_for(cluster: str, nodes: tuple[str, ...]) -> Plan:
     return Plan(faults=default_faults(cluster, count), replication=min(Plan().replication, count))
 
 
+def changed_settings(plan: Plan) -> list[str]:
+    """The names of the settings that differ from their defaults, without the seed."""
+    defaults = defaults_for(plan.cluster, plan.nodes)
+    return [
+        name
+        for name, setting in SETTINGS.items()
+        if name != "seed"
+        and setting.write(getattr(plan, name))
+        != plan.defaults.get(name, setting.write(getattr(defaults, name)))
+    ]
+
+
 def replay_command(plan: Plan) -> str:
     """The shell command that repeats the run: every option that differs from its default, and the seed. For a
     test of the pytest plugin, pytest's; for a part of a demo, the whole demo."""
     if plan.is_test:
-        return shlex.join(plan.argv)
-    words, names = ["harness", "run"], [name for name in SETTINGS if name != "seed"]
+        return shlex.join(plan.argv) or "the same call of run(), with this run's directory as plan"
+    words, names = ["harness", "run"], changed_settings(plan)
     if plan.demo:
-        words, names = ["harness", "demo", plan.demo.partition("/")[0]], ["cluster", "nodes_file", "lab"]
-    defaults = defaults_for(plan.cluster, plan.nodes)
+        words = ["harness", "demo", plan.demo.partition("/")[0]]
+        names = [name for name in names if name in ("cluster", "nodes_file", "lab")]
     for name in names:
         value, write = getattr(plan, name), SETTINGS[name].write
-        if write(value) == plan.defaults.get(name, write(getattr(defaults, name))):
-            continue
         if isinstance(value, bool):
             words.append(flag(name) if value else flag(name).replace("--", "--no-", 1))
         elif SETTINGS[name].repeated:

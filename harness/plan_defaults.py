@@ -5,24 +5,40 @@ from __future__ import annotations
 import secrets
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from msgspec.structs import replace
 
 from stormcellar.harness import catalog
 from stormcellar.harness import plan as plans
+from stormcellar.harness.defined_workload import describe_workload
+from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.plan import Plan, PlanError
 from stormcellar.harness.plan_file import read_settings
 from stormcellar.harness.systems import lookup
+from stormcellar.harness.systems.running_database import name_of
+
+SHORT_RUN: Final[Mapping[str, Any]] = {"faults": ("kill", "pause"), "time_limit_s": 10.0}
+LIGHT_LOAD: Final[Mapping[str, Any]] = {"rate": 100.0, "concurrency": 5}
+"""The defaults of a run that a program defines, which suit a test of a service. A system's own defaults
+replace the load, but not the faults and the duration."""
+FAULT_INTERVAL_MAX_S: Final = 3.33
 
 
-def complete(given: Mapping[str, Any], argv: tuple[str, ...]) -> Plan:
+def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Definition = NAMES_ONLY) -> Plan:
     """`given`: values by the field of `Plan`. The seed is random if it is not given. Raises `PlanError`."""
     if given.get("compose"):
         given = _with_services(given)
-    facts, own = _system(given)
-    options = Plan(**{**own, **given})
-    if own and "cluster" not in given and not _can_make_faults(options):
+    facts, own = _system(given, definition)
+    usual: dict[str, Any] = {}
+    if definition.given:
+        given, facts = _with_objects(given, facts, definition)
+        own = {name: value for name, value in own.items() if name not in SHORT_RUN}
+        usual = {**SHORT_RUN, **LIGHT_LOAD}
+        third_s = round(given.get("time_limit_s", usual["time_limit_s"]) / 3, 2)
+        usual["fault_interval_s"] = max(0.01, min(third_s, FAULT_INTERVAL_MAX_S))
+    options = Plan(**{**usual, **own, **given})
+    if own and "cluster" not in given and not definition.given and not _can_make_faults(options):
         own["cluster"] = "netns"
         options = replace(options, cluster="netns")
     if place := catalog.CLUSTERS.get(options.cluster):
@@ -33,7 +49,7 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...]) -> Plan:
         own["faults"] = plans.default_faults(options.cluster, len(nodes), own["faults"])
     return replace(
         plans.defaults_for(options.cluster, nodes),
-        **{"seed": secrets.randbelow(1 << 32), **own, **given, "nodes": nodes},
+        **{"seed": secrets.randbelow(1 << 32), **usual, **own, **given, "nodes": nodes},
         **facts,
         defaults={name: plans.SETTINGS[name].write(value) for name, value in own.items()},
         argv=argv,
@@ -52,10 +68,23 @@ def _with_services(given: Mapping[str, Any]) -> Mapping[str, Any]:
     return found
 
 
-def _system(given: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+def _with_objects(
+    given: Mapping[str, Any], facts: Mapping[str, Any], definition: Definition
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Adds what follows from a program's objects to the options and to the facts. Raises `PlanError`."""
+    found = {**given, **facts, **describe_workload(definition, given, facts), "objects": definition.given}
+    if (system := definition.system) is not None:
+        found["system"] = (
+            (system.name or system.__name__.lower()) if isinstance(system, type) else name_of(system)
+        )
+    options = {name: value for name, value in found.items() if name in plans.SETTINGS}
+    return options, {name: value for name, value in found.items() if name not in options}
+
+
+def _system(given: Mapping[str, Any], definition: Definition) -> tuple[dict[str, Any], dict[str, Any]]:
     """The facts that the plan records of the system, and the system's own defaults of settings."""
     name = given.get("system", Plan().system)
-    system = lookup.create(name, given.get("set", ()))
+    system = definition.create_system(name, given.get("set", ()))
     return lookup.facts(system), read_settings(f"the options of {name}", lookup.default_options(system))
 
 

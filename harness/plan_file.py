@@ -21,9 +21,24 @@ from stormcellar.harness.settings import flag
 
 FIELDS: Final = {flag(name).removeprefix("--"): name for name in SETTINGS}
 RECORDED: Final = frozenset(
-    {"argv", "versions", "demo", "promises", "transactions", "operations", "defaults", "may_lose", "offers"}
+    {
+        "argv",
+        "versions",
+        "demo",
+        "promises",
+        "transactions",
+        "operations",
+        "defaults",
+        "may_lose",
+        "offers",
+        "objects",
+        "test",
+        "call",
+    }
 )
 """Fields of `plan.json` that are no settings."""
+SCHEDULE: Final = "schedule.jsonl"
+"""The operations and faults of a shrunk run, in its directory."""
 
 
 class PlanFile(NamedTuple):
@@ -31,6 +46,8 @@ class PlanFile(NamedTuple):
 
     path: str
     settings: dict[str, Any]
+    is_test: bool = False
+    """Whether it is the plan of a run that needs objects of a program."""
 
     def blamed(self, error: PlanError, options: Collection[str]) -> PlanError:
         """The same error, with the file's name if it is about a field that no option replaces."""
@@ -58,9 +75,11 @@ def read_plan_file(path: str) -> PlanFile:
     if found.get("demo"):
         demo = str(found["demo"]).partition("/")[0]
         raise PlanError(f"{path} is part of a demo, which is repeated by: harness demo {demo}")
-    return PlanFile(
-        path, read_settings(path, {field: found[field] for field in found if field not in RECORDED})
-    )
+    settings = read_settings(path, {field: found[field] for field in found if field not in RECORDED})
+    beside = (file if file.is_dir() else file.parent) / SCHEDULE
+    if "versions" in found and Path(settings.get("schedule", "")).name == SCHEDULE and beside.is_file():
+        settings["schedule"] = str(beside)  # the directory of a shrunk run may have been moved
+    return PlanFile(path, settings, bool(found.get("objects")))
 
 
 def read_settings(path: str, fields: Mapping[str, object]) -> dict[str, Any]:
@@ -82,7 +101,7 @@ def _read(path: str, field: str, name: str, value: object) -> Any:
             return value
     elif name in ("set", "world") and isinstance(value, dict):
         return tuple([f"{key}={value_text(setting)}" for key, setting in value.items()])
-    elif (kind is tuple or setting.separator) and isinstance(value, list):
+    elif (kind is tuple or setting.separator) and isinstance(value, list | tuple):
         if all(isinstance(item, str) for item in value):
             return setting.separator.join(value) if setting.separator else tuple(value)
     elif isinstance(value, str) or (kind is not str and type(value) in (int, float)):

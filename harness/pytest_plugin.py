@@ -6,8 +6,10 @@ loads `harness/plugin/`; without it, tests with `chaos_cluster` or `chaos_run` a
 
 from __future__ import annotations
 
+import os
 import sys
 from importlib import import_module
+from pathlib import Path
 
 import pytest
 
@@ -29,8 +31,19 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--chaos-seed",
         type=int,
         metavar="N",
-        help="seed of the operations and faults (random for each run, and printed if the test fails)",
+        help="make one run with this seed (by default it is random, and printed if the test fails)",
     )
+    add = group.addoption
+    add(
+        "--chaos-runs",
+        type=int,
+        metavar="N",
+        help="in the simulator, search N runs of each test for a failure",
+    )
+    add("--chaos-time", metavar="TIME", help="search for this long, such as 5m (default: 50 runs or 20 s)")
+    add("--chaos-jobs", type=int, metavar="N", help="processes of a search (default: one for each core)")
+    add("--chaos-dask", metavar="ADDRESS", help="search on this Dask cluster: tcp://HOST:PORT")
+    add("--chaos-traces", action="store_true", help="record what every node did for each operation")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -55,3 +68,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if ASKED_BY.intersection(getattr(item, "fixturenames", ())):
             item.add_marker(skip)
+
+
+def pytest_ignore_collect(collection_path: Path) -> bool | None:
+    """Leaves out run directories, with the test that `harness shrink` writes, unless the user names them."""
+    is_run = all(os.path.isfile(collection_path / name) for name in ("plan.json", "history.jsonl"))
+    return True if is_run else None

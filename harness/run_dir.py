@@ -68,6 +68,11 @@ class RunDir:
     def write_plan(self, plan: Plan) -> None:
         recorded_plan.save(plan, self.plan)
 
+    def replay_argv(self, plan: Plan) -> tuple[str, ...]:
+        """The command that repeats this run of a test, for a run that the test's seed alone does not give."""
+        path = os.path.relpath(self.path) if self.path.is_relative_to(Path.cwd()) else str(self.path)
+        return ("harness", "replay", path) if plan.test else ()
+
     def write_faults(self, entries: Sequence[Any]) -> None:
         write_atomically(self.faults, _pretty(list(entries)))
 

@@ -1,19 +1,34 @@
-"""Runs a plan and analyzes the history: for `harness run`, the demos and the pytest plugin."""
+"""Runs a plan and analyzes the history: for `harness run`, the demos and `stormcellar.run`."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
 
+from stormcellar.harness import catalog
 from stormcellar.harness.analysis.analyze import analyze
+from stormcellar.harness.analysis.promises import check_expectation
 from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.cluster.base import Confirming
+from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.report.save import save
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.observer import CHECKING, SILENT, Observer
 from stormcellar.harness.runner.run import Pieces, execute
 from stormcellar.harness.runner.signals import StopRequest
+
+
+def prepare(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
+    """Assembles a run. Raises `PlanError` if its options do not fit together, or if this machine lacks
+    programs of a `Database` that is to run on it."""
+    pieces = catalog.assemble(plan, definition)
+    check_expectation(plan, pieces.workload)
+    if plan.promises and plan.cluster not in ("ssh", "vagrant", "containers"):
+        from stormcellar.harness.systems import lookup, requirements  # few runs need them
+
+        requirements.check_programs(plan.system, definition.system or lookup.find(plan.system).kind)
+    return pieces
 
 
 def run_plan(

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from stormcellar.checkers.verdict import Status, Verdict, deciding
+from stormcellar.checkers.verdict import Cause, Status, Verdict
 from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.plan import Plan, replay_command
@@ -24,7 +24,8 @@ FAILURES: Final = (Status.INVALID.value, FAILED)
 class Result(msgspec.Struct, frozen=True):
     """A line of `runs.jsonl`. `status` is that of `harness run`. `cause` is the same for failures of the same
     kind. `digest`: the SHA-256 of the history. `replay`: the command that repeats the run. `marks`: those of
-    the nodes' code (`stormcellar.marks`), and whether the run has reached each."""
+    the nodes' code (`stormcellar.marks`), and whether the run has reached each. `reason` is the cause as a
+    value."""
 
     seed: int
     status: str
@@ -34,6 +35,7 @@ class Result(msgspec.Struct, frozen=True):
     digest: str
     replay: str
     marks: Mapping[str, bool] = {}
+    reason: Cause | None = None
 
     @property
     def is_failure(self) -> bool:
@@ -49,11 +51,22 @@ def play(plan: Plan, pieces: Pieces) -> Result:
             summary = summarized(plan, pieces)
         except Exception as error:
             at = traceback.extract_tb(error.__traceback__)[-1]
-            cause = f"{type(error).__name__} in {at.name}, {Path(at.filename).name}"
-            return Result(plan.seed, FAILED, cause, f"{type(error).__name__}: {error}", 0, "", replay, marks)
-    cause = "run not completed" if summary.failures else violation(summary.verdict)
+            crash = Cause(f"{type(error).__name__} in {at.name}, {Path(at.filename).name}")
+            text = f"{type(error).__name__}: {error}"
+            return Result(plan.seed, FAILED, str(crash), text, 0, "", replay, marks, crash)
+    cause = cause_of(summary)
     operations = sum(op.type == "invoke" for op in summary.history)
-    return Result(plan.seed, summary.status, cause, summary.reason, operations, summary.digest, replay, marks)
+    return Result(
+        plan.seed,
+        summary.status,
+        str(cause or ""),
+        summary.reason,
+        operations,
+        summary.digest,
+        replay,
+        marks,
+        cause,
+    )
 
 
 def summarized(plan: Plan, pieces: Pieces) -> RunSummary:
@@ -65,13 +78,11 @@ def summarized(plan: Plan, pieces: Pieces) -> RunSummary:
         return analyze(plan, pieces.workload, pieces.requested, recorded, run_dir)
 
 
+def cause_of(summary: RunSummary) -> Cause | None:
+    """Why the run has failed or is invalid; None if it is neither."""
+    return Cause("run not completed") if summary.failures else summary.verdict.cause
+
+
 def violation(verdict: Verdict) -> str:
-    """The checker that found the violation, if any, and the anomaly or the kinds of wrong values."""
-    parts = deciding(Status.INVALID, verdict.parts)
-    if not parts:
-        return ""
-    first = parts[0]
-    kinds = first.details.get("anomaly") or first.details.get("anomalies") or first.details.get("examples")
-    if isinstance(kinds, dict):
-        kinds = ", ".join([str(kind) for kind, found in kinds.items() if found])
-    return f"{first.checker}: {kinds}" if kinds else first.checker
+    """The cause of a violation as text; empty if there is none."""
+    return str(verdict.cause or "")

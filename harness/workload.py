@@ -8,8 +8,8 @@ history.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
 from collections.abc import Generator as Procedure
-from collections.abc import Sequence
 from typing import Any
 
 from stormcellar.checkers.convergence import COPIES
@@ -36,6 +36,19 @@ class Workload(ABC):
     """The consistency level of its calls, except for operations that have their own."""
     keeps_acknowledged: bool = True
     """Whether the run's level keeps acknowledged changes despite its faults."""
+    functions: Mapping[str, Callable[..., Any]] | None = None
+    """The client functions that carry out its calls, by name. With None, the system's `Client` does."""
+    more_checkers: Sequence[Checker] = ()
+    """A user's checkers, which judge the history after the workload's own."""
+    repeats_final: bool = True
+    """Whether a recorded schedule plays the final operations as they were. Otherwise they are generated
+    again, because they wait for something, and a shrunk run must wait just as long."""
+    final_s: float = 0.0
+    """The time that the final operations may need, beyond the usual allowance."""
+    knows_reads: bool = True
+    """Whether `is_read_only` recognizes every read, or a user may have forgotten to declare one."""
+    how_to_read: str = ""
+    """The advice for a run in which nothing was read after a crash."""
 
     @abstractmethod
     def generator(self, seed: int) -> Generator:
@@ -62,6 +75,14 @@ class Workload(ABC):
         """Whether `op` leaves the system's state as it is. After an error its type is then `fail`, not
         `info`, since it makes no difference whether it happened."""
         return op.f in ("read", COPIES)
+
+    def reads_everything(self, op: Op) -> bool:
+        """Whether `op` is a read that can show the loss of any key, as an audit of a whole database does."""
+        return op.key is None and self.is_read_only(op)
+
+    def completed(self, op: Op) -> Op:
+        """Called with each completion in the process of the clients. Returns the event to record."""
+        return op
 
     @abstractmethod
     def checkers(self) -> list[Checker]:

@@ -59,7 +59,13 @@ def analyze(
         periods = fault_free_periods(entries, requested)
         checkers.append(Recovery(periods, coordinator(plan), recorded.stayed_down))
     checkers += [
-        ReadBack(crashes(entries, requested), workload.is_read_only),
+        ReadBack(
+            crashes(entries, requested),
+            workload.is_read_only,
+            workload.reads_everything,
+            workload.how_to_read,
+            workload.knows_reads,
+        ),
         FunctionChecker(Stats.name, partial(_stats, plan, recorded)),
         FunctionChecker("faults", lambda _: fault_ledger.judge(entries, requested)),
     ]

@@ -23,7 +23,7 @@ from stormcellar.checkers.stats import (
     client_exceptions,
 )
 from stormcellar.harness.analysis.expected_availability import SETTLING_NS
-from stormcellar.harness.calls import RETURNED_FALSE, AmbiguousResult
+from stormcellar.harness.calls import MISTAKE_PREFIX, RETURNED_FALSE, AmbiguousResult
 from stormcellar.harness.fault_ledger import FaultEntry
 
 RETURN_NONE: Final = "if the key does not exist, return None"
@@ -53,7 +53,8 @@ def client_errors(history: Sequence[Op], entries: Sequence[FaultEntry], advice: 
     asked = Counter(op.f for op in history if op.type == "invoke")
     worthless = _mostly_raised(history, entries) if found else set()
     blind = _never_found(history, entries, _found_no_key) if found else set()
-    failures, notes = [], []
+    failures = [op.error for op in history if str(op.error).startswith(MISTAKE_PREFIX)][:1]
+    notes = []
     for exception in found:
         sentence = _sentence(exception, asked)
         if exception.type.endswith(AmbiguousResult.__name__):

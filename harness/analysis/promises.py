@@ -26,7 +26,10 @@ def checkers_of(plan: Plan, workload: Workload) -> list[Checker]:
     linearizability, or of the isolation of transactions. Raises `PlanError` if the workload cannot be judged
     by it."""
     durability = _durability(plan, workload)
-    return [durability if isinstance(checker, Durability) else checker for checker in _chosen(plan, workload)]
+    chosen = [
+        durability if isinstance(checker, Durability) else checker for checker in _chosen(plan, workload)
+    ]
+    return [*chosen, *workload.more_checkers]
 
 
 def _chosen(plan: Plan, workload: Workload) -> list[Checker]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from hashlib import sha256
 
 import msgspec
@@ -14,12 +15,14 @@ from stormcellar.harness import catalog
 from stormcellar.harness import plan as plans
 from stormcellar.harness.analysis import performance
 from stormcellar.harness.analysis.analyze import analyze
+from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.commands.output import report_run
+from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.demo import catalog as demos
 from stormcellar.harness.plan import PlanError
 from stormcellar.harness.report import ci
 from stormcellar.harness.report.save import save
-from stormcellar.harness.run_dir import ROOT, find_run_dir, read_lines
+from stormcellar.harness.run_dir import ROOT, RunDir, find_run_dir, read_lines
 from stormcellar.harness.runner.processors import Shortage
 from stormcellar.harness.runner.run import RecordedRun
 from stormcellar.harness.runner.stalls import Stall
@@ -39,13 +42,18 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     """Replaces the results and the report; a run that was killed has none yet."""
     run_dir = find_run_dir(ROOT, args.run)
     plan = run_dir.read_plan()
-    if plan.is_test:
+    if plan.is_test and not plan.test:
         raise PlanError(
             f"{run_dir.path} is the run of a test, which defines the checkers: repeat it with "
             f"{plans.replay_command(plan)}, or check the history: harness check {run_dir.history} --model X"
         )
+    again = partial(_analyze, args, run_dir, plan)
+    return with_definition(run_dir, again) if plan.objects else again(NAMES_ONLY)
+
+
+def _analyze(args: argparse.Namespace, run_dir: RunDir, plan: plans.Plan, definition: Definition) -> int:
     plan = msgspec.structs.replace(plan, expect=getattr(args, "expect", plan.expect))
-    workload, requested = demos.asked_for(plan) if plan.demo else catalog.asked_for(plan)
+    workload, requested = demos.asked_for(plan) if plan.demo else catalog.asked_for(plan, definition)
     notes: list[str] = []
     history = read_history(run_dir.history, allow_torn_tail=True, notice=notes.append)
     span_s = performance.duration_s(history)

@@ -75,6 +75,10 @@ def add_to(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
+    if args.plan and args.plan.is_test:
+        raise PlanError(
+            f"--plan {args.plan.path} is of a test; search with pytest --chaos-sim --chaos-runs N"
+        )
     given = given_settings(args)
     if args.mutants:
         return _print_mutants(args, given)

@@ -6,6 +6,7 @@ import argparse
 import pdb
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from math import inf
 from pathlib import Path
 from typing import Final
@@ -16,10 +17,13 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.duration import parse_seconds
 from stormcellar.harness import catalog
+from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED
 from stormcellar.harness.commands.output import EXIT, print_line
-from stormcellar.harness.commands.repetition import first_difference
-from stormcellar.harness.plan import SIMULATED, Plan, PlanError, replay_command
+from stormcellar.harness.definition import Definition
+from stormcellar.harness.plan import SERVICE, SIMULATED, Plan, PlanError, replay_command
+from stormcellar.harness.plan_file import SCHEDULE
+from stormcellar.harness.repetition import first_difference
 from stormcellar.harness.report.counterexample import Counterexample, counterexamples
 from stormcellar.harness.report.messages import Window, account, messages
 from stormcellar.harness.run_dir import ROOT, RunDir, find_run_dir, start_run_dir
@@ -63,11 +67,15 @@ class Debugger(Observer):
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     before = find_recorded(args.run)
+    return with_definition(before, partial(_replay, args, before))
+
+
+def _replay(args: argparse.Namespace, before: RunDir, definition: Definition) -> int:
     plan = read_repeatable(before)
     if args.node is not None and args.node not in plan.nodes:
         raise PlanError(f"--node is {args.node!r}; allowed: {', '.join(plan.nodes)}")
     observer = _debugger(args.until, before.read_verdict()) if args.pdb else Observer()
-    pieces = catalog.assemble(plan)
+    pieces = catalog.assemble(plan, definition)
     run_dir, notes = start_run_dir(plan, "replay")
     summary = run_plan(plan, pieces, run_dir, observer, notes)
     shown = next(counterexamples(summary.verdict), None)
@@ -84,7 +92,11 @@ def find_recorded(run: str) -> RunDir:
     """The run for an argument `RUN|SEED`. Raises `PlanError` if no run has the seed, and `NoSuchRun`."""
     if not run.isdecimal() or Path(run).exists():
         return find_run_dir(ROOT, run)
-    for path in sorted(ROOT.glob("*/*/plan.json"), key=lambda path: path.parent.name, reverse=True):
+    for path in sorted(
+        [*ROOT.glob("*/*/plan.json"), *ROOT.glob("pytest/*/*/plan.json")],
+        key=lambda path: path.parent.name,
+        reverse=True,
+    ):
         found = RunDir(path.parent)
         with suppress(PlanError):  # a damaged plan of another run
             if found.history.is_file() and found.read_plan().seed == int(run):
@@ -95,8 +107,10 @@ def find_recorded(run: str) -> RunDir:
 def read_repeatable(run: RunDir) -> Plan:
     """The plan of a run, with traces. Raises `PlanError` if something else than a plan defines the run."""
     plan = run.read_plan()
-    if plan.is_test or plan.demo:
+    if plan.cluster == SERVICE or plan.demo:
         raise PlanError(f"{run.path} is repeated by: {replay_command(plan)}")
+    if plan.schedule and (run.path / SCHEDULE).is_file():
+        plan = replace(plan, schedule=str(run.path / SCHEDULE))
     return replace(plan, traces=True)
 
 

@@ -4,22 +4,27 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
 from typing import Any, Final
+
+from msgspec.structs import replace
 
 from stormcellar.harness import catalog
 from stormcellar.harness import plan as plans
 from stormcellar.harness.analysis.live_anomaly import is_followed
-from stormcellar.harness.analysis.promises import check_expectation
+from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.commands.exit_codes import CODES
 from stormcellar.harness.commands.output import report_run
-from stormcellar.harness.commands.repetition import repeated
+from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.plan import Plan, PlanError
 from stormcellar.harness.plan_defaults import complete
 from stormcellar.harness.plan_file import read_plan_file
+from stormcellar.harness.repetition import repeated
 from stormcellar.harness.report import ci
 from stormcellar.harness.report.live import Live
-from stormcellar.harness.run_dir import start_run_dir
-from stormcellar.harness.run_plan import run_plan
+from stormcellar.harness.run_dir import RunDir, start_run_dir
+from stormcellar.harness.run_plan import prepare, run_plan
 from stormcellar.harness.runner.observer import SILENT
 from stormcellar.terminal import Console
 
@@ -88,34 +93,39 @@ def add_settings(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
+    if args.plan and args.plan.is_test:
+        path = Path(args.plan.path)
+        recorded = RunDir(path if path.is_dir() else path.parent)
+        return with_definition(recorded, partial(_run, args, words, recorded.read_plan()))
+    return _run(args, words, None, NAMES_ONLY)
+
+
+def _run(args: argparse.Namespace, words: Sequence[str], of_test: Plan | None, definition: Definition) -> int:
+    """`of_test` is the recorded plan, if a test has made it."""
     try:
-        plan = plan_of(args, words)
-        pieces = catalog.assemble(plan)
-        check_expectation(plan, pieces.workload)
-        _check_programs(plan)
+        plan = plan_of(args, words, definition)
+        if of_test is not None:
+            plan = replace(plan, test=of_test.test, call=of_test.call)
+        pieces = prepare(plan, definition)
         if args.check_determinism and plan.cluster not in plans.SIMULATED:
             raise PlanError(f"--check-determinism is only for --cluster sim, and this is {plan.cluster}")
     except PlanError as error:
         raise (args.plan.blamed(error, vars(args)) if args.plan else error) from None
     run_dir, notes = start_run_dir(plan, plan.workload.rpartition(":")[2].lower())
-    follow = run_dir if not plan.stop_on_violation and is_followed(pieces.workload, plan) else None
+    follow = (
+        run_dir
+        if not (plan.stop_on_violation or plan.is_test) and is_followed(pieces.workload, plan)
+        else None
+    )
     quiet = args.quiet or args.json
     live = SILENT if quiet else Live(Console(), plan, pieces.requested, follow)
     summary = run_plan(plan, pieces, run_dir, live, notes)
     return report_run(repeated(summary, run_dir) if args.check_determinism else summary, args)
 
 
-def _check_programs(plan: Plan) -> None:
-    """Raises `PlanError` if this machine lacks programs of a `Database` that runs on it."""
-    if plan.promises and plan.cluster not in ("ssh", "vagrant", "containers"):
-        from stormcellar.harness.systems import lookup, requirements  # few runs need them
-
-        requirements.check_programs(plan.system, lookup.find(plan.system).kind)
-
-
-def plan_of(args: argparse.Namespace, words: Sequence[str]) -> Plan:
+def plan_of(args: argparse.Namespace, words: Sequence[str], definition: Definition = NAMES_ONLY) -> Plan:
     """The plan for the given options and the plan file, with a random seed unless one of them has it."""
-    return complete(given_settings(args), ("harness", *words))
+    return complete(given_settings(args), ("harness", *words), definition)
 
 
 def given_settings(args: argparse.Namespace) -> dict[str, Any]:

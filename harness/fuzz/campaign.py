@@ -21,11 +21,13 @@ from typing import Any, Final
 import msgspec
 
 from stormcellar.harness import recorded_plan
+from stormcellar.harness.analysis.summary import FAILED
 from stormcellar.harness.atomic_write import ArtifactsError, write_atomically
+from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.fuzz.draw import drawn
 from stormcellar.harness.fuzz.single_run import run_seed
 from stormcellar.harness.generators.seeded import choice, fork
-from stormcellar.harness.plan import Plan, PlanError
+from stormcellar.harness.plan import Plan, PlanError, replay_command
 from stormcellar.harness.plan_file import read_plan_file
 from stormcellar.harness.runner.signals import SIGNALS
 from stormcellar.harness.trial import Result
@@ -67,10 +69,13 @@ class Coverage:
 class Campaign:
     """`given`: as for `drawn`, with the first seed. `results`: by seed, also those of earlier sessions."""
 
-    def __init__(self, path: Path, given: Mapping[str, Any] | None = None) -> None:
+    def __init__(
+        self, path: Path, given: Mapping[str, Any] | None = None, definition: Definition = NAMES_ONLY
+    ) -> None:
         """Continues the campaign in `path`, or begins one there if `given` is not None. Raises `PlanError`,
         `HistoryError` or `ArtifactsError`."""
         self.path = path
+        self._definition = definition
         self.failures = path / "failures"
         self._runs = path / "runs.jsonl"
         options = path / "options.json"
@@ -102,12 +107,22 @@ class Campaign:
             while seed is not None and len(running) < workers and not ends():
                 if min(running.values(), default=seed) < self._learns_below(seed):
                     break
-                running[executor.submit(run_seed, self.given, seed, self.model(seed))] = seed
+                running[executor.submit(run_seed, self.given, seed, self.model(seed), self._definition)] = (
+                    seed
+                )
                 seed = next(missing, None)
             for future in wait(running, POLL_S, FIRST_COMPLETED).done:
-                del running[future]
-                self._keep(future.result())
-                yield future.result()
+                result = self._result(running.pop(future), future)
+                self._keep(result)
+                yield result
+
+    def _result(self, seed: int, future: Future[Result]) -> Result:
+        """Dask gives up on a run after it has killed several workers, which counts as a failure of that
+        run."""
+        if type(future.exception()).__name__ != "KilledWorker":
+            return future.result()
+        summary = "the run was repeated on several of Dask's workers, and each of them died"
+        return Result(seed, FAILED, "workers died", summary, 0, "", replay_command(self.plan(seed)))
 
     def _learns_below(self, seed: int) -> int:
         """The run of `seed` depends on those below this seed. The others can be played at the same time: a
@@ -118,15 +133,15 @@ class Campaign:
     def model(self, seed: int) -> Plan | None:
         """The plan that the one of `seed` is to be like; None: none."""
         example = self.coverage.example(seed, self._learns_below(seed))
-        return None if example is None else self._plan(example)
+        return None if example is None else self.plan(example)
 
-    def _plan(self, seed: int) -> Plan:
-        return drawn(self.given, seed, self.model(seed))[0]
+    def plan(self, seed: int) -> Plan:
+        return drawn(self.given, seed, self.model(seed), self._definition)[0]
 
     def _keep(self, result: Result) -> None:
         if result.is_failure:
             self.failures.mkdir(exist_ok=True)
-            recorded_plan.save(self._plan(result.seed), self.failures / f"{result.seed}{PLAN_SUFFIX}")
+            recorded_plan.save(self.plan(result.seed), self.failures / f"{result.seed}{PLAN_SUFFIX}")
         try:
             with self._runs.open("ab") as file:
                 file.write(msgspec.json.encode(result, order="deterministic") + b"\n")
@@ -144,9 +159,10 @@ class Campaign:
         return sorted(groups.values(), key=len, reverse=True)
 
 
-def processes(number: int) -> ProcessPoolExecutor:
-    """Processes that end with this one, and leave ctrl-C and other signals to it."""
-    return ProcessPoolExecutor(number, get_context("spawn"), _prepare)
+def processes(number: int, method: str = "spawn") -> ProcessPoolExecutor:
+    """Processes that end with this one, and leave ctrl-C and other signals to it. `method` is the start
+    method of `multiprocessing`."""
+    return ProcessPoolExecutor(number, get_context(method), _prepare)
 
 
 @contextmanager

@@ -16,6 +16,7 @@ from stormcellar.checkers.ladder import LINEARIZABLE
 from stormcellar.harness import catalog
 from stormcellar.harness.analysis.promises import check_expectation
 from stormcellar.harness.cluster.base import Cluster
+from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.generators.seeded import choice, fork, shuffled, uniform_int
 from stormcellar.harness.plan import SIMULATED, Plan, PlanError, node_names
 from stormcellar.harness.plan_defaults import complete
@@ -86,16 +87,20 @@ data, keys stay locked. A sloppy write may exist as a hint only. The copies of w
 comparison."""
 
 
-def drawn(given: Mapping[str, Any], seed: int, like: Plan | None = None) -> tuple[Plan, Pieces]:
+def drawn(
+    given: Mapping[str, Any], seed: int, like: Plan | None = None, definition: Definition = NAMES_ONLY
+) -> tuple[Plan, Pieces]:
     """`given`: the settings that are not drawn, by the field of `Plan`. Nor are the system's own defaults,
     except its level and faults. The plan has most of its drawn settings in common with the one that it is to
     be `like`. Raises `PlanError` if no plan fits them."""
     given = {"cluster": "sim", **given, "seed": seed}
-    usual = complete(given, ())
+    usual = complete(given, (), definition)
     if usual.cluster not in SIMULATED:
         raise PlanError(f"--cluster is {usual.cluster}; harness fuzz is only for {', '.join(SIMULATED)}")
     fixed = usual.defaults.keys() | ({"repair", "set"} if usual.system != Plan().system else set())
-    able = catalog.cluster_for(usual)
+    if definition.given:  # a program has chosen what to test
+        given |= {"workload": usual.workload, "level": usual.level, "nodes": usual.nodes}
+    able = catalog.cluster_for(usual, definition)
     levels = STORE_LEVELS if "quorums" in usual.offers else tuple(usual.promises) or (usual.level,)
     for attempt in range(ATTEMPTS):
         draw = fork(seed, f"plan {attempt}")
@@ -110,8 +115,8 @@ def drawn(given: Mapping[str, Any], seed: int, like: Plan | None = None) -> tupl
                 options[name] = getattr(like, name)
         options |= _fitting(replace(usual, **(options | given)), options.keys())
         try:
-            plan = complete(options | given, ())
-            pieces = catalog.assemble(plan)
+            plan = complete(options | given, (), definition)
+            pieces = catalog.assemble(plan, definition)
             check_expectation(plan, pieces.workload)
             if given.keys() >= {"level", "workload"} or _must_pass(plan):
                 return plan, pieces

@@ -60,17 +60,12 @@ class Found(msgspec.Struct, frozen=True):
 
 def search(given: Mapping[str, Any], runs: int) -> Search:
     """Runs the seeds from the given one on until one fails, at most `runs`."""
-    began_s = _cpu_s()
+    began_s = shrink.processor_time_s()
     for number in range(runs):
         result = run_seed(given, given["seed"] + number)
         if result.is_failure:
-            return Search(number + 1, _cpu_s() - began_s, result)
-    return Search(runs, _cpu_s() - began_s, None)
-
-
-def _cpu_s() -> float:
-    """Also of processes that have ended."""
-    return sum(os.times()[:4])
+            return Search(number + 1, shrink.processor_time_s() - began_s, result)
+    return Search(runs, shrink.processor_time_s() - began_s, None)
 
 
 def search_all(given: dict[str, Any], effort: Effort) -> Found:
@@ -91,7 +86,7 @@ def _smallest(given: Mapping[str, Any], failure: Result, limit_s: float) -> Smal
     summary = summarized(plan, pieces)
     counterexample = shrink.counterexample_of(summary.verdict)
     whole = Case(plan, invocations(summary.history, plan.concurrency))
-    shrinking = shrink.Search(failure.cause, TRIES, limit_s, clock=_cpu_s)
+    shrinking = shrink.Search(failure.reason or failure.cause, TRIES, limit_s, clock=shrink.processor_time_s)
     case = shrinking.smallest(whole, counterexample.steps if counterexample else ())
     if case is None:
         return None

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from stormcellar.harness import moved
+from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.fuzz.draw import drawn
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.trial import Result, play
@@ -13,6 +14,8 @@ from stormcellar.harness.trial import Result, play
 __getattr__ = moved.names(FAILURES="trial", summarized="trial", violation="trial")
 
 
-def run_seed(given: Mapping[str, Any], seed: int, like: Plan | None = None) -> Result:
+def run_seed(
+    given: Mapping[str, Any], seed: int, like: Plan | None = None, definition: Definition = NAMES_ONLY
+) -> Result:
     """Draws and plays the plan of `seed`. The arguments are those of `drawn`."""
-    return play(*drawn(given, seed, like))
+    return play(*drawn(given, seed, like, definition))

@@ -18,6 +18,10 @@ PAUSE_NS: Final = 100_000_000
 FAILURES_MAX: Final = 60
 
 
+def _is_ok(event: Op) -> bool:
+    return event.type == "ok"
+
+
 class AskAll(Struct, frozen=True):
     """Emits every operation of `questions`, and those that failed again after all others, until `silence_ns`
     have passed without a success."""
@@ -31,6 +35,8 @@ class AskAll(Struct, frozen=True):
     """The time of the last success, or of the beginning."""
     due_ns: int = 0
     """The earliest time for a retry."""
+    is_settled: Callable[[Op], bool] = _is_ok
+    """Whether a completion counts as a success."""
 
     def op(self, ctx: Context) -> Answer:
         if self.answered_ns is None:
@@ -55,7 +61,7 @@ class AskAll(Struct, frozen=True):
         if event.type == "invoke" or event.process not in self.asked:
             return self
         asked = {process: question for process, question in self.asked.items() if process != event.process}
-        if event.type == "ok":
+        if self.is_settled(event):
             return replace(self, asked=asked, answered_ns=event.time)
         again = (*self.again, self.asked[event.process])
         return replace(self, asked=asked, again=again, due_ns=event.time + PAUSE_NS)

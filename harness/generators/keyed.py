@@ -23,7 +23,7 @@ from stormcellar.harness.generators.seeded import mix64
 KEYS_IN_USE: Final = 5
 ANSWERS_PER_KEY: Final = 100
 
-UNIQUE: Final = frozenset({"write", "put", "append", "add", "enqueue", "push", "insert"})
+UNIQUE: Final = frozenset({"write", "put", "append", "add", "increment", "enqueue", "push", "insert"})
 """Operations with a value: a number that is used once."""
 
 

@@ -1,12 +1,9 @@
-"""The pytest plugin: fault injection for a user's own service. See docs/pytest.md.
+"""The pytest plugin, a thin layer over `stormcellar.run`. See docs/pytest.md.
 
 fixtures            `chaos_cluster` and `chaos_run`
-chaos_run           one run, and its result
+clusters            the arguments of `chaos_cluster`, as those of `run`
 terminal_summary    a line for each run at the end of pytest's output
-client_functions    client functions as a workload
-session             the outcome of one call of a client function
-
-The nodes are those of `harness/cluster/local/cluster.py`.
+plan_files          the plans of failed runs as tests
 """
 
 from stormcellar.harness.calls import Answer, Refused

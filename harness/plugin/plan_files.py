@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from stormcellar.errors import InvalidInput
 from stormcellar.harness import catalog
 from stormcellar.harness.fuzz.campaign import PLAN_SUFFIX
 from stormcellar.harness.plan_defaults import complete
@@ -30,4 +31,14 @@ class PlanRun(pytest.Item):
 
 
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> PlanFile | None:
-    return PlanFile.from_parent(parent, path=file_path) if file_path.name.endswith(PLAN_SUFFIX) else None
+    is_test = file_path.name.endswith(PLAN_SUFFIX) and _is_ours(file_path)
+    return PlanFile.from_parent(parent, path=file_path) if is_test else None
+
+
+def _is_ours(path: Path) -> bool:
+    """Other tools, such as Terraform, write files of this name, too. A plan that we have recorded is a test
+    even if it is damaged, and so is a file that has nothing but our settings."""
+    try:
+        return b'"time_limit_s"' in path.read_bytes() or bool(read_plan_file(str(path)).settings)
+    except (OSError, InvalidInput):
+        return False

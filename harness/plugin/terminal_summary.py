@@ -12,9 +12,9 @@ from typing import Any, Final
 
 import pytest
 
-from stormcellar.harness.plugin.chaos_run import ChaosRun
+from stormcellar.harness.api.result import Result
 
-RUNS: Final = pytest.StashKey[list[ChaosRun]]()
+RUNS: Final = pytest.StashKey[list[Result]]()
 """The runs of a test."""
 WIDTH: Final = pytest.StashKey[int]()
 """The width of the terminal."""

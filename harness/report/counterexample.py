@@ -41,7 +41,9 @@ NAME_CHARS_MAX: Final = 24
 
 
 class Step(OperationRecord, frozen=True):
-    """An operation of a counterexample."""
+    """An operation of a counterexample. `text` is its label, if the checker has written one."""
+
+    text: str = ""
 
     @property
     def server(self) -> str | None:
@@ -51,7 +53,9 @@ class Step(OperationRecord, frozen=True):
     @property
     def label(self) -> str:
         """`write 3`, `cas 3 -> 4`, `read = 3`; with `(failed)` or `(unknown)` unless it is `ok`."""
-        if is_transaction(self.value):
+        if self.text:
+            text = self.text
+        elif is_transaction(self.value):
             text = ", ".join(map(str, accesses(self.value)))
         else:
             text = self.caption(None)
@@ -67,6 +71,11 @@ class Counterexample(NamedTuple):
     explanation: Sequence[str]
     key: Any
     blocked_at: int | None
+
+    @property
+    def assertion(self) -> list[str]:
+        """The lines of a failed assertion, if that is the violation."""
+        return [one_line(line) for line in self.verdict.details.get("assertion", ())]
 
     def is_blocked(self, step: Step) -> bool:
         return step.last is not None and step.last == self.blocked_at
@@ -194,6 +203,8 @@ def _with_table(
         before = list(lines[:1])
     after = [line for line in lines[len(before) :] if not line.startswith(" ")]
     body: list[RenderableType] = [Text(before[0], "bold"), *map(Text, before[1:]), Text()]
+    if found.assertion:
+        body += [*(Text(line, "red" if line.startswith("E") else "") for line in found.assertion), Text()]
     body.append(_table(found, width - 6, glyphs is ASCII))
     if len(found.steps) > ROWS_MAX:
         body.append(Text(f"{len(found.steps) - ROWS_MAX} earlier operations are not shown", "dim"))

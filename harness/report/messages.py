@@ -14,6 +14,7 @@ from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.report.counterexample import Counterexample
 from stormcellar.harness.report.fault_table import describe
 from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.scenario.generators import is_broken
 from stormcellar.harness.traces.exchange import Sent, Traced, exchange, read_traces
 from stormcellar.harness.traces.otlp import KINDS
 from stormcellar.harness.traces.recorder import CLIENTS
@@ -69,7 +70,10 @@ def _of_operation(operation: Operation, spans: Sequence[Traced], last_ns: int) -
         if sent.source == CLIENTS:
             yield sent._replace(name=question)
         elif sent.target == CLIENTS:
-            yield sent._replace(name=f"{operation.outcome}: {show(result)}")
+            has_failed = operation.completion is not None and is_broken(operation.completion)
+            yield sent._replace(
+                name="the assertion failed" if has_failed else f"{operation.outcome}: {show(result)}"
+            )
         else:
             yield sent if sent.name else sent._replace(name="answer")
     origin_ns = spans[0][1].start_ns - invoke.time
@@ -83,6 +87,7 @@ def account(found: Counterexample | None, sent: Iterable[Sent]) -> str:
     """The explanation of an anomaly, and a line for each message: its time, its way, its content, and when it
     arrived."""
     lines = [line if line[:1] == " " else sentence(line) for line in (found.explanation if found else ())]
+    lines[1:1] = found.assertion if found else ()
     for message in sent:
         way = message.source if message.source == message.target else f"{message.source} -> {message.target}"
         arrived = (

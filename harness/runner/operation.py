@@ -35,9 +35,10 @@ async def perform(workload: Workload, client: Caller, op: Op, timeout_s: float) 
     """The completion of an invocation; exceptions become its `error`. `timeout_s` is for each call."""
     enter(op)
     try:
-        return await _performed(workload, client, op, timeout_s)
+        completion = await _performed(workload, client, op, timeout_s)
     except (Exception, SystemExit) as error:  # an invalid response, or a client that called `sys.exit`
-        return replace(op, type="info", error=recorded(error))
+        completion = replace(op, type="info", error=recorded(error))
+    return workload.completed(completion)
 
 
 async def _performed(workload: Workload, client: Caller, op: Op, timeout_s: float) -> Op:

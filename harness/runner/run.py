@@ -27,9 +27,7 @@ from stormcellar.harness.cluster.base import (
     client_nodes,
 )
 from stormcellar.harness.fault import RequestedFault
-from stormcellar.harness.generators import nemesis, phases
 from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.generators.recorded import Recorded
 from stormcellar.harness.plan import SIMULATED, Plan
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.interpreter import interpret
@@ -43,7 +41,7 @@ from stormcellar.harness.runner.processors import (
     own_usage,
 )
 from stormcellar.harness.runner.recorder import Recorder, RecorderError
-from stormcellar.harness.runner.schedule import Faults, early_end, schedule
+from stormcellar.harness.runner.schedule import Faults, early_end, replayed, schedule
 from stormcellar.harness.runner.scheduler import Scheduler
 from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.runner.stalls import Stall, StallDetector
@@ -115,7 +113,7 @@ def execute(
     if pieces.recorded is None:
         generator = schedule(plan, pieces.workload, pieces.nemesis, recorder.history)
     else:
-        generator = phases(Recorded(pieces.recorded), nemesis(pieces.nemesis.healing()))
+        generator = replayed(pieces.recorded, pieces.workload, pieces.nemesis, recorder.history)
     scheduler = Scheduler(generator, plan.concurrency, on_event, client_nodes(pieces.cluster))
     traces = _traces(plan, pieces.cluster, run_dir) if plan.traces else None
     run = _Run(plan, pieces, run_dir, observer, stop, recorder, scheduler, recorded, traces)
@@ -276,7 +274,7 @@ class _Run:
                     partial(self.pieces.nemesis.invoke, cluster=cluster),
                     op_timeout_s=self.plan.op_timeout_s,
                     nemesis_timeout_s=FAULT_TIMEOUT_S,
-                    hard_deadline_s=self.plan.time_limit_s + GRACE_S,
+                    hard_deadline_s=self.plan.time_limit_s + GRACE_S + self.pieces.workload.final_s,
                     should_stop=should_stop,
                     early_end=self._early_end,
                     tick=tick,

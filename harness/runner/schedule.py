@@ -24,6 +24,7 @@ from stormcellar.harness.generators import (
 )
 from stormcellar.harness.generators.final import Later
 from stormcellar.harness.generators.generator import Generator
+from stormcellar.harness.generators.recorded import Recorded
 from stormcellar.harness.generators.seeded import fork
 from stormcellar.harness.generators.transform import AtLevels
 from stormcellar.harness.majority import ANSWER_S, SERVE_S, nodes_away, owed_without
@@ -81,6 +82,18 @@ def schedule(plan: Plan, workload: Workload, faults: Faults, history: Sequence[O
     )
     others = set(plan.nodes).difference(away)
     return phases(storm, clients_of(others, time_limit(ANSWER_S, questions)), *end)
+
+
+def replayed(
+    operations: Sequence[Op], workload: Workload, faults: Faults, history: Sequence[Op]
+) -> Generator:
+    """A run that plays recorded operations and faults, and then undoes the faults."""
+    if workload.repeats_final:
+        return phases(Recorded(operations), nemesis(faults.healing()))
+    played = Recorded([op for op in operations if not op.final])
+    return phases(
+        played, nemesis(faults.healing()), clients(Later(lambda: workload.final_generator(history)))
+    )
 
 
 def early_end(workload: Workload, faults: Faults, history: Sequence[Op], final: bool) -> Generator:

@@ -2,6 +2,9 @@
 
 After SIGHUP output to the closed terminal is discarded, as an error in writing would end the process. If
 SIGHUP is ignored from the start (nohup), it remains so.
+
+A handler of SIGALRM that raises an exception, as pytest-timeout's does, would abandon trio's loop and leave
+the nodes running. So its exception stops the run in the same way, and is raised afterwards.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ class StopRequest:
         self.requested = False
         self._signalled = False
         self._at_once = at_once
+        self._postponed: BaseException | None = None
         self._terminals: list[int] = []
         self._before: dict[signal.Signals, signal._HANDLER] = {}
 
@@ -32,11 +36,23 @@ class StopRequest:
         for signum in SIGNALS:
             if signum != signal.SIGHUP or signal.getsignal(signum) is not signal.SIG_IGN:
                 self._before[signum] = signal.signal(signum, self._on_signal)
+        if callable(signal.getsignal(signal.SIGALRM)):
+            self._before[signal.SIGALRM] = signal.signal(signal.SIGALRM, self._on_alarm)
         return self
 
     def __exit__(self, *error: object) -> None:
         for signum, handler in self._before.items():
             signal.signal(signum, handler)
+        if self._postponed is not None:
+            raise self._postponed
+
+    def _on_alarm(self, number: int, frame: FrameType | None) -> None:
+        handler = self._before[signal.SIGALRM]
+        assert callable(handler)
+        try:
+            handler(number, frame)
+        except BaseException as error:
+            self._postponed, self.requested = error, True
 
     def _on_signal(self, number: int, frame: FrameType | None) -> None:
         if number == signal.SIGHUP:

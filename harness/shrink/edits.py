@@ -25,13 +25,14 @@ def with_nodes(case: Case, nodes: Sequence[str], one_client: bool = False) -> Ca
     """Only with these nodes and their clients, or with one client for each node."""
     places: dict[tuple[str | None, int | str], int] = {}
     kept = []
+    asked = [node for node in case.plan.clients or nodes if node in nodes]
     for op in case.operations:
         if op.process == NEMESIS:
             kept.append(replace(op, value=_among(nodes, set(case.plan.nodes).difference(nodes), op.value)))
-        elif op.node in nodes:
+        elif op.node in asked:
             client = op.node, 0 if one_client else op.process
             rank = places.setdefault(client, sum(node == op.node for node, _ in places))
-            kept.append(replace(op, process=nodes.index(op.node) + len(nodes) * rank))
+            kept.append(replace(op, process=asked.index(op.node) + len(asked) * rank))
     threads = [op.process for op in kept if isinstance(op.process, int)]
     plan = replace(
         case.plan,

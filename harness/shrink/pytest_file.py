@@ -2,47 +2,45 @@
 
 from __future__ import annotations
 
-import json
-import shlex
+import re
 from string import Template
 from typing import Final
 
 from stormcellar.escape import one_line
-from stormcellar.harness.plan import Plan, replay_command
+from stormcellar.harness.plan import Plan, changed_settings
 
-TEST: Final = Template('''"""Fails until this is mended:
+TEST: Final = Template('''"""Fails until this is fixed:
 
 $reason
 """
 
-import json
-import subprocess
-import sys
+from stormcellar import run
 
-COMMAND = $command
+OPTIONS = {
+$options}
 SCHEDULE = r"""
 $schedule"""
 
 
 def test_$name(tmp_path):
     schedule = tmp_path / "schedule.jsonl"
-    schedule.write_text(SCHEDULE.lstrip())
-    command = [sys.executable, "-m", "stormcellar.harness", *COMMAND, "--schedule", str(schedule), "--json"]
+    schedule.write_text(SCHEDULE.lstrip(), encoding="utf-8")
     for _ in range($tries):
-        results = json.loads(subprocess.run(command, stdout=subprocess.PIPE).stdout)
-        verdicts = {part["checker"]: part for part in results["verdict"]["parts"]}
-        assert not results["failures"]
-        assert verdicts["$checker"]["status"] != "invalid", verdicts["$checker"]["summary"]
+        result = run(**OPTIONS, schedule=schedule)
+        verdict = next(part for part in result.verdict.parts if part.checker == $checker)
+        assert not result.failures
+        assert verdict.status.value != "invalid", verdict.summary
 ''')
 
 
 def pytest_file(plan: Plan, schedule: str, checker: str, reason: str, tries: int) -> str:
     """`schedule`: the text of a file for `--schedule`. The checker must find each of the `tries` valid."""
+    names = [*(name for name in changed_settings(plan) if name != "schedule"), "seed"]
     return TEST.substitute(
         reason=one_line(reason).replace("\\", "/").replace('"', "'"),
-        command=json.dumps(shlex.split(replay_command(plan))[1:], indent=4),
+        options="".join(f"    {name!r}: {getattr(plan, name)!r},\n" for name in names),
         schedule=schedule,
-        name=checker.replace("-", "_"),
-        checker=checker,
+        name=re.sub(r"\W", "_", checker, flags=re.ASCII),
+        checker=repr(checker),
         tries=tries,
     )

@@ -3,6 +3,7 @@ Isolating Failure-Inducing Input, 2002)."""
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import count
@@ -12,14 +13,17 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.transactions.accesses import is_transaction
-from stormcellar.checkers.verdict import Status, Verdict, deciding
+from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
 from stormcellar.harness import catalog
+from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.plan import PlanError
 from stormcellar.harness.report.counterexample import Counterexample, Step, counterexamples
 from stormcellar.harness.shrink.edits import Case, sooner, with_needed_faults, with_nodes
 from stormcellar.harness.trial import play
 
 ROUNDS_MAX: Final = 4
+RACES_MAX: Final = 3
+AFTER_RACE_NS: Final = 500_000_000
 BEGINNING_S: Final = 5.0
 """For each guess at the operations that matter, as a right one saves most of the search."""
 SMALLER_S: Final = 0.1
@@ -27,10 +31,19 @@ SMALLER_S: Final = 0.1
 order of events rarer."""
 
 
+def processor_time_s() -> float:
+    """The processor time of this process and of its children that have exited."""
+    return sum(os.times()[:4])
+
+
 def is_same(cause: str, found: str) -> bool:
-    """Whether `found` has the checker of `cause`, and no other kinds of anomalies."""
-    (checker, _, kinds), (other, _, others) = cause.partition(": "), found.partition(": ")
-    return checker == other and set(others.split(", ")) <= set(kinds.split(", "))
+    """`Cause.covers` for causes that are given as text, as in `runs.jsonl`."""
+    return _parsed(cause).covers(_parsed(found))
+
+
+def _parsed(text: str) -> Cause:
+    checker, _, kinds = text.partition(": ")
+    return Cause(checker, tuple(kinds.split(", ")) if kinds else ())
 
 
 def counterexample_of(verdict: Verdict) -> Counterexample | None:
@@ -40,19 +53,22 @@ def counterexample_of(verdict: Verdict) -> Counterexample | None:
 
 
 class Search:
-    """`cause`: as in `Result`. `tries`: how often a smaller run is repeated until it fails; in the simulator
-    each time with another seed. `on_smaller` is called after each round of the search. `clock`: measures
-    `limit_s`."""
+    """`cause`: that of the failure. `tries`: how often a smaller run is repeated until it fails; in the
+    simulator each time with another seed. `on_smaller` is called after each round of the search. `clock`:
+    measures `limit_s`."""
 
     def __init__(
         self,
-        cause: str,
+        cause: Cause | str,
         tries: int,
         limit_s: float,
         on_smaller: Callable[[Case], None] = lambda _: None,
         clock: Callable[[], float] = time.monotonic,
+        definition: Definition = NAMES_ONLY,
     ) -> None:
-        self._cause = cause
+        self._cause = _parsed(cause) if isinstance(cause, str) else cause
+        self._definition = definition
+        self._beginning_s = min(BEGINNING_S, limit_s / 24)
         self._tries = tries
         self._clock = clock
         self._end_s = clock() + limit_s
@@ -60,14 +76,14 @@ class Search:
 
     def smallest(self, case: Case, steps: Sequence[Step]) -> Case | None:
         """None if the run cannot be repeated. `steps`: the operations of its counterexample."""
-        found = self._first(_beginnings(case, steps), BEGINNING_S)
+        found = self._first(_races(case, steps)) or self._first(_beginnings(case, steps), self._beginning_s)
         for _ in range(ROUNDS_MAX if found else 0):
             assert found is not None
             before = found
             for is_fault in (True, False):
                 found = self._with_fewer(found, is_fault)
             found = self._with_fewer_nodes(found)
-            found = self._first(sooner(found)) or found
+            found = self._first([each for each in sooner(found) if each != found]) or found
             self._on_smaller(found)
             if (len(found.operations), found.plan.nodes) == (len(before.operations), before.plan.nodes):
                 break
@@ -78,22 +94,33 @@ class Search:
         chosen = [op for op in case.operations if (op.process == NEMESIS) == is_fault]
         size = len(chosen)
         while size:
-            for first in range(0, len(chosen), size)[::-1]:
+            first = 0
+            while first < len(chosen):  # from the beginning, because the violation is at the end
                 left_out = {op.index for op in chosen[first : first + size]}
                 fewer = [op for op in case.operations if op.index not in left_out]
-                if smaller := self._first([Case(case.plan, fewer)]):
+                has_clients = any(op.process != NEMESIS for op in fewer)
+                if has_clients and (smaller := self._first([Case(case.plan, fewer)])):
                     case = smaller
                     del chosen[first : first + size]
+                else:
+                    first += size
             size //= 2
         return case
 
     def _with_fewer_nodes(self, case: Case) -> Case:
-        """Only with the nodes that clients ask, and then without each other one; and with fewer clients."""
+        """Only with the nodes that clients ask, and then without each other one; and with fewer clients.
+        If only some nodes have clients, the nodes have roles, and all of them stay."""
         asked = {op.node for op in case.operations}
-        for gone in (set(case.plan.nodes) - asked, *({node} for node in case.plan.nodes[::-1])):
-            if kept := [node for node in case.plan.nodes if node not in gone]:
+        groups = [set(case.plan.nodes) - asked, *({node} for node in case.plan.nodes[::-1])]
+        for gone in () if case.plan.clients or case.plan.cluster == "containers" else groups:
+            kept = [node for node in case.plan.nodes if node not in gone]
+            if 0 < len(kept) < len(case.plan.nodes):
                 case = self._first([with_nodes(case, kept)]) or case
-        return self._first([with_nodes(case, case.plan.nodes, one_client=True)]) or case
+        for one_client in (True, False):
+            fewer = with_nodes(case, case.plan.nodes, one_client)
+            if fewer.plan.concurrency < case.plan.concurrency:
+                case = self._first([fewer]) or case
+        return case
 
     def _first(self, cases: Iterable[Case], least_s: float = SMALLER_S) -> Case | None:
         """The first that fails for the same cause."""
@@ -110,12 +137,29 @@ class Search:
             tried = Case(replace(case.plan, seed=(case.plan.seed + number) % 2**63), case.operations)
             try:
                 tried = with_needed_faults(tried)
-                pieces = catalog.assemble(tried.plan)._replace(recorded=tried.operations)
-                if is_same(self._cause, play(tried.plan, pieces).cause):
+                pieces = catalog.assemble(tried.plan, self._definition)._replace(recorded=tried.operations)
+                if self._cause.covers(play(tried.plan, pieces).reason):
                     return tried
             except PlanError:  # such as a fault that needs more nodes
                 break
         return None
+
+
+def _races(case: Case, steps: Sequence[Step]) -> Iterator[Case]:
+    """Guesses that the violation is a race, which needs no fault: some overlapping operations of the
+    counterexample, now started at the same moment, followed by its last operation."""
+    groups: list[list[Step]] = []
+    for step in steps:
+        if groups and step.start < max(other.end or other.start for other in groups[-1]):
+            groups[-1].append(step)
+        else:
+            groups.append([step])
+    by_index = {op.index: op for op in case.operations}
+    for group in [group for group in reversed(groups) if len(group) > 1][:RACES_MAX]:
+        racing = [replace(by_index[step.start], time=0) for step in group if step.start in by_index]
+        last = by_index.get(steps[-1].start) if steps[-1] not in group else None
+        if racing:
+            yield Case(case.plan, racing if last is None else [*racing, replace(last, time=AFTER_RACE_NS)])
 
 
 def _beginnings(case: Case, steps: Sequence[Step]) -> Iterator[Case]:

@@ -98,6 +98,15 @@ class Database:
         """Commands that make a node's first data, such as `initdb`, run once before the first start."""
         return ()
 
+    def prepared_after(self, node: Node, nodes: Sequence[Node]) -> Collection[str]:
+        """The names of the nodes that must run before `prepare` is carried out for this one, such as the
+        database for a migration. Only for the clusters `local` and `sim`."""
+        return ()
+
+    def listens(self, node: Node) -> bool:
+        """Whether the node accepts connections. A worker without a port counts as ready once it runs."""
+        return True
+
     def form_cluster(self, nodes: Sequence[Node]) -> Awaitable[None] | None:
         """Makes a cluster of the running nodes, if their configuration does not. It is called before `once`,
         but not for containers, whose Compose file has done it."""

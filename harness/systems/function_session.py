@@ -9,15 +9,16 @@ from __future__ import annotations
 import inspect
 import math
 from collections.abc import Callable, Mapping
-from concurrent.futures import Future
 from typing import Any, Final
 
 import msgspec
 import trio
 
-from stormcellar.harness.calls import Call, Refused, Results
+from stormcellar.harness.calls import MISTAKE_PREFIX, Call, Refused, Results
 from stormcellar.harness.cluster.base import Lost, NotSent
 from stormcellar.harness.runner.client_exceptions import never_connected, place
+from stormcellar.harness.systems.client_session import ClientThread
+from stormcellar.harness.systems.event_loops import EventLoops
 from stormcellar.harness.systems.late_calls import LateCalls
 from stormcellar.harness.systems.node import Node
 
@@ -28,15 +29,20 @@ ENDS: Final = (trio.Cancelled, KeyboardInterrupt, GeneratorExit)
 
 class FunctionSession:
     """Implements `Caller` with `functions` by the name of their operation. A plain function is called in a
-    thread, an `async` one in the harness' trio loop. At the timeout the call is abandoned, with an unknown
-    outcome. `mistaken` gets a message for each error that makes the whole run useless."""
+    thread, an `async` one in an event loop (`event_loops.py`). At the timeout the call is abandoned, with an
+    unknown outcome. `mistaken` gets a message for each error that makes the whole run useless.
+
+    `enter` moves a thread into the clients' network, if they have one of their own. An `async` function then
+    runs in an asyncio loop of that thread."""
 
     def __init__(
         self,
         node: Node,
         functions: Mapping[str, Function],
-        mistaken: Callable[[str], None],
+        mistaken: Callable[[str], None] = lambda _: None,
         late: LateCalls | None = None,
+        loops: EventLoops | None = None,
+        enter: Callable[[], None] | None = None,
     ) -> None:
         self.via: str | None = None
         self.position: Any = None
@@ -44,13 +50,16 @@ class FunctionSession:
         self._functions = functions
         self._mistaken = mistaken
         self._late = late or LateCalls()
+        self._loops = loops or EventLoops()
+        self._enter = enter
+        self._thread: ClientThread | None = None
         self._results = Results()
 
     async def call(self, call: Call, timeout_s: float) -> Any:
         self._late.check()
         try:
             with trio.fail_after(max(0.0, timeout_s)):
-                answered = await self._called(self._functions[call.method], call.key, *call.arguments)
+                answered = await self._called(call.method, call.key, *call.arguments)
             result, self.via, self.position = self._results.settled(call, answered)
             return self._as_recorded(result)
         except Refused:
@@ -66,32 +75,27 @@ class FunctionSession:
         except BaseException as error:  # such as `pytest.fail`, which must not end the harness' loop
             if isinstance(error, BaseExceptionGroup) and error.subgroup(ENDS):
                 raise
-            sentence = f"a client function ended with {type(error).__name__}: {error}{place(error) or ''}"
+            sentence = f"{MISTAKE_PREFIX}ended with {type(error).__name__}: {error}{place(error) or ''}"
             self._mistaken(sentence)
             raise Lost(sentence) from None
 
-    async def _called(self, function: Function, *arguments: Any) -> Any:
+    async def _called(self, name: str, *arguments: Any) -> Any:
+        function = self._functions[name]
+        if self._enter is not None:
+            return await self._in_thread(lambda: function(self._node, *arguments))
         if inspect.iscoroutinefunction(function):
-            return await function(self._node, *arguments)
-        ended: Future[None] = Future()
+            answered = function(self._node, *arguments)
+        else:  # in a tuple, or the thread would await it
+            (answered,) = await self._in_thread(lambda: (function(self._node, *arguments),))
+        return await self._loops.wait(name, function, answered) if inspect.isawaitable(answered) else answered
 
-        def called() -> tuple[Any]:  # as trio refuses to return a coroutine
-            if not ended.set_running_or_notify_cancel():
-                return (None,)  # the timeout came first
-            try:
-                return (function(self._node, *arguments),)
-            finally:
-                ended.set_result(None)
-
+    async def _in_thread(self, call: Callable[[], Any]) -> Any:
+        self._thread = self._thread or ClientThread(self._enter or (lambda: None), self._late)
         try:
-            (answered,) = await trio.to_thread.run_sync(
-                called, abandon_on_cancel=True, limiter=trio.CapacityLimiter(math.inf)
-            )
-        finally:
-            if not ended.cancel() and not ended.done():
-                self._late.add(ended)
-        self._late.answered()
-        return await answered if inspect.isawaitable(answered) else answered
+            return await self._thread.run(math.inf, call)
+        except trio.Cancelled:  # the thread is still busy
+            await self.close()
+            raise
 
     def _as_recorded(self, answered: Any) -> Any:
         """The result as it is read back from the history's file, so that both are checked alike."""
@@ -102,9 +106,11 @@ class FunctionSession:
                 raise ValueError("it is not a number")
             return msgspec.json.decode(msgspec.json.encode(answered))
         except (TypeError, ValueError, msgspec.MsgspecError) as error:
-            sentence = f"a client function returned {answered!r:.80}, which JSON cannot represent: {error}"
+            sentence = f"{MISTAKE_PREFIX}returned {answered!r:.80}, which JSON cannot represent: {error}"
             self._mistaken(sentence)
             raise Lost(sentence) from None
 
     async def close(self) -> None:
-        pass
+        thread, self._thread = self._thread, None
+        if thread is not None:
+            thread.end()

@@ -110,6 +110,11 @@ def create(name: str, settings: Sequence[str] = ()) -> Any:
     """The `Database` or `System` with these settings, each NAME=VALUE."""
     kind, absent = find(name)
     check_libraries(name, kind, absent)
+    return create_from(name, kind, settings)
+
+
+def create_from(name: str, kind: Callable[..., Any], settings: Sequence[str]) -> Any:
+    """An instance of the class with these settings. `name` is for messages."""
     try:
         return kind(**_arguments(name, kind, settings))
     except (Exception, SystemExit) as error:
@@ -121,7 +126,7 @@ def facts(system: object) -> dict[str, Any]:
     levels of the bundled store. Raises `PlanError`."""
     if not isinstance(system, Database):
         return {"offers": ("quorums",)}
-    client = system.client
+    client = getattr(system, "client", Client)  # a service may have client functions instead
     methods = [name for name in dir(client) if not name.startswith("_") and not hasattr(Client, name)]
     own = tuple([name for name in methods if inspect.isroutine(getattr(client, name))])
     operations = tuple(system.traits.operations) or own

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import socket
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from os import PathLike
 from pathlib import Path
 from typing import Any, Final, TypeVar, cast, get_type_hints
@@ -19,6 +19,8 @@ from stormcellar.harness.cluster.membership import ROLES, roles_of
 from stormcellar.harness.runner.client_exceptions import recorded
 from stormcellar.harness.systems.client_session import ClientSession, ClientThread
 from stormcellar.harness.systems.database import Database, WrongSetting
+from stormcellar.harness.systems.event_loops import EventLoops
+from stormcellar.harness.systems.function_session import FunctionSession
 from stormcellar.harness.systems.late_calls import LateCalls
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.traits import OpensSessions
@@ -30,6 +32,7 @@ DIAL_S: Final = 1.0
 HEALTHY_S: Final = 3.0
 PREPARE_S: Final = 120.0
 """For each command that makes a node's first data, and for `Database.once`."""
+PREPARE_TRIES: Final = 4
 
 T = TypeVar("T")
 
@@ -42,12 +45,14 @@ class RunningDatabase:
         self,
         database: Database,
         nodes: Sequence[Node],
-        enter: Callable[[], None] = lambda: None,
+        enter: Callable[[], None] | None = None,
         dial: Dial = dial_directly,
     ) -> None:
         self.database = database
         self.nodes = tuple(nodes)
-        self._enter = enter
+        self._own_network = enter
+        self._enter = enter or (lambda: None)
+        self._loops = EventLoops()
         self._dial = dial
         self._late = defaultdict[str, LateCalls](LateCalls)
         self._lacks: dict[str, str] = {}
@@ -86,6 +91,27 @@ class RunningDatabase:
             made += [file, *[parent for parent in file.parents if home in parent.parents]]
         return made
 
+    async def prepare_all(
+        self,
+        prepare: Callable[[Node], Awaitable[object]],
+        start: Callable[[tuple[str, ...]], Awaitable[object]],
+        sleep: Callable[[float], Awaitable[object]],
+    ) -> None:
+        """Prepares each node, after starting those that it needs. A server may accept connections a little
+        before it serves, so a step that needs one is tried a few times."""
+        needs = {node: tuple(self.database.prepared_after(node, self.nodes)) for node in self.nodes}
+        for node in sorted(needs, key=lambda node: bool(needs[node])):
+            if needs[node]:
+                await start(needs[node])
+            for left in reversed(range(PREPARE_TRIES if needs[node] else 1)):
+                try:
+                    await prepare(node)
+                    break
+                except ClusterError:
+                    if not left:
+                        raise
+                    await sleep(1.0)
+
     @property
     def role_names(self) -> tuple[str, ...]:
         if "members" in self.database.traits.offers:
@@ -94,6 +120,9 @@ class RunningDatabase:
 
     async def connect(self, node: Node) -> Caller | Session:
         """Raises `NotSent`."""
+        if (functions := self.database.traits.functions) is not None:
+            late = self._late[node.name]
+            return FunctionSession(node, functions, late=late, loops=self._loops, enter=self._own_network)
         if isinstance(self.database, OpensSessions):
             return await self.database.session(node, self._dial)
         client = self.database.client(self.database, node, self.nodes)
@@ -105,11 +134,13 @@ class RunningDatabase:
             await self._call(PREPARE_S, self.database.form_cluster, self.nodes)
         await self._call(PREPARE_S, self.database.once, self.nodes)
 
-    async def serves(self, node: Node) -> bool:
+    async def serves(self, node: Node, has_clients: bool = True) -> bool:
+        """A node without clients only has to accept connections."""
+
         def healthy() -> str:
             if not _accepts(node):
                 return f"does not accept connections at {node.host}:{node.port}"
-            return "healthy: False" if self.database.healthy(node) is False else ""
+            return "healthy: False" if has_clients and self.database.healthy(node) is False else ""
 
         try:
             self._lacks[node.name], self._errors[node.name] = await self._call(HEALTHY_S, healthy), None

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import NamedTuple, Protocol, runtime_checkable
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import Cluster, Session
@@ -29,7 +29,8 @@ class Traits(NamedTuple):
     `package`: a Python package that nodes run by `Node.python`; it is sent to hosts that lack it.
     `authenticates`: nodes accept only clients and nodes that know the run's secret; otherwise hosts refuse
     everybody who has no part in the run. `begins_anew`: a node that has lost all its data may start again
-    under its name. `keeps_files`: on `local`, the files of the nodes stay in the run directory."""
+    under its name. `keeps_files`: on `local`, the files of the nodes stay in the run directory.
+    `functions`: the client functions of the run's workload, which take the place of the system's `Client`."""
 
     offers: Sequence[str] = ()
     operations: Sequence[str] = ()
@@ -37,6 +38,7 @@ class Traits(NamedTuple):
     authenticates: bool = False
     begins_anew: bool = False
     keeps_files: bool = False
+    functions: Mapping[str, Callable[..., Any]] | None = None
 
 
 @runtime_checkable

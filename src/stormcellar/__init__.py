@@ -1,5 +1,92 @@
-"""Stormcellar: `harness` finds consistency bugs in distributed databases, and `store` is one to try it on.
+"""Stormcellar finds consistency, crash and recovery bugs in distributed systems.
 
-Python imports this module when it starts (old_names.py), so pytest cannot rewrite its assertions:
-PYTEST_DONT_REWRITE
+The names in `__all__` are the public interface (docs/api.md). Each is imported when it is first used, because
+simulated processes import this package before they replace the standard library. pytest may find it imported
+already, so it does not rewrite its assertions: PYTEST_DONT_REWRITE
 """
+
+TYPE_CHECKING = False  # `typing` takes milliseconds to import
+if TYPE_CHECKING:
+    from stormcellar.checkers.history import Op
+    from stormcellar.checkers.models import ILLEGAL, Model
+    from stormcellar.checkers.verdict import Status, Verdict
+    from stormcellar.errors import Failed, InvalidInput
+    from stormcellar.harness.analysis.check import check
+    from stormcellar.harness.api.result import Result
+    from stormcellar.harness.api.run import run
+    from stormcellar.harness.calls import Answer, Refused
+    from stormcellar.harness.generators import numbered
+    from stormcellar.harness.scenario.declarations import Scenario, eventually, invariant, operation
+    from stormcellar.harness.scenario.history import History, Operation
+    from stormcellar.harness.service.description import Service
+    from stormcellar.harness.systems.clients import Client
+    from stormcellar.harness.systems.database import Database
+    from stormcellar.harness.systems.node import Node
+    from stormcellar.marks import sometimes
+
+__all__ = [
+    "ILLEGAL",
+    "Answer",
+    "Client",
+    "Database",
+    "Failed",
+    "History",
+    "InvalidInput",
+    "Model",
+    "Node",
+    "Op",
+    "Operation",
+    "Refused",
+    "Result",
+    "Scenario",
+    "Service",
+    "Status",
+    "Verdict",
+    "check",
+    "eventually",
+    "invariant",
+    "numbered",
+    "operation",
+    "run",
+    "sometimes",
+]
+
+_HOMES = {
+    "Answer": "harness.calls",
+    "Client": "harness.systems.clients",
+    "Database": "harness.systems.database",
+    "Failed": "errors",
+    "History": "harness.scenario.history",
+    "ILLEGAL": "checkers.models",
+    "InvalidInput": "errors",
+    "Model": "checkers.models",
+    "Node": "harness.systems.node",
+    "Op": "checkers.history",
+    "Operation": "harness.scenario.history",
+    "Refused": "harness.calls",
+    "Result": "harness.api.result",
+    "Scenario": "harness.scenario.declarations",
+    "Service": "harness.service.description",
+    "Status": "checkers.verdict",
+    "Verdict": "checkers.verdict",
+    "check": "harness.analysis.check",
+    "eventually": "harness.scenario.declarations",
+    "invariant": "harness.scenario.declarations",
+    "numbered": "harness.generators",
+    "operation": "harness.scenario.declarations",
+    "run": "harness.api.run",
+    "sometimes": "marks",
+}
+
+if not TYPE_CHECKING:  # so that type checkers report a name that does not exist
+
+    def __getattr__(name: str) -> object:
+        if name not in _HOMES:
+            raise AttributeError(f"module 'stormcellar' has no attribute {name!r}")
+        from importlib import import_module
+
+        return getattr(import_module(f"stormcellar.{_HOMES[name]}"), name)
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *__all__})

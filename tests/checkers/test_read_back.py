@@ -73,3 +73,23 @@ def test_one_crash_of_several_is_enough() -> None:
 
 def test_run_without_crash_is_valid() -> None:
     assert judged(op(1, "write", value=1, answer=1), crashes=()).status is Status.VALID
+
+
+@pytest.mark.parametrize(
+    ("key", "declared", "status"), [("other", False, Status.VACUOUS), (None, True, Status.VALID)]
+)
+def test_read_of_unknown_name(key, declared, status):
+    """An undeclared lookup is no change that could be read back, and an audit reads every key."""
+    calls = [("status", key, None, False), ("place", "order", 1, 1), ("status", key, None, False)]
+    history = [
+        Op(time=10 * at + end, process=0, type=("invoke", "ok")[end], f=f, key=key, value=values[end])
+        for at, (f, key, *values) in enumerate(calls)
+        for end in (0, 1)
+    ]
+
+    def is_read(op):
+        return declared and op.f == "status"
+
+    assert (
+        ReadBack([Crash("kill", 15, 16)], is_read, is_read, knows_reads=False).check(history).status is status
+    )

@@ -281,3 +281,40 @@ def test_documented_commands_are_accepted() -> None:
             if error.code:
                 refused.append(shlex.join([program, *words]))
     assert refused == []
+
+
+@pytest.mark.real
+def test_example_of_run(tmp_path: Path) -> None:
+    done = run(tmp_path, sys.executable, "-c", python_examples("api.md")[0])
+    assert done.stdout.startswith("invalid linearizable\n"), done.stderr
+
+
+SHOP = """
+from fastapi import FastAPI, HTTPException
+app, stock = FastAPI(), dict.fromkeys("abc", 500)
+log = open("charges", "a+", buffering=1)
+log.seek(0)
+charged = log.read().split()
+app.get("/stock")(lambda: stock)
+app.get("/charges")(lambda: charged)
+
+@app.post("/orders/{id}")
+async def order(id: str, sku: str):
+    if id not in charged:
+        stock[sku] -= 1
+        log.write(f" {id}\\n")
+        charged.append(id)
+"""
+
+
+@pytest.mark.real
+@pytest.mark.needs("linux")
+def test_examples_of_scenarios(tmp_path: Path) -> None:
+    shop, orders, _, counters = python_examples("scenarios.md")
+    (tmp_path / "shop.py").write_text(SHOP)
+    (tmp_path / "test_shop.py").write_text(
+        f"{shop.replace('Shop)', 'Shop, rate=10, time_limit=3)')}\n{orders}"
+    )
+    (tmp_path / "test_counters.py").write_text(counters.replace("time_limit=3", "time_limit=2, rate=20"))
+    done = run(tmp_path, sys.executable, "-m", "pytest", "--chaos", "--chaos-sim", "--chaos-seed=1")
+    assert "2 passed" in done.stdout, done.stdout

@@ -41,6 +41,7 @@ from stormcellar.harness.cluster.base import (
 from stormcellar.harness.cluster.deaths import Deaths
 from stormcellar.harness.cluster.latency import evidence, links
 from stormcellar.harness.cluster.local.child_process import NodePrograms, Program, comes_true
+from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.cluster.local.loopback import Place, fixed_ports, own_ports
 from stormcellar.harness.cluster.local.process_cluster import ProcessCluster
 from stormcellar.harness.cluster.local.relay import CLIENTS, HeldBack, Relay, Ways
@@ -118,8 +119,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership):
             if self._is_relayed:
                 self._relay = Relay({name: place.routes for name, place in self._places.items()}, self._whose)
                 await self._relay.open()
-            for place in self._places.values():
-                await self._prepare(place.own)
+            await self._running_database.prepare_all(
+                lambda node: self._prepare(self._places[node.name].own), self._start, self.sleep
+            )
         except (OSError, LookupError) as error:  # or there is no such user
             raise ClusterError(f"the cluster {self.name} cannot be prepared: {error}") from None
         await self._start(self.nodes)
@@ -259,9 +261,16 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership):
 
     async def _run(self, words: Sequence[str], node: Node) -> None:
         """Raises `ClusterError`."""
+        env = {**os.environ, **self._running_database.describe(self.database.environment, node)}
+        cwd = self._cwd if isinstance(self.database, CommandLine) else None
         with trio.move_on_after(PREPARE_S):
             done = await trio.run_process(
-                words, capture_stdout=True, stderr=subprocess.STDOUT, check=False, cwd=node.home
+                words,
+                capture_stdout=True,
+                stderr=subprocess.STDOUT,
+                check=False,
+                cwd=cwd or node.home,
+                env=env,
             )
             if done.returncode == 0:
                 return
@@ -289,6 +298,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership):
     async def _until_ready(self, process: NodePrograms) -> None:
         """Waits until it accepts connections, at any port if it is not for clients."""
         routes = self._places[process.node].routes
+        if not self.database.listens(self._places[process.node].node):
+            return
         while process.status() is None:
             for _, address in routes if process.node not in self.client_nodes else routes[:1]:
                 with suppress(OSError):

@@ -30,9 +30,9 @@ class CommandLine(Database):
     ) -> None:
         """Raises ValueError."""
         if isinstance(argv, Mapping):
-            self._by_node = {name: _words(own) for name, own in argv.items()}
+            self._by_node = {name: words_of(own) for name, own in argv.items()}
             argv = next(iter(argv.values()), ())
-        self._argv = _words(argv)
+        self._argv = words_of(argv)
         self._env = {name: str(value) for name, value in env.items()}
         self.name = shlex.join(self._argv)  # type: ignore[misc]
 
@@ -54,7 +54,7 @@ class CommandLine(Database):
         return {name: filled(value, values) for name, value in self._env.items()}
 
 
-def _words(argv: Sequence[str]) -> tuple[str, ...]:
+def words_of(argv: Sequence[object]) -> tuple[str, ...]:
     """Raises ValueError."""
     if isinstance(argv, str):
         raise ValueError(f"argv is {argv!r}; it is a list of words: {argv.split()}")

@@ -102,7 +102,7 @@ def faults(run: RunSummary) -> str:
 def replay(run: RunSummary) -> str:
     repeats = "the same history, byte for byte" if run.is_reproducible else "the same plan"
     commands = [(replay_command(run.plan), repeats)]
-    if not run.plan.is_test:
+    if run.plan.test or not run.plan.is_test:
         commands.append(
             (f"harness analyze {shlex.quote(str(run.run_dir))}", "check the recorded history again")
         )
@@ -195,7 +195,8 @@ def _counterexample(run: RunSummary, found: Counterexample, messages: str) -> st
         drawing = _transactions(found, narrow)
     else:
         first, *more = (brief(line.strip()) for line in found.explanation)
-        drawing = _paragraph(first) + _explanation(more) + bars
+        lines = "\n".join(map(for_html, found.assertion))
+        drawing = _paragraph(first) + (lines and f"<pre>{lines}</pre>") + _explanation(more) + bars
     return (
         f'<article class="counterexample"><h3>{for_html(shown(title))} '
         f'<button type="button" class="link" data-events="{events}" hidden>show in the timeline</button></h3>'

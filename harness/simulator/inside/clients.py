@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import pickle
 import ssl
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any, Final
@@ -19,8 +18,6 @@ from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import Session
 from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.function_session import Function, FunctionSession
-from stormcellar.harness.systems.late_calls import LateCalls
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import RunningDatabase
 from stormcellar.harness.traces.recorder import traced_run
@@ -76,43 +73,36 @@ async def _serve() -> None:
 
 
 class Clients:
-    """`nodes` has the names of the cluster's nodes, for `ClientThreads`."""
+    """`nodes` has the names of the nodes that clients use, for `ClientThreads`."""
 
     nodes: tuple[str, ...]
     name = "sim"
 
     def __init__(self) -> None:
         self._sending = trio.Lock()
-        self.mistakes: list[str] = []
 
-    def begin(
-        self, database: Database, nodes: Sequence[Node], functions: Mapping[str, Function] | None = None
-    ) -> None:
+    def begin(self, database: Database, nodes: Sequence[Node], client_nodes: tuple[str, ...]) -> None:
         declare()
         self._by_name = {node.name: node for node in nodes}
-        self.nodes = tuple(self._by_name)
+        self.nodes = client_nodes
         self._running = RunningDatabase(database, nodes)
-        self._functions = functions
-        self._late = defaultdict[str, LateCalls](LateCalls)
 
     def use(self, workload: Workload) -> None:
         self._threads = ClientThreads(self, workload)  # type: ignore[arg-type]
 
     async def connect(self, node: str) -> Caller | Session:
-        if self._functions is None:
-            return await self._running.connect(self._by_name[node])
-        return FunctionSession(self._by_name[node], self._functions, self.mistakes.append, self._late[node])
+        return await self._running.connect(self._by_name[node])
 
-    async def perform(self, thread: int, op: Op, timeout_s: float, run: str) -> tuple[Op, list[str]]:
-        """The completion, and what makes the run useless. `run`: see `traced_run`."""
+    async def perform(self, thread: int, op: Op, timeout_s: float, run: str) -> Op:
+        """Returns the completion. `run`: see `traced_run`."""
         traced_run.set(run)
-        return await self._threads.perform(thread, op, timeout_s), self.mistakes
+        return await self._threads.perform(thread, op, timeout_s)
 
     async def once(self) -> None:
         await self._running.once()
 
     async def serves(self, node: str) -> bool:
-        return await self._running.serves(self._by_name[node])
+        return await self._running.serves(self._by_name[node], node in self.nodes)
 
     def not_serving(self, nodes: Sequence[str]) -> str:
         return self._running.not_serving(nodes)

@@ -11,7 +11,7 @@ from functools import cache, partial
 from pathlib import Path
 from shutil import rmtree
 from tempfile import TemporaryDirectory, mkdtemp
-from typing import Any, Final, cast
+from typing import Final, cast
 
 from msgspec.structs import replace
 
@@ -68,8 +68,6 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults):
     name = "sim"
     abilities: Collection[type] = ()
     """The protocols that the run's faults need."""
-    functions: Mapping[str, Callable[..., Any]] | None = None
-    """Client functions, in place of the database's clients."""
 
     def __init__(
         self,
@@ -79,8 +77,11 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults):
         ready_s: float = READY_S,
         cwd: Path | None = None,
         conditions: Conditions = USUAL,
+        clients: tuple[str, ...] = (),
     ) -> None:
-        """Without `cwd`, programs run in their node's directory."""
+        """Without `cwd`, programs run in their node's directory. `clients`: the nodes that clients use, all
+        by default."""
+        self.client_nodes = clients or nodes
         self._conditions = conditions
         self.database = database
         self.nodes = nodes
@@ -94,7 +95,6 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults):
         self._dooms = self.world.random("kills")
         self._tears = self.world.random("tears")
         self._deaths = Deaths()
-        self._mistakes: list[str] = []
         self._servers: dict[str, ForkServer] = {}
         """By interpreter."""
         self._hosts: dict[str, ProgramHost] = {}
@@ -127,23 +127,25 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults):
         except OSError as error:
             raise ClusterError(f"the simulated nodes cannot be prepared: {error}") from None
         self._make_hosts(described, addresses)
-        for node in described:
-            await self._prepare(node)
-            self._hosts[node.name].keep_files()
         env = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
         log = self._logs / f"{CLIENTS}.log"
         server = self._server(sys.executable)
         server.load([CLIENTS_MODULE], env)  # or the clients import it, and then the server for the nodes
         self._clients.open(Program("", server, CLIENTS, env, os.getcwd(), log))
-        await self._clients.ask("begin", self.database, described, self.functions)
-        await self.start(self.nodes)
-        waiting = [name for name in self.nodes if not await self._answers(name, self._ready_s)]
+        await self._clients.ask("begin", self.database, described, self.client_nodes)
+        await self._running_database.prepare_all(self._prepare, self._start_first, self.sleep)
+        await self._start_first(self.nodes)
+        await self._clients.ask("once", timeout_s=PREPARE_S)
+
+    async def _start_first(self, nodes: tuple[str, ...]) -> None:
+        """Starts nodes at the beginning of the run. Raises `ClusterError` unless they all serve."""
+        await self.start(nodes)
+        waiting = [name for name in nodes if not await self._answers(name, self._ready_s)]
         if self._deaths:
             raise ClusterError(next(iter(self._deaths.values())))
         if waiting:
             lacks = await self._clients.ask("not_serving", waiting)
             raise ClusterError(f"nodes do not serve after {self._ready_s:g} s: {lacks}")
-        await self._clients.ask("once", timeout_s=PREPARE_S)
 
     def _make_hosts(self, nodes: Sequence[Node], addresses: Mapping[str, str]) -> None:
         stations = {name: Station(name, address, name == CLIENTS) for name, address in addresses.items()}
@@ -167,8 +169,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults):
 
     async def _perform(self, thread: int, op: Op, timeout_s: float) -> Op:
         try:
-            completion: Op
-            completion, self._mistakes = await self._clients.ask(
+            completion: Op = await self._clients.ask(
                 "perform", thread, op, timeout_s, traced_run.get(), timeout_s=timeout_s + GRACE_S
             )
             return completion
@@ -178,7 +179,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults):
             )
 
     def unexpected_deaths(self) -> list[str]:
-        return [*self._deaths.unexpected(), *self._mistakes[:1]]
+        return self._deaths.unexpected()
 
     def stayed_down(self) -> dict[str, str]:
         return self._deaths.stayed_down()
@@ -257,6 +258,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults):
                     f"ended with status {process.status}" if process.status else f"ran for {PREPARE_S:g} s"
                 )
                 raise ClusterError(f"{process.name} {ended}: {last_line(program.log)}")
+        host.keep_files()
 
     # Faults ------------------------------------------------------------------------------------------
 
@@ -330,8 +332,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults):
 
     async def _answers(self, node: str, within_s: float) -> bool:
         until = self.world.now + int(within_s * SECOND)
+        is_worker = not self.database.listens(self._running_database.nodes[self.nodes.index(node)])
         while self._hosts[node].state() == "up":
-            if await self._clients.ask("serves", node):
+            if is_worker or await self._clients.ask("serves", node):
                 return True
             if self.world.now >= until:
                 return False

@@ -94,7 +94,7 @@ def test_entry_point_is_plugin() -> None:
         ),
         (
             "chaos_run(cluster, BOTH, model='register', faults=['clock'])",
-            "chaos_run: faults: cluster service does not support * clock; it supports partition, clients, *",
+            "chaos_run: faults: cluster local does not support * clock; it supports partition, clients, *",
         ),
         (
             "chaos_run(cluster, BOTH, model='register', rate=0)",
@@ -107,16 +107,22 @@ def test_entry_point_is_plugin() -> None:
         ),
         ("chaos_run(cluster, BOTH, model=dict)", "chaos_run: model is *dict*; it is the name of a model *"),
         (
-            "chaos_run(cluster, BOTH, model='register', rate='1')",
-            "chaos_run: Expected `float`, got `str`*rate`",
+            "chaos_run(cluster, BOTH, model='register', rate='fast')",
+            'chaos_run: rate is "fast"; allowed: *',
         ),
         (
             "chaos_run(cluster, BOTH, model='register', time_limit_s='2 weeks')",
-            "chaos_run: time_limit_s: '2 weeks' is not a number of seconds, or *",
+            'chaos_run: time_limit_s is "2 weeks"; allowed: *',
         ),
         (
-            "chaos_run(cluster, BOTH, model='register', faults='kill')",
-            "chaos_run: Expected `array`, *faults`",
+            "chaos_run(cluster, BOTH, model='register', nodes=2)",
+            "chaos_run: nodes is decided by chaos_cluster*",
+        ),
+        ("chaos_cluster(['x'], port=80)", "chaos_cluster: port is only for containers"),
+        ("chaos_cluster(compose='c.yaml', nodes=['a'], cwd='.')", "chaos_cluster: cwd is not for containers"),
+        (
+            "chaos_cluster({'a': ['x']}, nodes=3)",
+            "chaos_cluster: nodes is 3, but there is one node for each *",
         ),
         (
             "chaos_run(cluster, {'write': print}, model='register')",

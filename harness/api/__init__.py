@@ -1,0 +1,9 @@
+"""`stormcellar.run`, on which pytest's fixtures are built, too. See docs/api.md.
+
+run          the function, from its arguments to a result
+options      its arguments, as a plan's settings and a `Definition`
+result       `Result`
+caller       the test or program that calls it: where its runs are kept, and how they are repeated
+search       many simulated runs, the last failure first
+handover     gives `harness replay` and `harness shrink` the objects of a test
+"""

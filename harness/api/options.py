@@ -1,0 +1,217 @@
+"""The arguments of `stormcellar.run`, and their translation into settings of a plan and a `Definition`."""
+
+from __future__ import annotations
+
+import math
+import os
+from argparse import ArgumentTypeError
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, TypedDict
+
+from stormcellar.checkers.models import Model, model_named
+from stormcellar.checkers.verdict import Checker
+from stormcellar.duration import parse_seconds
+from stormcellar.harness.definition import Definition
+from stormcellar.harness.generators.generator import Generator
+from stormcellar.harness.plan import PlanError
+from stormcellar.harness.plan_file import FIELDS, read_plan_file, read_settings
+from stormcellar.harness.scenario.declarations import Scenario, class_of, is_scenario
+from stormcellar.harness.service.description import Service
+from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.function_session import Function
+from stormcellar.harness.workload import Workload
+
+Time = float | str
+"""Seconds, or a text such as `"500ms"` or `"2m"`."""
+File = str | os.PathLike[str]
+Names = str | Sequence[str]
+"""A list, or a text with commas between the names."""
+Operations = Mapping[str, Function] | Scenario | type[Scenario]
+
+
+class RunOptions(TypedDict, total=False):
+    """The keyword arguments of `run` and `chaos_run`, except those for the place of the nodes. See
+    docs/api.md."""
+
+    # What is tested, and how it is judged
+    workload: str | Workload | Scenario | type[Scenario]
+    model: str | Model | None
+    checkers: Sequence[Checker]
+    generator: Generator | None
+    reads: Sequence[str]
+    # A search
+    runs: int | None
+    search_time: Time | None
+    jobs: int | None
+    dask: str | None
+    shrink: bool | Time | None
+    # The options of `harness run`. A time may be named with or without `_s`.
+    plan: File
+    check_determinism: bool
+    level: str
+    expect: str
+    set: Mapping[str, object] | Names
+    world: Mapping[str, object] | Names
+    faults: Names
+    time_limit: Time
+    time_limit_s: Time
+    concurrency: int
+    rate: float
+    op_timeout: Time
+    op_timeout_s: Time
+    fault_interval: Time
+    fault_interval_s: Time
+    repair: str
+    analysis_limit: Time
+    analysis_limit_s: Time
+    min_ok: float
+    schedule: File
+    stop_on_violation: bool
+    traces: bool
+    seed: int | None
+
+
+class Options(RunOptions, total=False):
+    """All keyword arguments of `run`. In pytest, `chaos_cluster` decides the place of the nodes."""
+
+    cluster: str
+    nodes: int | Names
+    clients: Names
+    replication: int
+    bin: Names
+    nodes_file: File
+    lab: str
+    heal_after: Time
+    heal_after_s: Time
+    compose: File | Sequence[File]
+    services: Names
+    profile: Names
+    project: str
+    skip_override: bool
+    share: Names
+
+
+@dataclass(frozen=True)
+class Placed:
+    """A system together with the place of its nodes, as `chaos_cluster` returns it. `options` are those of
+    `run`."""
+
+    definition: Definition
+    options: Mapping[str, Any] = field(default_factory=dict)
+
+    @property
+    def database(self) -> Any:
+        return self.definition.system
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        return tuple([node.partition("=")[0] for node in self.options["nodes"]])
+
+
+System = str | Database | type | Placed
+
+
+def read_arguments(
+    system: System | None, operations: Operations | None, options: Mapping[str, Any]
+) -> tuple[dict[str, Any], Definition]:
+    """Returns the settings by the field of `Plan`, and the objects. Raises `PlanError`."""
+    rest = {name: value for name, value in options.items() if not (value is None or value == "")}
+    definition = Definition()
+    if isinstance(system, Placed):
+        if twice := sorted(rest.keys() & system.options.keys()):
+            raise PlanError(f"{twice[0]} is decided by chaos_cluster, so give it there")
+        definition, rest = system.definition, {**system.options, **rest}
+    elif isinstance(system, str):
+        rest["system"] = system
+    elif system is not None:
+        definition = Definition(_system(system))
+    workload = rest.pop("workload") if not isinstance(rest.get("workload", ""), str) else None
+    if is_scenario(operations):
+        if workload is not None or "workload" in rest:
+            raise PlanError("a Scenario is the workload, so leave out the argument workload")
+        workload, operations = operations, None
+    if not isinstance(operations, Mapping | None):
+        raise PlanError(f"operations is {operations!r}; it is a Scenario, or a dict of client functions")
+    definition = replace(
+        definition,
+        operations=operations,
+        workload=_workload(workload),
+        model=_model(rest.pop("model", None)),
+        checkers=_listed("checkers", rest.pop("checkers", ())),
+        generator=rest.pop("generator", None),
+        reads=_listed("reads", rest.pop("reads", ())),
+    )
+    recorded = read_plan_file(os.fspath(rest.pop("plan"))) if "plan" in rest else None
+    if recorded is not None and recorded.is_test and not definition.given:
+        raise PlanError(f"plan: {recorded.path} was made by a test, so give its service and operations, too")
+    return {**(recorded.settings if recorded else {}), **_settings(rest)}, definition
+
+
+def _settings(options: Mapping[str, Any]) -> dict[str, Any]:
+    seen: dict[str, str] = {}
+    for option in options:
+        if (name := FIELDS.get(option.replace("_", "-").removesuffix("-s"))) is None:
+            known = ", ".join(name for name in Options.__annotations__ if not name.endswith("_s"))
+            raise PlanError(f"there is no argument {option!r}; there are {known}")
+        if seen.setdefault(name, option) != option:
+            raise PlanError(f"{seen[name]} and {option} are the same argument, so give only one of them")
+    try:
+        return read_settings("", {option: _plain(value) for option, value in options.items()})
+    except PlanError as error:
+        raise PlanError(str(error).removeprefix(": ")) from None
+
+
+def _plain(value: object) -> object:
+    """As it would be in a plan file."""
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    return [_plain(item) for item in value] if isinstance(value, list | tuple) else value
+
+
+def _system(system: Any) -> Any:
+    """A class that is no `Database` is that of an object inside a single node."""
+    if issubclass(class_of(system), Database):
+        return system
+    if not isinstance(system, type):
+        raise PlanError(f"system is {system!r}; it is a name, a Service, a Database, or a class")
+    try:
+        return Service(system)
+    except ValueError as error:
+        raise PlanError(str(error)) from None
+
+
+def _workload(workload: Any) -> Any:
+    if isinstance(workload, type) and issubclass(workload, Workload):
+        return workload()
+    if not (workload is None or isinstance(workload, Workload) or is_scenario(workload)):
+        raise PlanError(f"workload is {workload!r}; it is a name, a Scenario or a Workload")
+    return workload
+
+
+def _model(model: object) -> Model | None:
+    if model is None or isinstance(model, Model):
+        return model
+    if not isinstance(model, str):
+        raise PlanError(f"model is {model!r}; it is the name of a model or a Model")
+    try:
+        return model_named(model)
+    except ValueError as error:
+        raise PlanError(str(error)) from None
+
+
+def _listed(name: str, values: Any) -> tuple[Any, ...]:
+    if isinstance(values, str) or not hasattr(values, "__iter__"):
+        raise PlanError(f"{name} is {values!r}; it is a list: [{values!r}]")
+    return tuple(values)
+
+
+def seconds_of(name: str, value: Time) -> float:
+    """Raises `PlanError` unless the value is a time of more than 0 seconds."""
+    try:
+        seconds = parse_seconds(str(value))
+    except ArgumentTypeError as error:
+        raise PlanError(f"{name}: {error}") from None
+    if not 0 < seconds < math.inf:
+        raise PlanError(f"{name} is {value!r}; allowed: more than 0 seconds")
+    return seconds

@@ -1,0 +1,154 @@
+"""The result of `stormcellar.run`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field, replace
+from io import StringIO
+from pathlib import Path
+from typing import Final
+
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.verdict import Cause, Status, Verdict
+from stormcellar.errors import Failed
+from stormcellar.harness.analysis.summary import FAILED, RunSummary
+from stormcellar.harness.api.caller import Caller
+from stormcellar.harness.api.options import seconds_of
+from stormcellar.harness.definition import Definition
+from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.plan import Plan, replay_command
+from stormcellar.harness.report.checked_file import render_check
+from stormcellar.harness.report.fault_table import ledger_table
+from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.shrink.smallest import Shrinking, shrink
+from stormcellar.terminal import Console
+
+SHRINK_S: Final = 30.0
+TRIES: Final = 2
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class Result:
+    """The outcome of a run, or of the run that decided a search.
+
+    `history` has all events, and `ledger` each fault with the evidence of its effect. `failures` are the
+    reasons why the run was no proper test, such as a node that exited by itself. `path` is the run directory.
+    After a search, `runs` counts its runs by status, and `smallest` is the shrunk failure."""
+
+    verdict: Verdict
+    history: list[Op]
+    ledger: list[FaultEntry]
+    failures: tuple[str, ...]
+    notes: tuple[str, ...]
+    path: Path
+    plan: Plan
+    _definition: Definition
+    _caller: Caller
+    runs: Counter[str] = field(default_factory=Counter)
+    smallest: Result | None = None
+
+    @classmethod
+    def of(cls, run: RunSummary, definition: Definition, caller: Caller) -> Result:
+        """Raises KeyboardInterrupt for a run that the user has interrupted."""
+        was_stopped = run.plan.stop_on_violation and run.verdict.status is Status.INVALID
+        if run.interrupted_s is not None and not was_stopped:
+            raise KeyboardInterrupt
+        recorded = list(run.history), list(run.entries), tuple(run.failures), tuple(run.notes)
+        return cls(run.verdict, *recorded, run.run_dir, run.plan, definition, caller)
+
+    @property
+    def status(self) -> str:
+        """`valid`, `invalid`, `unknown` (a checker gave up), `vacuous` (the run proves nothing, for example
+        because a fault had no effect), or `failed`."""
+        return FAILED if self.failures else self.verdict.status.value
+
+    @property
+    def valid(self) -> bool:
+        return self.status == Status.VALID.value
+
+    @property
+    def cause(self) -> Cause | None:
+        """The checker that found a violation, and its kinds. None unless the history is invalid."""
+        return self.verdict.cause
+
+    @property
+    def seed(self) -> int:
+        return self.plan.seed
+
+    @property
+    def report(self) -> Path:
+        """The HTML report."""
+        return RunDir(self.path).report
+
+    @property
+    def command(self) -> str:
+        """The command that repeats the run."""
+        return replay_command(self.plan)
+
+    def counts(self, f: str) -> dict[str, int]:
+        """Returns how many operations of this name were `ok`, `fail` and `info`."""
+        kinds = [op.type for op in self.history if op.f == f]
+        return {kind: kinds.count(kind) for kind in ("ok", "fail", "info")}
+
+    def shrink(self, time_limit: float | str = SHRINK_S, tries: int = TRIES) -> Result:
+        """Returns the smallest run that it finds within `time_limit`, and that fails for the same reason.
+        Each smaller run gets `tries` chances to fail.
+
+        Raises `InvalidInput` if this run has no violation, and `Failed` if it does not fail again."""
+        how = Shrinking(
+            self._definition, tries, seconds_of("time_limit", time_limit), self._caller.new_directory
+        )
+        found = shrink(RunDir(self.path), how)
+        if found is None:
+            raise Failed(f"{self.path} did not fail again for the same reason: raise tries or time_limit")
+        return replace(Result.of(found, self._definition, self._caller), runs=self.runs)
+
+    @property
+    def summary(self) -> str:
+        """What the verdict rests on: the operations that succeeded, and the faults that took effect."""
+        ended = Counter(op.type for op in self.history if op.process != NEMESIS)
+        rests_on = [f"{ended['ok']:,} of {ended['invoke']:,} operations succeeded"]
+        injected = Counter(entry.asked or entry.fault for entry in self.ledger)
+        effective = Counter(entry.asked or entry.fault for entry in self.ledger if entry.observed)
+        rests_on += [f"{name} took effect {effective[name]} of {injected[name]} times" for name in injected]
+        if self.runs.total() > 1:
+            statuses = ", ".join(f"{count:,} {status}" for status, count in self.runs.most_common())
+            return f"{self.runs.total():,} runs ({statuses}); in this one, {'; '.join(rests_on)}"
+        return "; ".join(rests_on)
+
+    @property
+    def text(self) -> str:
+        """The verdict with its reasons and the faults, for a terminal. It shows the shrunk run if there is
+        one."""
+        shown, width = self.smallest or self, self._caller.width
+        console = Console(file=StringIO(), width=width, color_system=None)
+
+        def say(*lines: str) -> None:
+            for line in lines:
+                console.print(line, markup=False, highlight=False, soft_wrap=True)
+
+        say(*[f"failed   {sentence}" for sentence in shown.failures])
+        is_shrunk = bool(shown.plan.schedule) and shown.status == Status.INVALID.value
+        if self.smallest is not None:
+            say(f"Shrunk from {_size(self)} to {_size(shown)}.", "")
+        for part in shown.verdict.parts:
+            if not is_shrunk or part.status is Status.INVALID:  # the others have too little to judge
+                render_check(console, part.checker, part)
+        if shown.ledger:
+            console.print("", ledger_table(shown.ledger, width), sep="\n")
+        say("", *shown.notes, f"seed {shown.seed}", f"kept in {shown.path}; see report.html")
+        assert isinstance(console.file, StringIO)
+        return console.file.getvalue()
+
+    def __repr__(self) -> str:
+        shown = self.smallest or self
+        why = "; ".join(shown.failures or (shown.verdict.summary, *shown.notes))
+        return f"<chaos run: {self.status}: {why}>"
+
+
+def _size(result: Result) -> str:
+    operations = sum(op.type == "invoke" and op.process != NEMESIS and not op.final for op in result.history)
+    faults = len(result.ledger)
+    return (
+        f"{operations:,} operation{'s' * (operations != 1)} and {faults or 'no'} fault{'s' * (faults != 1)}"
+    )

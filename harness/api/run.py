@@ -1,0 +1,125 @@
+"""`stormcellar.run`: one run, or a search of many."""
+
+from __future__ import annotations
+
+import math
+import os
+import shutil
+import threading
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, Unpack
+
+import msgspec
+import trio
+
+from stormcellar.harness.api import handover
+from stormcellar.harness.api.caller import Caller, current_caller
+from stormcellar.harness.api.options import Operations, Options, System, read_arguments, seconds_of
+from stormcellar.harness.api.result import SHRINK_S, Result
+from stormcellar.harness.api.search import DEFAULT_RUNS, DEFAULT_S, Limits, Search, shrunk
+from stormcellar.harness.definition import Definition
+from stormcellar.harness.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.plan_defaults import complete
+from stormcellar.harness.plan_file import SCHEDULE
+from stormcellar.harness.repetition import first_difference
+from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.run_plan import prepare, run_plan
+
+OF_SEARCH: Final = ("runs", "search_time", "jobs", "dask")
+
+
+def run(
+    system: System | None = None, operations: Operations | None = None, **options: Unpack[Options]
+) -> Result:
+    """Starts a system, runs clients against it while faults are injected, and checks the history.
+
+    `system` is a `Service`, a `Database` or its class, a class whose instance lives inside a node, or a name
+    as for `harness run --system`. `operations` is a `Scenario`, or client functions by the name of their
+    operation. The keywords are the options of `harness run`, and a few more (docs/api.md):
+
+        result = run(Service(["python", "shop.py", "{port}"], nodes=1), Shop, faults=["kill"])
+        assert result.valid, result.text
+
+    In the simulator, a test of a service searches many seeds for a failure and shrinks it, unless you name a
+    `seed`. `runs` and `search_time` limit that search, and ask for one in any other case.
+
+    Raises `InvalidInput` for arguments that cannot be used, before anything is started."""
+    try:
+        return _run(system, operations, dict(options))
+    except PlanError as error:
+        raise PlanError(str(error).removeprefix("--")) from None
+
+
+def _run(system: System | None, operations: Operations | None, options: dict[str, Any]) -> Result:
+    _check_thread()
+    of_search = {name: value for name in OF_SEARCH if (value := options.pop(name, None)) is not None}
+    shrink, repeats = options.pop("shrink", None), options.pop("check_determinism", False)
+    given, definition = read_arguments(system, operations, options)
+    caller = current_caller()
+    caller.calls += 1
+    handover.offer(caller.calls, definition)
+    plan = complete(given, (), definition)
+    prepare(plan, definition)
+    limits = _limits(plan, given, of_search)
+    if repeats and plan.cluster not in SIMULATED:
+        raise PlanError(f"check_determinism is only for the cluster sim, and this is {plan.cluster}")
+    if shrink is None or isinstance(shrink, bool):
+        shrink_s = SHRINK_S if shrink or (shrink is None and limits) else None
+    else:
+        shrink_s = seconds_of("shrink", shrink)
+    record = partial(_record, definition, caller)
+    if limits is None:
+        result = shrunk(record(plan, True), shrink_s)
+    else:
+        search = Search({**given, "cluster": plan.cluster}, definition, caller, limits, record)
+        result = search.run(plan, shrink_s)
+    return _compared(result, record(result.plan, False)) if repeats else result
+
+
+def _limits(plan: Plan, given: Mapping[str, Any], asked: Mapping[str, Any]) -> Limits | None:
+    """Returns None for a single run. Raises `PlanError`."""
+    is_possible = plan.cluster in SIMULATED and not plan.schedule
+    if asked and not is_possible:
+        why = "a schedule is a single run" if plan.schedule else f"the cluster is {plan.cluster}"
+        raise PlanError(f"{next(iter(asked))} is for a search in the simulator, but {why}")
+    if not (asked or (is_possible and plan.objects and "seed" not in given)):
+        return None
+    for name in asked.keys() & {"runs", "jobs"}:
+        if type(asked[name]) is not int or asked[name] < 1:
+            raise PlanError(f"{name} is {asked[name]!r}; allowed: a whole number from 1")
+    runs, seconds = asked.get("runs"), math.inf
+    if "search_time" in asked:
+        seconds = seconds_of("search_time", asked["search_time"])
+    elif runs is None:
+        runs, seconds = DEFAULT_RUNS, DEFAULT_S
+    return Limits(runs, seconds, asked.get("jobs", os.cpu_count() or 1), asked.get("dask"))
+
+
+def _record(definition: Definition, caller: Caller, plan: Plan, is_usual: bool) -> Result:
+    """Makes one run in a new directory. `is_usual` says whether the test's seed alone repeats it."""
+    pieces = prepare(plan, definition)
+    run_dir = caller.new_directory(plan)
+    plan = msgspec.structs.replace(plan, test=caller.test, call=caller.calls)
+    argv = run_dir.replay_argv(plan)
+    if caller.command and is_usual:
+        argv = (*caller.command, "--chaos-seed", str(plan.seed), caller.test)
+    schedule = plan.schedule and str(shutil.copy(plan.schedule, run_dir.path / SCHEDULE))
+    plan = msgspec.structs.replace(plan, argv=argv, schedule=schedule)
+    run_dir.write_plan(plan)
+    return Result.of(run_plan(plan, pieces, run_dir), definition, caller)
+
+
+def _compared(result: Result, again: Result) -> Result:
+    difference = first_difference(RunDir(result.path).history, RunDir(again.path).history)
+    if difference is None:
+        return replace(result, notes=(*result.notes, "a second run had the same history"))
+    return replace(result, failures=(*result.failures, f"a second run differs: {difference}"))
+
+
+def _check_thread() -> None:
+    if trio.lowlevel.in_trio_run():
+        raise PlanError("it runs its own trio loop, so it cannot be called from within one")
+    if threading.current_thread() is not threading.main_thread():
+        raise PlanError("it must be called in the main thread, which gets ctrl-C")

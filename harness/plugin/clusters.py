@@ -1,0 +1,144 @@
+"""`chaos_cluster`: describes the nodes of a test and their place. Nothing is started before `chaos_run`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from stormcellar.harness.api.options import File, Names, Placed, Time, seconds_of
+from stormcellar.harness.cluster.base import ClusterError, check_nodes
+from stormcellar.harness.definition import Definition
+from stormcellar.harness.plan import PlanError
+from stormcellar.harness.scenario.declarations import class_of
+from stormcellar.harness.service.description import READY_S, Program, Service, Words, names_of_nodes
+from stormcellar.harness.systems.database import Database
+
+Nodes = int | Sequence[str] | None
+
+
+class MakeCluster:
+    """`chaos_cluster(argv, nodes=3, ...)` takes the arguments of `Service`, or a `Database` or its class. The
+    nodes are simulated if `simulated` is true, whose default is `--chaos-sim`.
+
+    With `compose="compose.yaml"` and a list of services as `nodes`, they are containers. `profile`, `share`,
+    `project` and `skip_override` are then as for `harness run`. `containers={"n1": container}` takes objects
+    of testcontainers. Without a `Database`, `port` is the port for clients."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._root = config.rootpath
+        self._simulates: bool = config.getoption("--chaos-sim")
+
+    def __call__(
+        self,
+        argv: Program | Mapping[str, Program] | Database | None = None,
+        *,
+        nodes: Nodes = None,
+        clients: Sequence[str] = (),
+        env: Mapping[str, Any] = {},
+        prepare: Words | Mapping[str, Words] = (),
+        cwd: File | None = None,
+        ready_s: Time | None = None,
+        simulated: bool | None = None,
+        compose: File | Sequence[File] | None = None,
+        containers: Mapping[str, Any] = {},
+        port: int = 0,
+        profile: Names = (),
+        project: str = "",
+        skip_override: bool = False,
+        share: Names = (),
+    ) -> Placed:
+        of_compose = {"profile": profile, "project": project, "skip_override": skip_override, "share": share}
+        try:
+            limit_s = seconds_of("ready_s", ready_s) if ready_s else None
+            if compose is not None or containers:
+                _refuse("is not for containers", env=env, prepare=prepare, cwd=cwd, simulated=simulated)
+                system = _in_containers(argv, port)
+                if containers:
+                    _refuse("is not for objects of testcontainers", compose=compose, **of_compose)
+                    return _with_ids(system, containers, nodes, clients, limit_s)
+                options: dict[str, Any] = {name: value for name, value in of_compose.items() if value}
+                options |= {"compose": self._files(compose), "nodes": _services(nodes), "clients": clients}
+                return Placed(Definition(system, ready_s=limit_s), {**options, "cluster": "containers"})
+            _refuse("is only for containers", port=port, **of_compose)
+            if argv is None:
+                raise ValueError("it needs a command line, a class, a Database, or compose")
+            if isinstance(argv, Database) or issubclass(class_of(argv), Database):
+                _refuse(
+                    "is only for a command line; a Database has a method for it", env=env, prepare=prepare
+                )
+                definition, names, clients = _of_database(argv, nodes, clients, cwd, limit_s)
+            else:
+                more: dict[str, Any] = {"cwd": cwd or self._root, "ready_s": limit_s or READY_S}
+                service = Service(argv, nodes=nodes, clients=clients, env=env, prepare=prepare, **more)
+                definition, names, clients = Definition(service), service.nodes, service.clients
+            cluster = "sim" if (self._simulates if simulated is None else simulated) else "local"
+            used = () if tuple(clients) == names else clients
+            return Placed(definition, {"cluster": cluster, "nodes": names, "clients": used})
+        except (ValueError, ClusterError, PlanError) as error:
+            sentence = str(error).removeprefix("--")
+        pytest.fail(f"chaos_cluster: {sentence}", pytrace=False)
+
+    def _files(self, compose: File | Sequence[File] | None) -> list[str]:
+        files = [compose] if isinstance(compose, str | os.PathLike) else compose or ()
+        return [str(self._root / file) for file in files]
+
+
+def _refuse(why: str, **arguments: object) -> None:
+    if given := [name for name, value in arguments.items() if value]:
+        raise ValueError(f"{given[0]} {why}")
+
+
+def _of_database(
+    given: Any, nodes: Nodes, clients: Sequence[str], cwd: File | None, ready_s: float | None
+) -> tuple[Definition, tuple[str, ...], Sequence[str]]:
+    """Returns the definition, the nodes, and those of them that clients use."""
+    database = _instance(given)
+    if isinstance(database, Service):
+        _refuse("is an argument of Service", nodes=nodes, clients=clients, cwd=cwd, ready_s=ready_s)
+        return Definition(database), database.nodes, database.clients
+    if type(database).commands is Database.commands:
+        raise ValueError(f"{type(database).__name__} cannot be created: it has no commands")
+    check_nodes(clients, names := names_of_nodes(nodes))
+    return Definition(given, cwd=Path(cwd) if cwd else None, ready_s=ready_s or READY_S), names, clients
+
+
+def _instance(database: Any) -> Database:
+    try:
+        made: Database = database() if isinstance(database, type) else database
+    except TypeError as error:  # a method or an argument is missing
+        raise ValueError(f"{database.__name__} cannot be created: {error}") from None
+    return made
+
+
+def _in_containers(database: Any, port: int) -> Any:
+    from stormcellar.harness.cluster.containers.cluster import ContainerService  # few tests need it
+
+    if database is None:
+        return ContainerService(port)
+    if not issubclass(class_of(database), Database):
+        raise ValueError("containers have their own command lines, so give a Database or only a port")
+    _refuse("is only for containers without a Database, which has its own", port=port)
+    _instance(database)
+    return database
+
+
+def _services(nodes: Nodes) -> Sequence[str]:
+    if nodes is None or isinstance(nodes, int | str):
+        raise ValueError(f"nodes is {nodes!r}; with compose it is a list of services")
+    return nodes
+
+
+def _with_ids(
+    system: Any, containers: Mapping[str, Any], nodes: Nodes, clients: Sequence[str], ready_s: float | None
+) -> Placed:
+    """`containers` are objects of testcontainers, or ids."""
+    ids = {
+        name: one if isinstance(one, str) else one.get_wrapped_container().id
+        for name, one in containers.items()
+    }
+    options = {"cluster": "containers", "nodes": names_of_nodes(nodes, tuple(ids)), "clients": clients}
+    return Placed(Definition(system, ready_s=ready_s, containers=ids), options)

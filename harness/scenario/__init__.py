@@ -1,0 +1,10 @@
+"""Scenarios: a user's own operations and rules. See docs/scenarios.md.
+
+declarations   `Scenario` and its decorators
+assertions     failed `assert` statements, explained with their values
+history        the operations so far, as rules see them
+performer      calls one method of a scenario with the arguments that it asks for
+generators     the order of operations, retries and rules
+workload       a scenario as a `Workload`
+rules          the checker, which reads the results of the rules from the history
+"""

@@ -1,0 +1,173 @@
+"""Explains a failed `assert` with the values of its parts, as pytest does.
+
+Rules run in simulated processes and under `harness run`, where pytest rewrites nothing. So we compile their
+methods again, with each part of an assertion stored in a hidden local variable: `assert f(x) == 1` becomes
+`assert (a := f(b := x)) == 1`. Nothing is evaluated twice, and after a failure the values are still in the
+frame.
+"""
+
+from __future__ import annotations
+
+import ast
+import copy
+import inspect
+import linecache
+import reprlib
+import textwrap
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache
+from os.path import relpath
+from pathlib import Path
+from traceback import walk_tb
+from types import CodeType, FunctionType
+from typing import Any, Final, NamedTuple
+
+from stormcellar.harness.systems.node import Node
+
+_UNSET: Final = ...
+"""The value of a part that `and` or `or` has skipped."""
+_KEPT: Final = (ast.Call, ast.Subscript, ast.Attribute, ast.Name, ast.BinOp, ast.Await)
+_COMPREHENSIONS: Final = (ast.ListComp, ast.SetComp, ast.DictComp)
+PARTS_MAX: Final = 8
+
+_repr = reprlib.Repr()
+_repr.maxstring = _repr.maxother = 160
+_repr.maxlist = _repr.maxtuple = _repr.maxdict = _repr.maxset = 12
+
+
+class Explained(NamedTuple):
+    """`place` is the file and line, `message` the assertion's own message or else its source, and `lines` the
+    text for the report. `values` are those of the message and of the assertion's parts."""
+
+    place: str
+    message: str
+    lines: list[str]
+    values: list[Any]
+
+
+class _Assertion(NamedTuple):
+    """`test` is the rewritten expression, and `sources` has the source of each hidden variable."""
+
+    statement: ast.Assert
+    source: str
+    sources: dict[str, str]
+
+
+class _Rewriter(ast.NodeTransformer):
+    def __init__(self, text: str) -> None:
+        self.assertions: list[_Assertion] = []
+        self._text = text
+
+    def visit_Assert(self, node: ast.Assert) -> list[ast.stmt]:
+        sources: dict[str, str] = {}
+        source = ast.get_source_segment(self._text, node, padded=True) or ast.unparse(node)
+        node.test = self._keep(node.test, sources)
+        self.assertions.append(_Assertion(node, textwrap.dedent(source), sources))
+        targets: list[ast.expr] = [ast.Name(name, ast.Store()) for name in sources]
+        reset = [ast.copy_location(ast.Assign(targets, ast.Constant(_UNSET)), node)] if targets else []
+        return [*reset, node]
+
+    def _keep(self, node: ast.expr, sources: dict[str, str], is_called: bool = False) -> ast.expr:
+        if isinstance(node, ast.Lambda | ast.GeneratorExp | ast.NamedExpr | ast.JoinedStr):
+            return node
+        name = f"@{len(sources)}"
+        if is_kept := isinstance(node, _KEPT + _COMPREHENSIONS) and not is_called:
+            sources[name] = ast.unparse(node)
+        for field, value in () if isinstance(node, _COMPREHENSIONS) else ast.iter_fields(node):
+            if isinstance(value, ast.expr):
+                setattr(node, field, self._keep(value, sources, field == "func"))
+            elif isinstance(value, list):
+                value[:] = [
+                    self._keep(each, sources) if isinstance(each, ast.expr) else each for each in value
+                ]
+        return ast.copy_location(ast.NamedExpr(ast.Name(name, ast.Store()), node), node) if is_kept else node
+
+
+@cache
+def _rewritten(file: str, text: str) -> tuple[CodeType | None, list[_Assertion]]:
+    rewriter = _Rewriter(text)
+    try:
+        tree = ast.fix_missing_locations(rewriter.visit(ast.parse(text)))
+        return compile(tree, file, "exec", dont_inherit=True, optimize=0), rewriter.assertions
+    except SyntaxError:  # the file has changed since it was imported
+        return None, []
+
+
+def _of_file(file: str) -> tuple[CodeType | None, list[_Assertion]]:
+    linecache.checkcache(file)
+    return _rewritten(file, "".join(linecache.getlines(file)))
+
+
+def _codes(code: CodeType) -> Iterator[CodeType]:
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _codes(constant)
+
+
+def explaining(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Returns the function with assertions that `explain` can take apart, or else the function itself, for
+    example if its source is not available."""
+    if not isinstance(function, FunctionType):
+        return function
+    old = function.__code__
+    module, _ = _of_file(old.co_filename)
+    identity = old.co_qualname, old.co_firstlineno, old.co_freevars
+    for new in _codes(module) if module else ():
+        if (new.co_qualname, new.co_firstlineno, new.co_freevars) == identity:
+            made = FunctionType(new, function.__globals__, None, function.__defaults__, function.__closure__)
+            made.__kwdefaults__ = function.__kwdefaults__
+            return made
+    return function
+
+
+def explain(error: AssertionError) -> Explained:
+    frame, line = list(walk_tb(error.__traceback__))[-1]
+    file = frame.f_code.co_filename
+    place = f"{relpath(file) if Path.cwd() in Path(file).parents else file}:{line}"
+    around = (
+        each
+        for each in _of_file(file)[1]
+        if each.statement.lineno <= line <= (each.statement.end_lineno or line)
+    )
+    assertion = next(around, None)
+    source = assertion.source if assertion else linecache.getline(file, line).strip()
+    message = str(error)
+    found = [f"AssertionError: {message}"] if message else []
+    values: dict[str, Any] = {}
+    if assertion is not None:
+        kept = {name: frame.f_locals.get(name, _UNSET) for name in assertion.sources}
+        values = {name: value for name, value in kept.items() if _is_data(value)}
+        found += _with_values(assertion, values) if values else []
+    lines = [f">   {each}" for each in source.splitlines()]
+    lines += [f"E   {each}" for text in found or ["AssertionError"] for each in text.splitlines()]
+    return Explained(place, message or source, lines, [*error.args, *values.values()])
+
+
+def _is_data(value: Any) -> bool:
+    """Whether showing the value tells the reader anything."""
+    if (
+        value is _UNSET
+        or isinstance(value, Node)
+        or callable(value)
+        or inspect.ismodule(value)
+        or inspect.isawaitable(value)
+    ):
+        return False
+    return any("__repr__" in vars(kind) for kind in type(value).__mro__[:-1])
+
+
+def _with_values(assertion: _Assertion, values: Mapping[str, Any]) -> list[str]:
+    """The assertion with the values of its outermost parts, and a line for each part."""
+
+    class Filled(ast.NodeTransformer):
+        def visit_NamedExpr(self, node: ast.NamedExpr) -> ast.expr:
+            name = node.target.id
+            shown = _repr.repr(values[name]) if name in values else assertion.sources.get(name)
+            return node if shown is None else ast.Name(shown)
+
+    test = ast.unparse(Filled().visit(copy.deepcopy(assertion.statement.test)))
+    parts = dict.fromkeys(
+        f"{_repr.repr(value)} = {assertion.sources[name]}" for name, value in values.items()
+    )
+    return [f"assert {test}", *[f" +  where {part}" for part in list(parts)[:PARTS_MAX]]]

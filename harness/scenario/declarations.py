@@ -1,0 +1,163 @@
+"""`Scenario`, and the decorators that mark its operations and rules."""
+
+from __future__ import annotations
+
+import inspect
+import math
+from argparse import ArgumentTypeError
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, Literal, TypeVar, overload
+
+from stormcellar.duration import parse_seconds
+
+Method = TypeVar("Method", bound=Callable[..., Any])
+
+OF_RULES: Final = ("node", "history", "client")
+OF_OPERATIONS: Final = (*OF_RULES, "id", "random")
+"""The parameters that a method may ask for."""
+_ATTRIBUTE: Final = "_stormcellar_declared"
+
+
+class Scenario:
+    """The operations that clients send to your service, and the rules that it must keep.
+
+    Mark methods with `operation`, `invariant` and `eventually`. They may be plain or `async`, and they ask
+    for what they need by the names of their parameters:
+
+    | parameter | value |
+    |---|---|
+    | `node` | the `Node` that this client uses, with its `url`, `host` and `port` |
+    | `history` | the `History` of the operations so far |
+    | `client` | a namespace that belongs to this client alone, for example for its connection |
+    | `id` | (operations only) a unique text of digits, which stays the same when the operation is retried |
+    | `random` | (operations only) a `random.Random` that repeats its choices in retries and replays |
+
+    All clients of a run share one instance, and call it at the same time."""
+
+
+@dataclass(frozen=True, slots=True)
+class Declared:
+    """What a decorator says about a method. `earlier` maps parameters to the operations whose results they
+    get."""
+
+    kind: Literal["operation", "invariant", "eventually"]
+    reads: bool = True
+    retry: bool = False
+    weight: float = 1.0
+    within_s: float = 0.0
+    earlier: Mapping[str, str] = field(default_factory=dict)
+    parameters: tuple[str, ...] = ()
+
+
+@overload
+def operation(method: Method, /) -> Method: ...
+@overload
+def operation(
+    *, retry: bool = False, reads: bool = False, weight: float = 1.0, **earlier: Callable[..., Any] | str
+) -> Callable[[Method], Method]: ...
+def operation(
+    method: Any = None, /, *, retry: bool = False, reads: bool = False, weight: float = 1.0, **earlier: Any
+) -> Any:
+    """Marks a method that clients call at random, also during faults.
+
+    The operation has happened if the method returns. Raise `Refused` if it definitely failed. After any other
+    exception, or a timeout, its outcome is unknown. A failed `assert` makes the run invalid.
+
+    With `retry=True`, it is sent again with the same `id` until its outcome is known, as a client with an
+    idempotency key would do. `reads=True` declares that it changes nothing. `weight` makes it more or less
+    frequent than the others.
+
+    Any other keyword names a parameter and the operation whose result it gets. For example,
+    `@operation(order=create)` calls `pay(self, node, order)` with a result of the same client's `create`."""
+    if not (isinstance(weight, int | float) and 0 < weight < math.inf):
+        raise ValueError(f"weight is {weight!r}; it must be a number greater than 0")
+    for name, source in earlier.items():
+        if not (isinstance(source, str) or callable(source)):
+            raise TypeError(f"@operation has no option {name}={source!r}; it has retry, reads and weight")
+    names = {name: source if isinstance(source, str) else source.__name__ for name, source in earlier.items()}
+    declared = Declared("operation", reads, retry, weight, earlier=names)
+    return _marking(declared) if method is None else _marking(declared)(method)
+
+
+def invariant(method: Method, /) -> Method:
+    """Marks a rule that must hold at any time. Clients evaluate it between their operations, also during
+    faults, and once more at the end. State the rule with `assert`."""
+    return _marking(Declared("invariant"))(method)
+
+
+@overload
+def eventually(method: Method, /) -> Method: ...
+@overload
+def eventually(*, within: float | str = "30s") -> Callable[[Method], Method]: ...
+def eventually(method: Any = None, /, *, within: float | str = "30s") -> Any:
+    """Marks a rule that must come true after the faults have ended, such as "every job has run". It is
+    evaluated again and again until its assertions pass, or until `within` is over."""
+    try:
+        within_s = parse_seconds(str(within))
+    except ArgumentTypeError as error:
+        raise ValueError(f"within: {error}") from None
+    if not 0 < within_s < math.inf:
+        raise ValueError(f"within is {within!r}; it must be more than 0 seconds")
+    declared = Declared("eventually", within_s=within_s)
+    return _marking(declared) if method is None else _marking(declared)(method)
+
+
+def _marking(declared: Declared) -> Callable[[Method], Method]:
+    def mark(method: Method) -> Method:
+        if not inspect.isfunction(method):
+            raise TypeError(f"@{declared.kind} marks a method, not {method!r}; give options by keyword")
+        if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
+            raise TypeError(f"{method.__name__} contains yield, so calling it would not run its body")
+        if hasattr(method, _ATTRIBUTE):
+            raise TypeError(f"{method.__name__} is marked twice; write one method for each decorator")
+        setattr(method, _ATTRIBUTE, replace(declared, parameters=_parameters(method, declared)))
+        return method
+
+    return mark
+
+
+def _parameters(method: Callable[..., Any], declared: Declared) -> tuple[str, ...]:
+    """The parameters that get a value. Raises TypeError for one that has neither a value nor a default."""
+    offered = (*(OF_OPERATIONS if declared.kind == "operation" else OF_RULES), *declared.earlier)
+    parameters = list(inspect.signature(method).parameters.values())[1:]
+    for parameter in parameters:
+        if parameter.name not in offered and parameter.default is parameter.empty:
+            raise TypeError(
+                f"{method.__name__} asks for {parameter.name!r}; it can ask for {', '.join(offered)}"
+            )
+    asked = tuple([parameter.name for parameter in parameters if parameter.name in offered])
+    if unused := [name for name in declared.earlier if name not in asked]:
+        raise TypeError(f"{method.__name__} has no parameter {unused[0]!r} for the result that it is to get")
+    return asked
+
+
+def is_scenario(value: object) -> bool:
+    """Whether `value` is a `Scenario` or a subclass of it."""
+    return issubclass(class_of(value), Scenario)
+
+
+def class_of(value: object) -> type:
+    return value if isinstance(value, type) else type(value)
+
+
+def declarations(scenario: Scenario | type[Scenario]) -> dict[str, Declared]:
+    """Returns the marked methods by name. Raises ValueError if the scenario could not run."""
+    kind = class_of(scenario)
+    members = {name: value for base in reversed(kind.__mro__) for name, value in vars(base).items()}
+    found = {name: vars(value)[_ATTRIBUTE] for name, value in members.items() if _is_marked(value)}
+    waiting = {name: set(each.earlier.values()) for name, each in found.items() if each.kind == "operation"}
+    if not waiting:
+        raise ValueError(f"{kind.__name__} has no operations: mark a method with @operation")
+    for name, sources in waiting.items():
+        if unknown := sorted(sources - waiting.keys()):
+            raise ValueError(f"{name} uses the result of {unknown[0]}, which is not an @operation")
+    while possible := [name for name, sources in waiting.items() if sources.isdisjoint(waiting)]:
+        waiting = {name: sources for name, sources in waiting.items() if name not in possible}
+    if waiting:
+        raise ValueError(f"{', '.join(waiting)} can never run, because each needs the result of another")
+    return found
+
+
+def _is_marked(value: object) -> bool:
+    return inspect.isfunction(value) and _ATTRIBUTE in vars(value)

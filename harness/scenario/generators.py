@@ -1,0 +1,159 @@
+"""The order of a scenario's operations, retries and rules.
+
+An operation is `Op(f=NAME, key=ID)`. Its value, if it has one, maps parameters to the ids of the earlier
+operations whose results they get. A retry is the same `Op` again, and a rule is an `Op` without a key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.stats import DECLINED_PREFIX, EXCEPTION_PREFIX, REFUSAL_PREFIX
+from stormcellar.harness.generators.context import Context, Thread
+from stormcellar.harness.generators.generator import PENDING, Answer, Generator, Pending
+from stormcellar.harness.generators.seeded import choice, fork, mix64
+from stormcellar.harness.scenario.declarations import Declared
+
+BROKEN: Final = "broken"
+"""The field of a completion's value that holds a failed assertion."""
+RETRY_NS: Final = 100_000_000
+POLL_MAX_NS: Final = 2_000_000_000
+INVARIANTS_SHARE: Final = 0.15
+"""The weight of all invariants together, relative to that of all operations."""
+RESULTS_MAX: Final = 20
+"""The number of earlier results that a client remembers for each parameter."""
+
+
+def is_broken(event: Op) -> bool:
+    return event.type == "ok" and isinstance(event.value, dict) and BROKEN in event.value
+
+
+def is_unanswered(event: Op) -> bool:
+    """Whether a real client would retry after this completion. It would not after a refusal or its own
+    bug."""
+    answers = DECLINED_PREFIX, REFUSAL_PREFIX, EXCEPTION_PREFIX
+    return event.type != "ok" and not str(event.error).startswith(answers)
+
+
+class Operations(Struct, frozen=True):
+    """Endless operations and invariants. A client that has to retry does nothing else until it is answered.
+
+    `retries` has each such client's operation, with the time at which it is due. `results` has the ids that
+    a client can pass on, by client, operation and parameter."""
+
+    declared: Mapping[str, Declared]
+    seed: int
+    first_id: int
+    count: int = 0
+    retries: Mapping[Thread, Op] = {}
+    results: Mapping[tuple[Thread, str, str], tuple[str, ...]] = {}
+    sent: Mapping[Thread, Op] = {}
+
+    def op(self, ctx: Context) -> Answer:
+        for thread in ctx.free:
+            retry = self.retries.get(thread)
+            if retry is None:
+                return self._new(ctx, thread)
+            if retry.time <= ctx.time:
+                retries = {other: op for other, op in self.retries.items() if other != thread}
+                return replace(self, retries=retries)._send(ctx, thread, retry)
+        return Pending(min([self.retries[thread].time for thread in ctx.free], default=None))
+
+    def _new(self, ctx: Context, thread: Thread) -> Answer:
+        draw = mix64(self.seed, self.count)
+        name = self._choose(thread, draw / 2**64, ctx.rush)
+        declared, results, earlier = self.declared[name], dict(self.results), {}
+        for parameter in declared.earlier:
+            ids = results[thread, name, parameter]
+            earlier[parameter] = taken = choice(fork(draw, parameter), ids)
+            if not declared.reads:
+                results[thread, name, parameter] = tuple([id for id in ids if id != taken])
+        key = str(self.first_id + self.count) if declared.kind == "operation" else None
+        rest = replace(self, count=self.count + 1, results=results)
+        return rest._send(ctx, thread, Op(f=name, key=key, value=earlier or None))
+
+    def _choose(self, thread: Thread, fraction: float, is_rush: bool) -> str:
+        """Chooses by weight. Just before a fault there are no invariants, so that it meets changes."""
+        weights = {
+            name: declared.weight
+            for name, declared in self.declared.items()
+            if declared.kind == "operation"
+            and all(self.results.get((thread, name, parameter)) for parameter in declared.earlier)
+        }
+        invariants = [
+            name for name, each in self.declared.items() if each.kind == "invariant" and not is_rush
+        ]
+        weights |= dict.fromkeys(
+            invariants, INVARIANTS_SHARE * sum(weights.values()) / (len(invariants) or 1)
+        )
+        left = fraction * sum(weights.values())
+        for name, weight in weights.items():
+            if (left := left - weight) < 0:
+                return name
+        return next(iter(weights))
+
+    def _send(self, ctx: Context, thread: Thread, op: Op) -> Answer:
+        op = replace(op, time=ctx.time, process=ctx.processes[thread])
+        return op, replace(self, sent={**self.sent, thread: op})
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        thread = ctx.thread_of(event.process)
+        if event.type == "invoke" or event.key is None or thread is None or thread not in self.sent:
+            return self
+        if self.declared[event.f].retry and is_unanswered(event):
+            retry = replace(self.sent[thread], time=event.time + RETRY_NS)
+            return replace(self, retries={**self.retries, thread: retry})
+        if event.type != "ok" or is_broken(event):
+            return self
+        more = {
+            (thread, name, parameter): (*self.results.get((thread, name, parameter), ()), event.key)[
+                -RESULTS_MAX:
+            ]
+            for name, declared in self.declared.items()
+            for parameter, source in declared.earlier.items()
+            if source == event.f
+        }
+        return replace(self, results={**self.results, **more}) if more else self
+
+
+class UntilTrue(Struct, frozen=True):
+    """Evaluates a rule with growing pauses until it holds. The last evaluation begins `within_ns` after the
+    first, or later."""
+
+    name: str
+    within_ns: int
+    end_ns: int | None = None
+    due_ns: int = 0
+    pause_ns: int = RETRY_NS
+    process: int | str | None = None
+    """The client that evaluates it at the moment."""
+    is_last: bool = False
+
+    def op(self, ctx: Context) -> Answer:
+        if self.process is not None:
+            return PENDING
+        if self.is_last:
+            return None
+        if not ctx.free:
+            return PENDING
+        if ctx.time < self.due_ns:
+            return Pending(self.due_ns)
+        process, end_ns = ctx.processes[ctx.free[0]], self.end_ns or ctx.time + self.within_ns
+        rest = replace(self, process=process, end_ns=end_ns, is_last=ctx.time >= end_ns)
+        return Op(time=ctx.time, process=process, f=self.name, final=True), rest
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        if event.process != self.process or event.type == "invoke":
+            return self
+        return replace(
+            self,
+            process=None,
+            due_ns=min(event.time + self.pause_ns, self.end_ns or 0),
+            pause_ns=min(self.pause_ns * 3 // 2, POLL_MAX_NS),
+            is_last=self.is_last or (event.type == "ok" and not is_broken(event)),
+        )

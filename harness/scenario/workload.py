@@ -1,0 +1,192 @@
+"""A `Scenario` as a workload."""
+
+from __future__ import annotations
+
+import inspect
+import reprlib
+import threading
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import Op, pair
+from stormcellar.checkers.stats import DECLINED_PREFIX
+from stormcellar.checkers.verdict import Checker
+from stormcellar.harness.calls import Call, Refused
+from stormcellar.harness.generators import any_of, each_node, phases, sequence
+from stormcellar.harness.generators.final import SILENCE_NS, AskAll, Later
+from stormcellar.harness.generators.generator import Generator
+from stormcellar.harness.generators.seeded import fork, uniform_int
+from stormcellar.harness.scenario.declarations import Scenario, class_of, declarations
+from stormcellar.harness.scenario.generators import BROKEN, Operations, UntilTrue, is_broken, is_unanswered
+from stormcellar.harness.scenario.history import Journal
+from stormcellar.harness.scenario.performer import Broken, Context, Performer, Request
+from stormcellar.harness.scenario.rules import Rules
+from stormcellar.harness.systems.node import Node
+from stormcellar.harness.workload import Steps, Workload
+
+Perform = Callable[[Request, Node, Context], Any]
+"""A function such as `Performer.call`."""
+
+PERFORM: Final = "perform"
+RESULT_BYTES_MAX: Final = 1000
+"""The history has an abbreviation of a larger result. Rules get the result itself."""
+_creating = threading.Lock()
+
+
+def _run_step(node: Node, key: str | None, step: Callable[[Node], Any]) -> Any:
+    return step(node)
+
+
+class ScenarioWorkload(Workload):
+    """Unlike other workloads it has state: the scenario's instance and the journal. Both live in the process
+    of the clients, so everything that the checker needs is written into the history.
+
+    `remote` carries out the methods if they run inside the nodes."""
+
+    functions: Mapping[str, Callable[..., Any]] | None = {PERFORM: _run_step}
+    repeats_final = False
+    how_to_read = "add an @invariant or an @eventually rule, or mark a read with @operation(reads=True)"
+
+    def __init__(
+        self,
+        scenario: Scenario | type[Scenario],
+        concurrency: int,
+        nodes: Sequence[str],
+        remote: Perform | None = None,
+    ) -> None:
+        """Raises ValueError."""
+        self.name = class_of(scenario).__name__
+        self._scenario = scenario
+        self._declared = declarations(scenario)
+        self._concurrency = concurrency
+        self._nodes = tuple(nodes)
+        self._perform = remote
+        self._journal = Journal()
+        self.final_s = 3 * SILENCE_NS / 1e9 + sum(each.within_s for each in self._declared.values())
+
+    def generator(self, seed: int) -> Generator:
+        """The ids differ between seeds, because the random choices of an operation depend on its id alone."""
+        return Operations(self._declared, seed, 1000 * (10 + uniform_int(fork(seed, "ids"), 890)))
+
+    def final_generator(self, history: Sequence[Op]) -> Generator:
+        """Finishes the retries, waits for the `eventually` rules, and then reads everything once more."""
+        rules = {name: each for name, each in self._declared.items() if each.kind == "eventually"}
+        waits = [UntilTrue(name, round(each.within_s * 1e9)) for name, each in rules.items()]
+        return phases(
+            _ask_all(self._unfinished(history)),
+            each_node(any_of(*waits)) if waits else sequence(),
+            Later(lambda: each_node(_ask_all(list(self._final_reads(history))))),
+        )
+
+    def _unfinished(self, history: Sequence[Op]) -> list[Op]:
+        last = {each.key: each for each in pair(history) if self._declared[each.f].retry}
+        return [
+            Op(f=each.f, key=each.key, value=each.invoke.value, final=True)
+            for each in last.values()
+            if each.completion is None or is_unanswered(each.completion)
+        ]
+
+    def _final_reads(self, history: Sequence[Op]) -> Iterator[Op]:
+        """The invariants, and each read: once, or once for every result that it can get."""
+        done = [op for op in history if op.type == "ok" and op.key is not None and not is_broken(op)]
+        id = max([int(op.key) for op in history if op.key and op.key.isdecimal()], default=0)
+        for name, declared in self._declared.items():
+            if declared.kind == "invariant":
+                yield Op(f=name, final=True)
+            elif declared.kind == "operation" and declared.reads:
+                ids = [[op.key for op in done if op.f == source] for source in declared.earlier.values()]
+                for earlier in zip(*ids, strict=False) if ids else [()]:
+                    value = dict(zip(declared.earlier, earlier, strict=True)) or None
+                    yield Op(f=name, key=str(id := id + 1), value=value, final=True)
+
+    def checkers(self) -> list[Checker]:
+        return [Rules(self._declared, self._nodes)]
+
+    def is_read_only(self, op: Op) -> bool:
+        return self._declared[op.f].reads
+
+    def reads_everything(self, op: Op) -> bool:
+        return self.is_read_only(op)
+
+    def steps(self, op: Op) -> Steps:
+        client, journal = int(op.process) % self._concurrency, self._journal
+        if op.key is not None:
+            journal.begin(op.f, op.key, client, op.node or "")
+        earlier = {}
+        for parameter, id in (op.value or {}).items():
+            if id not in journal.operations or journal.operations[id].outcome != "ok":  # in a shrunk run
+                raise Refused(f"{DECLINED_PREFIX}not sent, because operation {id} has no result")
+            earlier[parameter] = journal.operations[id].result
+        step = partial(self._step, Request(op.f, op.key or "", client, earlier))
+        try:
+            return (yield Call(PERFORM, op.key, (step,)))
+        except Refused as refusal:
+            raise Refused(f"{DECLINED_PREFIX}{str(refusal) or 'no reason given'}") from None
+
+    def _step(self, request: Request, node: Node) -> Any:
+        """Runs in a client's thread, and returns the value of the completion or an awaitable of it."""
+        journal, chosen = self._journal, []
+
+        def note(**changes: Any) -> None:
+            if request.id:
+                journal.update(journal.operations[request.id], **changes)
+
+        def note_choice(value: Any) -> None:
+            chosen.append(value)
+            note(random=tuple(chosen))
+
+        def value_of(result: Any) -> dict[str, Any]:
+            if isinstance(result, Broken):
+                return {BROKEN: result._asdict()}
+            if result is False and not request.id:
+                raise TypeError(f"{request.name} returned False; state a rule with assert")
+            note(result=result)
+            return {} if result is None else {"result": _for_history(result)}
+
+        async def later(result: Awaitable[Any]) -> dict[str, Any]:
+            return value_of(await result)
+
+        result = self._performer()(request, node, Context(journal.since_now(), note_choice))
+        return later(result) if inspect.isawaitable(result) else value_of(result)
+
+    def _performer(self) -> Perform:
+        """Creates the instance on first use, so that it may hold what cannot be pickled."""
+        with _creating:
+            if self._perform is None:
+                instance = self._scenario() if isinstance(self._scenario, type) else self._scenario
+                self._perform = Performer(instance).call
+            return self._perform
+
+    def completed(self, op: Op) -> Op:
+        """Adds the number of the attempt and the random choices to the completion."""
+        if op.key is None:
+            return replace(op, value=op.value or None)
+        is_retried = self._declared[op.f].retry and is_unanswered(op)
+        self._journal.end(op.key, "info" if is_broken(op) else op.type, op.error, is_retried)
+        known = self._journal.operations[op.key]
+        value = dict(op.value) if op.type == "ok" else {}
+        value |= {"random": _for_history(known.random)} if known.random else {}
+        value |= {"attempt": known.attempts} if known.attempts > 1 else {}
+        return replace(op, value=value or None)
+
+
+def _ask_all(questions: Sequence[Op]) -> Generator:
+    return AskAll(questions, is_settled=_is_settled)
+
+
+def _is_settled(event: Op) -> bool:
+    """An operation is not sent again after it was refused. A rule is, because it must be evaluated."""
+    return event.type == "ok" or (event.key is not None and not is_unanswered(event))
+
+
+def _for_history(value: Any) -> Any:
+    """Returns the value as JSON would give it back, or an abbreviation if that is too large or impossible."""
+    try:
+        data = msgspec.json.encode(value, enc_hook=reprlib.repr, order="deterministic")
+    except (TypeError, ValueError, RecursionError):
+        return reprlib.repr(value)
+    return msgspec.json.decode(data) if len(data) <= RESULT_BYTES_MAX else reprlib.repr(value)

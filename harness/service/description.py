@@ -1,0 +1,176 @@
+"""`Service`: the nodes of a test, each given as a command line or as a class."""
+
+from __future__ import annotations
+
+import base64
+import inspect
+import os
+import sys
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import cloudpickle
+
+from stormcellar.harness.cluster.local.command_line import CommandLine, filled, placeholders, words_of
+from stormcellar.harness.plan import NODES_MAX, node_names
+from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
+from stormcellar.harness.systems.node import Node
+
+Words = Sequence[str | os.PathLike[str]]
+Program = Words | type
+"""What runs on a node: a command line, or an instance of a class."""
+
+READY_S: Final = 20.0
+OBJECT_NODE: Final = (sys.executable, "-P", "-m", "stormcellar.harness.service.object_node")
+OWN_PORT: Final = ("port", "address")
+
+
+class Service(CommandLine):
+    """The nodes of your service.
+
+    `programs` is what each node runs: either one program for all `nodes` (a number or names; by default
+    three, or one for a class), or a program for each node by name, as in `{"app": [...], "db": [...]}`. A
+    program is a command line, or a class whose instance lives inside the node and whose methods are the
+    operations.
+
+    Command lines, `env` and `prepare` may contain the placeholders `{name}`, `{host}`, `{port}`, `{address}`,
+    `{data}` and `{peers}`, and `{db}` for the address of the node `db`. The constructor of a class asks for
+    the same values by the names of its parameters.
+
+    `clients` are the nodes that clients use. Any other node is a worker without a port, unless its command
+    line has a port or another node has its address. `prepare` is a command that runs once before a node's
+    first start, such as a migration: one for all nodes, or one for each node by name. Programs run in `cwd`,
+    and each has `ready_s` seconds to accept connections."""
+
+    def __init__(
+        self,
+        programs: Program | Mapping[str, Program],
+        *,
+        nodes: int | Sequence[str] | None = None,
+        clients: Sequence[str] = (),
+        env: Mapping[str, Any] = {},
+        prepare: Words | Mapping[str, Words] = (),
+        cwd: str | os.PathLike[str] | None = None,
+        ready_s: float = READY_S,
+    ) -> None:
+        """Raises ValueError."""
+        nodes = 1 if nodes is None and isinstance(programs, type) else nodes
+        names = names_of_nodes(nodes, tuple(programs) if isinstance(programs, Mapping) else None)
+        by_node = programs if isinstance(programs, Mapping) else dict.fromkeys(names, programs)
+        self.classes = {name: program for name, program in by_node.items() if isinstance(program, type)}
+        commands: dict[str, Any] = {
+            name: (*OBJECT_NODE, "{host}", "{port}", "{data}") if name in self.classes else program
+            for name, program in by_node.items()
+        }
+        super().__init__(commands, env)
+        if self.classes:
+            self.name = ", ".join(dict.fromkeys(kind.__name__ for kind in self.classes.values()))  # type: ignore[misc]
+        if isinstance(clients, str):
+            raise ValueError(f"clients is {clients!r}; it is a list of names: {[clients]}")
+        steps = prepare if isinstance(prepare, Mapping) else dict.fromkeys(names if prepare else (), prepare)
+        for option, given in (("clients", clients), ("prepare", steps)):
+            if unknown := [name for name in given if name not in names]:
+                raise ValueError(
+                    f"{option}: there is no node {unknown[0]!r}; the nodes are {', '.join(names)}"
+                )
+        self._steps = {name: words_of(words) for name, words in steps.items()}
+        self.nodes = names
+        self.clients = tuple(clients or self.classes or names)
+        self.cwd = Path(cwd or ".").absolute()
+        self.ready_s = ready_s
+        self.run = {"nodes": ",".join(names)} | (
+            {} if self.clients == names else {"clients": ",".join(self.clients)}
+        )
+        self.check(names)
+
+    def __repr__(self) -> str:
+        return f"<Service of {', '.join(self.nodes)}>"
+
+    @property
+    def client_class(self) -> type | None:
+        """The class of the objects that clients call, if they call objects."""
+        return self.classes.get(self.clients[0])
+
+    def check(self, names: Sequence[str]) -> None:
+        """Raises ValueError if a node would lack a value, or clients would meet different kinds of node."""
+        super().check(names)
+        nodes = [Node(name, "", 0) for name in names]
+        for node in nodes:
+            self.prepare(node, nodes)
+            self._arguments(node, nodes)
+        if len({self.classes.get(name) for name in self.clients}) > 1:
+            raise ValueError("the nodes that clients use must all hold the same class: name them in clients")
+
+    def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
+        if node.name not in self.classes:
+            return {}
+        order = cloudpickle.dumps((self.classes[node.name], self._arguments(node, nodes)))
+        return {OBJECT_FILE: base64.b64encode(order).decode(), SECRET_FILE: self.secret}
+
+    def _arguments(self, node: Node, nodes: Sequence[Node]) -> dict[str, str]:
+        """The arguments for the constructor of the node's class. Raises ValueError."""
+        if node.name not in self.classes:
+            return {}
+        kind, values = self.classes[node.name], placeholders(node, nodes)
+        parameters = inspect.signature(kind).parameters.values()
+        for each in parameters:
+            is_needed = each.default is each.empty and each.kind not in (
+                each.VAR_POSITIONAL,
+                each.VAR_KEYWORD,
+            )
+            if is_needed and each.name not in values:
+                raise ValueError(
+                    f"{kind.__name__} asks for {each.name!r}; it can ask for {', '.join(values)}"
+                )
+        return {each.name: values[each.name] for each in parameters if each.name in values}
+
+    def environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
+        path = {"PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}
+        return {**(path if node.name in self.classes else {}), **super().environment(node, nodes)}
+
+    def prepare(self, node: Node, nodes: Sequence[Node]) -> Sequence[Sequence[str]]:
+        values = placeholders(node, nodes)
+        return [[filled(word, values) for word in self._steps[node.name]]] if node.name in self._steps else []
+
+    def prepared_after(self, node: Node, nodes: Sequence[Node]) -> Collection[str]:
+        """A migration needs its database. So the nodes that only serve other nodes start first."""
+        backends = [each.name for each in nodes if each.name not in self.clients and self.listens(each)]
+        return backends if node.name in self._steps and node.name not in backends else ()
+
+    def listens(self, node: Node) -> bool:
+        def mentions(texts: Collection[str], *names: str) -> bool:
+            return any(f"{{{name}}}" in text for text in texts for name in names)
+
+        others = [word for name, words in self._by_node.items() if name != node.name for word in words]
+        others += [word for words in self._steps.values() for word in words]
+        others += [
+            f"{{{name}}}" for kind in self.classes.values() for name in inspect.signature(kind).parameters
+        ]
+        return (
+            node.name in self.clients
+            or mentions(self._by_node[node.name], *OWN_PORT)
+            or mentions([*others, *self._env.values()], node.name)
+        )
+
+
+def names_of_nodes(
+    nodes: int | Sequence[str] | None, names: tuple[str, ...] | None = None
+) -> tuple[str, ...]:
+    """Returns the names for the argument `nodes`. If each node has its own program, they are the given
+    `names`. Raises ValueError."""
+    if names is not None:
+        if not names:
+            raise ValueError("argv is empty; it has a command line for each node")
+        if nodes not in (None, 1, len(names), names, list(names)):
+            raise ValueError(
+                f"nodes is {nodes!r}, but there is one node for each program: {', '.join(names)}"
+            )
+        return names
+    if isinstance(nodes, str):
+        raise ValueError(f"nodes is {nodes!r}; it is a number, or a list of names")
+    if not isinstance(nodes, int | None):
+        return tuple(nodes)
+    if not 1 <= (count := 3 if nodes is None else nodes) <= NODES_MAX:
+        raise ValueError(f"nodes is {nodes}; allowed: 1 to {NODES_MAX}")
+    return node_names(count)

@@ -1,0 +1,117 @@
+"""The program of a node that holds an instance of a user's class: `python -m ... HOST PORT DATA`.
+
+Plain methods run in a thread for each client, and `async` methods as tasks of one asyncio loop. If the
+instance is a context manager, it is entered before the first call and left when the node is stopped with
+SIGTERM.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hmac
+import inspect
+import pickle
+import reprlib
+import signal
+import socket
+import sys
+import threading
+import traceback
+from collections.abc import Awaitable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, suppress
+from io import BufferedRWPair
+from pathlib import Path
+from typing import Any
+
+from stormcellar.harness.calls import Call, Refused
+from stormcellar.harness.runner.client_exceptions import recorded
+from stormcellar.harness.runner.missing_key import FOUND, missing_key
+from stormcellar.harness.scenario.declarations import Scenario
+from stormcellar.harness.scenario.performer import Context, Performer
+from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE, receive, send
+
+
+class ObjectNode:
+    def __init__(self, instance: object, secret: bytes, loop: asyncio.AbstractEventLoop) -> None:
+        self._instance = instance
+        self._performer = Performer(instance) if isinstance(instance, Scenario) else None
+        self._secret = secret
+        self._loop = loop
+
+    def accept(self, listener: socket.socket) -> None:
+        while True:
+            connection, _ = listener.accept()
+            threading.Thread(target=self._serve, args=(connection,), name="client", daemon=True).start()
+
+    def _serve(self, connection: socket.socket) -> None:
+        with suppress(OSError), connection, connection.makefile("rwb") as stream:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if not hmac.compare_digest(stream.read(len(self._secret)), self._secret):
+                return
+            while True:
+                kind, value = self._answer(stream, *receive(stream))
+                try:
+                    send(stream, (kind, value))
+                except (pickle.PicklingError, TypeError, AttributeError):
+                    send(stream, (kind, reprlib.repr(value)))
+
+    def _answer(self, stream: BufferedRWPair, kind: str, *details: Any) -> tuple[str, Any]:
+        try:
+            result = self._call(*details) if kind == "method" else self._perform(stream, *details)
+            if inspect.isawaitable(result):
+                result = asyncio.run_coroutine_threadsafe(_awaited(result), self._loop).result()
+            return "result", result
+        except Refused as refusal:
+            return "refused", str(refusal)
+        except Exception as error:
+            if kind == "method" and details[0] in FOUND and missing_key(error, Call(*details)):
+                return "result", FOUND[details[0]]
+            if isinstance(error, AssertionError):
+                traceback.print_exc()
+            return "error", recorded(error)
+
+    def _call(self, name: str, key: str | None, arguments: tuple[Any, ...]) -> Any:
+        return getattr(self._instance, name)(*(arguments if key is None else (key, *arguments)))
+
+    def _perform(self, stream: BufferedRWPair, request: Any, node: Any) -> Any:
+        def operations() -> Any:
+            send(stream, ("operations", None))
+            return receive(stream)
+
+        assert self._performer is not None
+        return self._performer.call(
+            request, node, Context(operations, lambda value: send(stream, ("chosen", value)))
+        )
+
+
+async def _awaited(result: Awaitable[Any]) -> Any:
+    return await result
+
+
+def main(host: str, port: str, data: str) -> None:
+    home = Path(data).parent
+    kind, arguments = pickle.loads(base64.b64decode((home / OBJECT_FILE).read_bytes()))
+    is_async = any(inspect.iscoroutinefunction(member) for _, member in inspect.getmembers(kind))
+
+    async def create() -> Any:
+        return kind(**arguments)
+
+    with asyncio.Runner() as runner:
+        # Blocking libraries such as Django's ORM refuse to work inside a running loop.
+        instance = runner.run(create()) if is_async else kind(**arguments)
+        exits, loop = AsyncExitStack(), runner.get_loop()
+        if isinstance(instance, AbstractAsyncContextManager):
+            runner.run(exits.enter_async_context(instance))
+        elif isinstance(instance, AbstractContextManager):
+            exits.enter_context(instance)
+        node = ObjectNode(instance, (home / SECRET_FILE).read_bytes(), loop)
+        listener = socket.create_server((host, int(port)))
+        threading.Thread(target=node.accept, args=(listener,), name="listener", daemon=True).start()
+        loop.add_signal_handler(signal.SIGTERM, loop.stop)
+        loop.run_forever()
+        runner.run(exits.aclose())
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
