@@ -60,3 +60,10 @@ def test_files_in_documents_exist() -> None:
         if not (ROOT / name).exists()
     ]
     assert broken == []
+
+
+def test_readme_repeats_figures_unchanged() -> None:
+    figures = (ROOT / "README.md").read_text().partition("## Figures\n")[2].partition("\n## ")[0]
+    rows = [line for line in figures.splitlines() if line.startswith("|")]
+    assert rows
+    assert set(rows) <= set((ROOT / "benchmarks/README.md").read_text().splitlines())
