@@ -28,6 +28,8 @@ _UNSHARE: Final = "unshare --mount --net --pid --uts --ipc --fork --kill-child t
 _LIMIT_S: Final = 10.0
 ENGINE: Final = "rocksdict"
 """The storage engine of the bundled store's nodes."""
+_MODULES: Final = {"pyyaml": "yaml"}
+"""The modules that are not named after their distribution."""
 _PLATFORM: Final = re.compile(r"""sys_platform\s*([!=]=)\s*["'](\w+)""")
 _EVERYWHERE: Final = frozenset({"sim", "local", "netns", "vagrant", "ssh"})
 _NOWHERE: Final[frozenset[str]] = frozenset()
@@ -71,7 +73,7 @@ def _look_at_packages() -> Mapping[str, str]:
 def _version(distribution: str) -> str:
     """The version, or the import error."""
     try:
-        importlib.import_module(distribution.replace("-", "_"))
+        importlib.import_module(_MODULES.get(distribution, distribution.replace("-", "_")))
         return metadata.version(distribution)
     except ImportError as error:
         return f"not to be imported: {error}"

@@ -124,7 +124,7 @@ def test_no_operation_at_all_shows_nothing(tmp_path: Path) -> None:
 def test_fault_with_failing_checker(tmp_path: Path) -> None:
     verdict = judged(PLAN, tmp_path, workload=JudgedBy(Failing()))
     assert verdict.status is Status.UNKNOWN
-    assert part(verdict, "failing").summary == "the checker failed: RuntimeError: out of order"
+    assert part(verdict, "failing").summary.startswith("the checker failed: RuntimeError: out of order;")
 
 
 def test_fault_with_undecided_checker(tmp_path: Path) -> None:

@@ -76,6 +76,7 @@ def test_stale_read_among_unique_values(mix: Mix) -> None:
     assert verdict.details["blocked_at"] is not None
 
 
+@pytest.mark.slow
 def test_wrong_read_of_counter() -> None:
     events = recorded(counter(), LENGTH, 10, 0.001)
     assert Linearizable(Counter()).check(events).status is Status.VALID

@@ -104,7 +104,7 @@ def test_failed_start_names_processor_shortage(
     short_s: float, is_named: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("stormcellar.harness.runner.processors.WINDOW_S", 0.01)
-    monkeypatch.setattr("stormcellar.harness.runner.run.START_SHORT_S", short_s)
+    monkeypatch.setattr("stormcellar.harness.runner.processors.START_SHORT_S", short_s)
     pieces = catalog.assemble(PLAN)
     recorded = execute(PLAN, pieces._replace(cluster=Overloaded(StopRequest())), RunDir(tmp_path))
     (failure,) = recorded.failures

@@ -212,9 +212,14 @@ def test_invalid_message_fails_client(line: bytes, monkeypatch: pytest.MonkeyPat
             ClusterError, match=r"^n1: the fault agent is gone: it sent an invalid message: b'"
         ):
             await agent.do("mute", {})
+        for thread in threading.enumerate():  # heartbeats must stop, so that the agent undoes its faults
+            if thread not in earlier and "_send_heartbeats" in thread.name:
+                thread.join(60)
+                assert not thread.is_alive()
         there.talk_now.beaten.clear()
-        assert not there.talk_now.beaten.wait(0.05)  # so that the agent undoes its faults
+        assert not there.talk_now.beaten.wait(0.05)
 
+    earlier = threading.enumerate()
     play(there, scene)
 
 
