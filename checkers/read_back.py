@@ -52,7 +52,7 @@ class _KeyTimes:
 @dataclass
 class ReadBack:
     """A `Checker`. `is_read_only`: whether an invocation leaves the data as they are.
-    `reads_everything`: whether it is a read of all keys. `advice` is added to a vacuous verdict.
+    `reads_everything`: whether it is a read of all keys. `advice` is for a history without any read.
 
     Vacuous: there were crashes, and no key that was changed before one of them was read after it, before
     being replaced. An operation counts as a read if it is read-only or conditional, or returned something
@@ -93,9 +93,9 @@ class ReadBack:
             text = (
                 "no client read, after a crash, data acknowledged before it: lost data would not have shown"
             )
-            return Verdict(
-                self.name, Status.VACUOUS, f"{text}; {self.advice}" if self.advice else text, details
-            )
+            if self.advice and not any(self.is_read_only(op) for op in history if op.type == "invoke"):
+                text += f"; {self.advice}"
+            return Verdict(self.name, Status.VACUOUS, text, details)
         text = f"keys changed before a crash were read after {count} of {len(read_back)} crashes"
         return Verdict(self.name, Status.VALID, text, details)
 

@@ -8,6 +8,7 @@ Whether a workload, fault or cluster of that name exists is checked by `harness/
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import re
 import shlex
@@ -278,6 +279,34 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             allowed="all, or majority, which must first serve without the others",
         ),
     ] = "all"
+    recovery_limit_s: Annotated[
+        float,
+        dataclasses.replace(
+            number(
+                "time after the faults in which every kind of operation must work again", "seconds", DAY_S
+            ),
+            allowed=f"from 0 (not checked) to {DAY_S} seconds",
+            share=True,
+        ),
+    ] = 30.0
+    allow_errors: Annotated[
+        tuple[str, ...],
+        Setting(
+            "errors in the nodes' logs that are no violation, such as AssertionError, or all",
+            "KINDS",
+            parse_faults,
+            lambda kinds: ",".join(kinds) or "none",
+        ),
+    ] = ()
+    forbid_errors: Annotated[
+        tuple[str, ...],
+        Setting(
+            "further errors in the nodes' logs that are a violation, such as KeyError, or all",
+            "KINDS",
+            parse_faults,
+            lambda kinds: ",".join(kinds) or "none",
+        ),
+    ] = ()
     analysis_limit_s: Annotated[float, number("time limit of the checker", "seconds", DAY_S)] = 60.0
     min_ok: Annotated[
         float, share("part of each kind of operation that must succeed, or the run is vacuous")

@@ -2,6 +2,8 @@
 
     runs/<workload>/<time>/  plan.json          the plan (harness/plan.py)
                              history.jsonl      operations and faults (harness/runner/recorder.py)
+                             quiet.jsonl        operations of the quiet phase (harness/runner/quiet_phase.py)
+                             logs.jsonl         sizes of the logs over time (harness/runner/node_logs.py)
                              faults.json        the fault ledger (harness/fault_ledger.py)
                              results.json       the verdict tree, as `harness run --json` prints it
                              report.html        the report, with plots beside it (*.svg)
@@ -55,6 +57,8 @@ class RunDir:
         self.path = path
         self.plan = path / "plan.json"
         self.history = path / "history.jsonl"
+        self.quiet = path / "quiet.jsonl"
+        self.log_sizes = path / "logs.jsonl"
         self.faults = path / "faults.json"
         self.traces = path / "traces.jsonl"
         self.results = path / "results.json"

@@ -20,8 +20,10 @@ from stormcellar.harness import fault_ledger, moved
 from stormcellar.harness.analysis import liveness
 from stormcellar.harness.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.analysis.expected_availability import should_serve
+from stormcellar.harness.analysis.node_errors import node_errors
 from stormcellar.harness.analysis.promises import checkers_of
 from stormcellar.harness.analysis.recovery import coordinator, crashes, fault_free_periods
+from stormcellar.harness.analysis.stuck import waiting_places, with_quiet_phase
 from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.fault import RequestedFault
 from stormcellar.harness.plan import Plan
@@ -55,10 +57,16 @@ def analyze(
     if "replicas" in plan.offers:  # of other systems it is not known when they should answer
         judge_availability = partial(_availability, plan, workload, requested, recorded)
         checkers.append(FunctionChecker(Availability.name, judge_availability))
-    if not plan.is_test or recorded.stayed_down:
-        periods = fault_free_periods(entries, requested)
-        checkers.append(Recovery(periods, coordinator(plan), recorded.stayed_down))
+    in_logs = node_errors(plan, run_dir, entries)
+    if (of_logs := in_logs.verdict) is not None:
+        checkers.append(FunctionChecker(of_logs.checker, lambda _: of_logs))
+    recovery = Recovery(fault_free_periods(entries, requested), coordinator(plan), recorded.stayed_down)
+
+    def judge_recovery(events: list[Op]) -> Verdict:
+        return with_quiet_phase(recovery.check(events), plan, workload, requested, recorded, entries)
+
     checkers += [
+        FunctionChecker(recovery.name, judge_recovery),
         ReadBack(
             crashes(entries, requested),
             workload.is_read_only,
@@ -76,6 +84,9 @@ def analyze(
     errors = client_errors(history, entries, advice)
     verdict = check_all(checkers, history, "run")
     notes = [*_demo_note(plan), *notes, *recorded.notes, *errors.notes, *describe_stalls(recorded.stalls)]
+    notes += in_logs.notes
+    if any(part.details.get("stuck") for part in verdict.parts):
+        notes += waiting_places(plan, run_dir)
     if verdict.status is Status.INVALID:
         notes += hidden_errors(history, entries)
     return RunSummary(

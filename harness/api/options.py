@@ -63,6 +63,10 @@ class RunOptions(TypedDict, total=False):
     fault_interval: Time
     fault_interval_s: Time
     repair: str
+    recovery_limit: Time
+    recovery_limit_s: Time
+    allow_errors: Names
+    forbid_errors: Names
     analysis_limit: Time
     analysis_limit_s: Time
     min_ok: float

@@ -111,6 +111,7 @@ class Result:
         injected = Counter(entry.asked or entry.fault for entry in self.ledger)
         effective = Counter(entry.asked or entry.fault for entry in self.ledger if entry.observed)
         rests_on += [f"{name} took effect {effective[name]} of {injected[name]} times" for name in injected]
+        rests_on += [words for part in self.verdict.parts for words in part.details.get("uncaught", ())]
         if self.runs.total() > 1:
             statuses = ", ".join(f"{count:,} {status}" for status, count in self.runs.most_common())
             return f"{self.runs.total():,} runs ({statuses}); in this one, {'; '.join(rests_on)}"

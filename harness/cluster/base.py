@@ -12,6 +12,7 @@ healing one that is not in force.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import count
 from pathlib import Path
 from typing import Any, Final, Literal, Protocol, runtime_checkable
 
@@ -133,6 +134,18 @@ class Cluster(Protocol):
         """Removes everything. Safe at any time, after a failed setup and more than once."""
 
 
+def antithesis_output(log: Path, user: str = "root") -> dict[str, str]:
+    """The environment that makes Antithesis' SDK write its assertions into a file beside a program's log.
+    Each start gets a new file, because the SDK empties it. A program of another `user` could not create
+    it."""
+    paths = (log.with_suffix(f".{number}.antithesis") for number in count(1))
+    return (
+        {"ANTITHESIS_SDK_LOCAL_OUTPUT": str(next(path for path in paths if not path.exists()))}
+        if user == "root"
+        else {}
+    )
+
+
 def client_nodes(cluster: Cluster) -> tuple[str, ...]:
     return getattr(cluster, "client_nodes", cluster.nodes)
 
@@ -166,6 +179,12 @@ class Starting(Protocol):
 class Restarted(Protocol):
     def stayed_down(self) -> dict[str, str]:
         """By node, why it does not run again after a fault had ended it."""
+
+
+@runtime_checkable
+class ShowsStacks(Protocol):
+    async def show_stacks(self) -> None:
+        """Makes each running Python program write into its log where its threads and tasks are waiting."""
 
 
 @runtime_checkable

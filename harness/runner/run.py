@@ -15,7 +15,8 @@ from typing import Final, NamedTuple
 import trio
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op
+from stormcellar import marks
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.base import (
     Cluster,
     ClusterError,
@@ -23,15 +24,17 @@ from stormcellar.harness.cluster.base import (
     Noting,
     Restarted,
     Settling,
+    ShowsStacks,
     Starting,
     client_nodes,
 )
 from stormcellar.harness.fault import RequestedFault
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.plan import SIMULATED, Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.run_dir import RunDir, append_lines
 from stormcellar.harness.runner.interpreter import interpret
 from stormcellar.harness.runner.interpreter_sim import simulate
+from stormcellar.harness.runner.node_logs import note_sizes
 from stormcellar.harness.runner.node_status import StatusRecorder
 from stormcellar.harness.runner.observer import RUNNING, SILENT, Observer
 from stormcellar.harness.runner.processors import (
@@ -40,6 +43,7 @@ from stormcellar.harness.runner.processors import (
     blame_load,
     own_usage,
 )
+from stormcellar.harness.runner.quiet_phase import QUIET, owed_after, owed_by, served_by
 from stormcellar.harness.runner.recorder import Recorder, RecorderError
 from stormcellar.harness.runner.schedule import Faults, early_end, replayed, schedule
 from stormcellar.harness.runner.scheduler import Scheduler
@@ -88,6 +92,8 @@ class RecordedRun:
     stalls: list[Stall] = field(default_factory=list)
     stayed_down: dict[str, str] = field(default_factory=dict)
     shortages: list[Shortage] = field(default_factory=list)
+    quiet: list[Op] = field(default_factory=list)
+    """The events of the quiet phase."""
 
 
 def execute(
@@ -105,6 +111,12 @@ def execute(
     stream = pieces.workload.stream() if plan.stop_on_violation else None
 
     def on_event(op: Op) -> None:
+        if op.final == QUIET:
+            recorded.quiet.append(op)
+            append_lines(run_dir.quiet, op)
+            return
+        if op.process == NEMESIS:
+            note_sizes(run_dir, op.time / 1e9)
         recorder.record(op)
         observer.on_op(op)
         if stream is not None and stream.feed(op) is not None:
@@ -113,16 +125,14 @@ def execute(
     if pieces.recorded is None:
         generator = schedule(plan, pieces.workload, pieces.nemesis, recorder.history)
     else:
-        generator = replayed(pieces.recorded, pieces.workload, pieces.nemesis, recorder.history)
+        generator = replayed(plan, pieces.recorded, pieces.workload, pieces.nemesis, recorder.history)
     scheduler = Scheduler(generator, plan.concurrency, on_event, client_nodes(pieces.cluster))
     traces = _traces(plan, pieces.cluster, run_dir) if plan.traces else None
     run = _Run(plan, pieces, run_dir, observer, stop, recorder, scheduler, recorded, traces)
     before = traced_run.set(traces.run if traces else "")
     try:
-        if isinstance(pieces.cluster, VirtualCluster):
-            run.simulated(pieces.cluster)
-        else:
-            trio.run(run.real)
+        with marks.failures_in(run_dir.nodes / "clients.log"):
+            _carry_out(run, pieces.cluster)
     except* (ClusterError, RecorderError) as errors:
         recorded.failures.append(str(_first(errors)))
     finally:
@@ -136,6 +146,13 @@ def execute(
                 recorded.failures.append(str(error))
     recorded.digest = recorder.digest
     return recorded
+
+
+def _carry_out(run: _Run, cluster: Cluster) -> None:
+    if isinstance(cluster, VirtualCluster):
+        run.simulated(cluster)
+    else:
+        trio.run(run.real)
 
 
 def _traces(plan: Plan, cluster: Cluster, run_dir: RunDir) -> TraceRecorder:
@@ -193,6 +210,7 @@ class _Run:
                 early_end=self._early_end,
                 on_progress=on_progress,
             )
+            world.complete(self._look_inside(cluster))
         finally:
             self._conclude(cluster)
             world.complete(cluster.teardown())
@@ -274,16 +292,32 @@ class _Run:
                     partial(self.pieces.nemesis.invoke, cluster=cluster),
                     op_timeout_s=self.plan.op_timeout_s,
                     nemesis_timeout_s=FAULT_TIMEOUT_S,
-                    hard_deadline_s=self.plan.time_limit_s + GRACE_S + self.pieces.workload.final_s,
+                    hard_deadline_s=self.plan.time_limit_s
+                    + GRACE_S
+                    + self.pieces.workload.final_s
+                    + self.plan.recovery_limit_s,
                     should_stop=should_stop,
                     early_end=self._early_end,
                     tick=tick,
                 )
                 beside.cancel_scope.cancel()
+            await self._look_inside(cluster)
             if isinstance(cluster, Settling) and not cluster.unexpected_deaths():
                 await cluster.settle()
         finally:
             self._conclude(cluster)
+
+    async def _look_inside(self, cluster: Cluster) -> None:
+        """Notes where the logs end, since errors during the shutdown are no findings. If the system has not
+        recovered, its nodes then write into their logs where they are waiting."""
+        history, quiet = self.recorded.history, self.recorded.quiet
+        note_sizes(self.run_dir, max([op.time for op in (*history[-1:], *quiet[-1:])], default=0) / 1e9)
+        if quiet and isinstance(cluster, ShowsStacks):
+            is_served = served_by(self.plan, self.pieces.workload)
+            owed = owed_after(history, is_served, self.pieces.requested)
+            tried = {pair for op in quiet for pair in owed_by(op, owed)}
+            if tried - {pair for op in quiet if is_served(op) for pair in owed_by(op, owed)}:
+                await cluster.show_stacks()
 
     def _conclude(self, cluster: Cluster) -> None:
         """Records what the cluster knows at the end."""

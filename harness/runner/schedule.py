@@ -1,5 +1,6 @@
 """The generator of a whole run: clients and faults side by side, then the undoing of all faults, then the
-final operations of the clients. `harness/majority.py` describes a run that ends with a majority."""
+final operations of the clients, and last the quiet phase (`quiet_phase.py`). `harness/majority.py` describes
+a run that ends with a majority."""
 
 from __future__ import annotations
 
@@ -29,10 +30,14 @@ from stormcellar.harness.generators.seeded import fork
 from stormcellar.harness.generators.transform import AtLevels
 from stormcellar.harness.majority import ANSWER_S, SERVE_S, nodes_away, owed_without
 from stormcellar.harness.plan import Plan
+from stormcellar.harness.runner.quiet_phase import Bookmark, UntilServed, owed_after, served_by
 from stormcellar.harness.workload import Workload
 
 RUSH_S: Final = 0.02
 """The time before each fault in which clients send as fast as they can (`harness/generators/rush.py`)."""
+
+QUIET_GRACE_S: Final = 10
+"""Ends a quiet phase whose generator waits for something that never comes."""
 
 FINAL_S: Final = 5
 """The time limit of the final operations after an interrupted run."""
@@ -68,32 +73,54 @@ class Retrying(Protocol):
 def schedule(plan: Plan, workload: Workload, faults: Faults, history: Sequence[Op]) -> Generator:
     """`history` is the list to which the run's events are added."""
     rate_seed, workload_seed, fault_seed = (fork(plan.seed, name) for name in ("rate", "workload", "nemesis"))
-    operations = workload.generator(workload_seed)
-    if len(levels := plan.level.split(",")) > 1 and plan.promises:
-        operations = AtLevels(operations, tuple(levels), fork(plan.seed, "level"))
-    requests = clients(stagger(1 / plan.rate, operations, rate_seed))
+    bookmark = Bookmark(_operations(plan, workload, workload_seed))
+    requests = clients(stagger(1 / plan.rate, bookmark.follow(), rate_seed))
     storm = _storm(plan, requests, faults, fault_seed)
     end = nemesis(faults.healing()), clients(Later(lambda: workload.final_generator(history)))
+    quiet = _quiet(plan, workload, faults, history, bookmark)
     if not (away := nodes_away(plan)):
-        return phases(storm, *end)
+        return phases(storm, *end, quiet)
     is_owed = owed_without(away, plan, workload, faults.requested, copies=True)
     questions = Later(
         lambda: workload.final_generator([op for op in history if op.type == "invoke" and is_owed(op)])
     )
     others = set(plan.nodes).difference(away)
-    return phases(storm, clients_of(others, time_limit(ANSWER_S, questions)), *end)
+    return phases(storm, clients_of(others, time_limit(ANSWER_S, questions)), *end, quiet)
 
 
 def replayed(
-    operations: Sequence[Op], workload: Workload, faults: Faults, history: Sequence[Op]
+    plan: Plan, operations: Sequence[Op], workload: Workload, faults: Faults, history: Sequence[Op]
 ) -> Generator:
     """A run that plays recorded operations and faults, and then undoes the faults."""
-    if workload.repeats_final:
-        return phases(Recorded(operations), nemesis(faults.healing()))
-    played = Recorded([op for op in operations if not op.final])
-    return phases(
-        played, nemesis(faults.healing()), clients(Later(lambda: workload.final_generator(history)))
-    )
+    played, final = operations, sequence()
+    if not workload.repeats_final:
+        played = [op for op in operations if not op.final]
+        final = clients(Later(lambda: workload.final_generator(history)))
+    bookmark = Bookmark(_operations(plan, workload, fork(plan.seed, "quiet")))
+    quiet = _quiet(plan, workload, faults, history, bookmark)
+    return phases(Recorded(played), nemesis(faults.healing()), final, quiet)
+
+
+def _operations(plan: Plan, workload: Workload, seed: int) -> Generator:
+    operations = workload.generator(seed)
+    if len(levels := plan.level.split(",")) > 1 and plan.promises:
+        return AtLevels(operations, tuple(levels), fork(plan.seed, "level"))
+    return operations
+
+
+def _quiet(
+    plan: Plan, workload: Workload, faults: Faults, history: Sequence[Op], bookmark: Bookmark
+) -> Generator:
+    """A demo has none, because it only measures what its own schedule asks for."""
+
+    def begin() -> Generator:
+        is_served = served_by(plan, workload)
+        operations = stagger(1 / plan.rate, bookmark.resume(history), fork(plan.seed, "quiet rate"))
+        owed = owed_after(history, is_served, faults.requested)
+        waiting = UntilServed(operations, owed, is_served, round(plan.recovery_limit_s * 1e9))
+        return time_limit(plan.recovery_limit_s + QUIET_GRACE_S, waiting)
+
+    return clients(Later(begin)) if plan.recovery_limit_s and not plan.demo else sequence()
 
 
 def early_end(workload: Workload, faults: Faults, history: Sequence[Op], final: bool) -> Generator:

@@ -126,8 +126,13 @@ class Service(CommandLine):
         return {each.name: values[each.name] for each in parameters if each.name in values}
 
     def environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
-        path = {"PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}
-        return {**(path if node.name in self.classes else {}), **super().environment(node, nodes)}
+        """A node with a class must be able to import it, as the test does."""
+        env = dict(super().environment(node, nodes))
+        if node.name in self.classes:
+            env["PYTHONPATH"] = os.pathsep.join(
+                filter(None, [env.get("PYTHONPATH"), *map(os.path.abspath, sys.path)])
+            )
+        return env
 
     def prepare(self, node: Node, nodes: Sequence[Node]) -> Sequence[Sequence[str]]:
         values = placeholders(node, nodes)

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.formats.jsonl import encode_line
 from stormcellar.checkers.history import NEMESIS
+from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness import catalog
 from stormcellar.harness.analysis.summary import RunSummary
@@ -48,6 +49,8 @@ def shrink(run: RunDir, how: Shrinking) -> RunSummary | None:
     if verdict is None or (cause := verdict.cause) is None:
         raise PlanError(f"{run.path} has no violation to shrink")
     plan = replace(run.read_plan(), traces=False, stop_on_violation=False, schedule="")
+    if cause.checker != Recovery.name:  # the quiet phase would only cost time
+        plan = replace(plan, recovery_limit_s=0.0)
     operations = read_invocations(run.history, plan.concurrency)
     if not catalog.asked_for(plan, how.definition)[0].repeats_final:
         operations = [op for op in operations if not op.final]

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from stormcellar.harness.systems.clients import Client
     from stormcellar.harness.systems.database import Database
     from stormcellar.harness.systems.node import Node
-    from stormcellar.marks import sometimes
+    from stormcellar.marks import always, sometimes
 
 __all__ = [
     "ILLEGAL",
@@ -42,6 +42,7 @@ __all__ = [
     "Service",
     "Status",
     "Verdict",
+    "always",
     "check",
     "eventually",
     "invariant",
@@ -69,6 +70,7 @@ _HOMES = {
     "Service": "harness.service.description",
     "Status": "checkers.verdict",
     "Verdict": "checkers.verdict",
+    "always": "marks",
     "check": "harness.analysis.check",
     "eventually": "harness.scenario.declarations",
     "invariant": "harness.scenario.declarations",

@@ -1,12 +1,16 @@
-"""Marks of rare paths, which show `harness fuzz` the code that its runs have tested (docs/fuzzing.md)."""
+"""Statements inside the program under test: `sometimes` marks a rare path (docs/fuzzing.md), and `always` a
+condition that must hold (docs/checkers/recovery.md)."""
 
 from __future__ import annotations
 
+import json
 import linecache
+import os
 import re
 import sys
+from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import Final
 
@@ -17,11 +21,44 @@ STORE: Final = "stormcellar.store."
 _CALL: Final = re.compile(r"""\bsometimes\(\s*(["'])(.+?)\1,?\s*\)""")
 _marks: Final[ContextVar[Marks]] = ContextVar("marks", default={})  # noqa: B039 -- for the whole process
 
+ALWAYS: Final = "stormcellar: always failed: "
+"""The start of a line in a log. The name, the file and the line number follow as JSON."""
+REPORTS_MAX: Final = 100
+"""The number of lines that one process writes for one name."""
+_failures: Final = Counter[str]()
+_log: os.PathLike[str] | None = None
+
 
 def sometimes(mark: str) -> None:
     """Notes that the program has come here. `mark` is a literal string that names the event, such as
     `"cache miss during failover"`."""
     _marks.get()[mark] = True
+
+
+def always(condition: object, name: str) -> None:
+    """Makes the run invalid if `condition` is false. Unlike `assert` it raises nothing, so no handler can
+    hide it, and the program continues. It writes a line to standard error, which the harness finds in the
+    node's log."""
+    if condition:
+        return
+    _failures[name] += 1
+    if _failures[name] <= REPORTS_MAX:
+        caller = sys._getframe(1)
+        line = f"\n{ALWAYS}{json.dumps([str(name), caller.f_code.co_filename, caller.f_lineno])}\n"
+        with suppress(OSError), open(_log or 2, "ab", closefd=_log is not None) as output:
+            output.write(line.encode())
+
+
+@contextmanager
+def failures_in(log: os.PathLike[str]) -> Iterator[None]:
+    """Makes `always` write into this file meanwhile, for code that runs in the harness' own process."""
+    global _log
+    _failures.clear()
+    before, _log = _log, log
+    try:
+        yield
+    finally:
+        _log = before
 
 
 @contextmanager

@@ -12,9 +12,11 @@ import pytest
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.analysis.summary import as_json
+from stormcellar.harness.api.caller import Caller
+from stormcellar.harness.api.result import Result
 from stormcellar.harness.commands.output import print_json
+from stormcellar.harness.definition import NAMES_ONLY
 from stormcellar.harness.plan import Plan
-from stormcellar.harness.plugin.chaos_run import _text
 from stormcellar.harness.report.console import render
 from stormcellar.harness.report.html import page
 from stormcellar.harness.report.plots import plots
@@ -100,7 +102,7 @@ def test_report_of_run(text: str) -> None:
         console = Console(width=width, file=io.StringIO())
         render(console, run)
         demand_text_only(console.file.getvalue())  # type: ignore[attr-defined]
-    demand_text_only(_text(run, 110))
+    demand_text_only(Result.of(run, NAMES_ONLY, Caller(width=110)).text)
     out = io.StringIO()
     with redirect_stdout(out):
         print_json(as_json(run))

@@ -7,6 +7,7 @@ that have left the group are also found after the program has ended, by a tag in
 from __future__ import annotations
 
 import os
+import re
 import secrets
 import signal
 import subprocess
@@ -17,6 +18,8 @@ from pathlib import Path
 from typing import Final
 
 import trio
+
+from stormcellar.harness.stacks import sitecustomize as stacks
 
 with suppress(ImportError):
     import psutil  # for systems without /proc
@@ -118,6 +121,19 @@ class Program:
     def is_stopped(self) -> bool:
         return self.status() is None and process_state(self.pid) == "T"
 
+    async def show_stacks(self) -> None:
+        """Asks its Python processes for their stacks, and waits a little for them. Only for Linux."""
+
+        def written() -> int:
+            return self._log.read_bytes().count(stacks.PREFIX.encode())
+
+        expected = written()
+        for pid in filter(_shows_stacks, self.remaining()):
+            with suppress(OSError):
+                os.kill(pid, stacks.SIGNAL)
+                expected += 1
+        await comes_true(lambda: written() >= expected, SIGNAL_LIMIT_S)
+
     def exit_reason(self) -> str:
         return f"node {self.node} {exit_reason(self.status(), self.log_tail())}"
 
@@ -191,6 +207,16 @@ async def comes_true(condition: Callable[[], bool], within_s: float) -> bool:
             return False
         await trio.sleep(_POLL_S)
     return True
+
+
+def _shows_stacks(pid: int) -> bool:
+    """Whether it is a Python process with a handler for the signal, which would otherwise kill it."""
+    try:
+        caught = re.search(r"SigCgt:\s*(\w+)", Path(f"/proc/{pid}/status").read_text())
+        is_python = Path(f"/proc/{pid}/exe").readlink().name.startswith(("python", "pypy"))
+    except OSError:
+        return False
+    return is_python and caught is not None and bool(int(caught[1], 16) >> (stacks.SIGNAL - 1) & 1)
 
 
 def process_state(pid: int) -> str:

@@ -11,6 +11,7 @@ import os
 import shlex
 import signal
 import subprocess
+import sys
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
@@ -36,6 +37,7 @@ from stormcellar.harness.cluster.base import (
     Partition,
     Session,
     TooSlow,
+    antithesis_output,
     listed,
 )
 from stormcellar.harness.cluster.deaths import Deaths
@@ -48,6 +50,7 @@ from stormcellar.harness.cluster.local.relay import CLIENTS, HeldBack, Relay, Wa
 from stormcellar.harness.cluster.local.socket_owner import Address, holder
 from stormcellar.harness.cluster.membership import StoreMembership, spare_names
 from stormcellar.harness.cluster.stress import OwnStress
+from stormcellar.harness.stacks import sitecustomize as stacks
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_as
@@ -152,6 +155,11 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership):
         down = await self._start(nodes)
         self._deaths.recovered(down)
         return await self._serving_again(down, began, SERVE_LIMIT_S)
+
+    async def show_stacks(self) -> None:
+        programs = [program for node in self._processes.values() for program in node.programs]
+        for program in programs if sys.platform == "linux" else ():
+            await program.show_stacks()
 
     async def roles(self) -> Mapping[str, tuple[str, ...]]:
         return await self._running_database.roles([*filter(self.running, self._places)])
@@ -282,6 +290,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership):
         own, describe = self._places[node].own, self._running_database.describe
         commands = describe(self.database.commands, own)
         env = describe(self.database.environment, own)
+        path = env.get("PYTHONPATH", os.environ.get("PYTHONPATH"))
+        env = {**env, "PYTHONPATH": os.pathsep.join(filter(None, [str(Path(stacks.__file__).parent), path]))}
         begun = self._launched[node] = NodePrograms(node)
         try:
             if self._relay is not None:
@@ -289,7 +299,15 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership):
             for name, command in commands.items():
                 log = self._logs / (f"{node}.log" if len(commands) == 1 else f"{node}-{name}.log")
                 words = command_as(self._user, command, "--pdeathsig", "KILL")
-                begun.programs.append(Program(node, words, env, self._cwd or Path(own.home), log))
+                begun.programs.append(
+                    Program(
+                        node,
+                        words,
+                        {**antithesis_output(log, self._user), **env},
+                        self._cwd or Path(own.home),
+                        log,
+                    )
+                )
         except (ClusterError, OSError) as error:
             begun.send(signal.SIGKILL)
             raise ClusterError(str(error)) from None

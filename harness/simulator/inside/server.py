@@ -21,6 +21,7 @@ from stormcellar.harness.simulator.inside import boundary, files, preemption, pr
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.link import Link
 from stormcellar.harness.simulator.inside.priority import priorities
+from stormcellar.harness.stacks.sitecustomize import write_stacks
 
 CLIENTS = "clients"
 """In place of a command line: the process of all clients."""
@@ -100,11 +101,20 @@ def _take_over(order: dict[str, Any]) -> None:
     os.environ.update(order["env"])
     os.getpid = lambda: order["pid"]
     kernel.take_marks = marks.take
+    kernel.handlers["stacks"] = _write_stacks
     kernel.hosts, kernel.address = order["hosts"], order["address"]
     randomness.begin(order["seed"])
     priorities.seed = order["priorities"]
     files.begin(order)
     boundary.install()
+
+
+def _write_stacks() -> None:
+    """Without the trace function, which would let the thread lose the processor in the middle."""
+    trace = sys.gettrace()
+    sys.settrace(None)
+    write_stacks()
+    sys.settrace(trace)
 
 
 def _run(order: dict[str, Any]) -> int:

@@ -22,6 +22,7 @@ from stormcellar.harness.cluster.base import (
     Evidence,
     Power,
     Session,
+    antithesis_output,
     listed,
 )
 from stormcellar.harness.cluster.deaths import Deaths
@@ -193,6 +194,12 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults):
             lacks.append("there is no C compiler, so syncs and clocks of libraries in C are real")
         return [*self._deaths.notes, *lacks]
 
+    async def show_stacks(self) -> None:
+        for host in self._hosts.values():
+            for process in host.processes.values():
+                process.post("stacks")
+        await self.sleep(POLL_S)
+
     async def teardown(self) -> None:
         for host in (*self._hosts.values(), *([self._clients] if self._hosts else [])):
             host.kill()
@@ -228,6 +235,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults):
         interpreter, arguments = found
         env = {**os.environ, **self._running_database.describe(self.database.environment, node)}
         log = self._logs / (f"{node.name}-{name}.log" if name else f"{node.name}.log")
+        env = antithesis_output(log) | env
         return Program(name, self._server(interpreter), arguments, env, str(self._cwd or node.home), log)
 
     def _server(self, interpreter: str) -> ForkServer:

@@ -1,0 +1,119 @@
+"""Finds errors in the text of a node's log: tracebacks, panics, and failed assertions of several kinds."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from stormcellar.escape import without_colours
+from stormcellar.marks import ALWAYS
+
+LINES_BEFORE: Final = 3
+"""The number of lines before a traceback that may say what it has ended."""
+_TRACEBACK: Final = re.compile(r"(.*?)(?:Exception Group )?Traceback \(most recent call last\):$")
+_FRAME: Final = re.compile(r'\s*File "(.+)", line (\d+)')
+_EXCEPTION: Final = re.compile(r"([A-Za-z_][\w.<>]*)(?:: (.*)|:)?$")
+_CHAINED: Final = ("During handling of the above exception", "The above exception was the direct cause")
+_ENDED: Final = {
+    "Exception in thread": "thread",
+    "Exception ignored in thread": "thread",
+    "Task exception was never retrieved": "task",
+}
+_GO_PANIC: Final = re.compile(r"(?:panic|fatal error): (.+)|.*http: panic serving \S+ (.+)")
+_RUST_PANIC: Final = re.compile(r"thread '.*'.* panicked at (\S+?):(\d+):\d+:$")
+_C_ASSERTION: Final = re.compile(r".*?(\S+):(\d+): .*Assertion [`'](.*)' failed\.$")
+
+
+class LoggedError(NamedTuple):
+    """`kind` is the name of an exception's type or of an `always` condition, or `panic`. `offset` is its
+    position in the log, in bytes. `ended` is `thread` or `task` if nothing caught it there. `source` is the
+    line of code."""
+
+    kind: str
+    message: str
+    file: str
+    line: int
+    offset: int
+    is_assertion: bool = False
+    ended: str = ""
+    source: str = ""
+
+
+def errors_in(log: Iterable[bytes]) -> Iterator[LoggedError]:
+    """Of a chain of exceptions only the last one counts, unless an earlier one is a failed assertion."""
+    chain: list[LoggedError] = []
+    is_chained = False
+    for item in _parsed(log):
+        if item is None:
+            is_chained = True
+            continue
+        if chain and not is_chained:
+            yield _of_chain(chain)
+            chain.clear()
+        chain.append(item)
+        is_chained = False
+    if chain:
+        yield _of_chain(chain)
+
+
+def _of_chain(chain: list[LoggedError]) -> LoggedError:
+    chosen = next((error for error in chain if error.is_assertion), chain[-1])
+    return chosen._replace(ended=chain[0].ended, offset=chain[0].offset)
+
+
+def _parsed(log: Iterable[bytes]) -> Iterator[LoggedError | None]:
+    """Yields each exception, and None between two that are chained."""
+    before: list[str] = []
+    traceback: LoggedError | None = None
+    offset = 0
+    for raw in log:
+        text, at, offset = without_colours(raw.decode(errors="replace")).rstrip(), offset, offset + len(raw)
+        if (begun := _TRACEBACK.match(text)) and not (traceback and traceback.file == ""):
+            ended = next((what for line in before for sign, what in _ENDED.items() if sign in line), "")
+            traceback = LoggedError("", "", "", 0, at, ended=ended)
+            is_grouped, before = "|" in begun[1] or "+" in begun[1], []
+        elif traceback is not None:
+            line = re.sub(r"^\s*\| ?", "", text) if is_grouped else text
+            if frame := _FRAME.match(line):
+                traceback = traceback._replace(file=frame[1], line=int(frame[2]), source="")
+            elif line.startswith(" "):
+                traceback = traceback._replace(source=traceback.source or line.strip())
+            elif (raised := _EXCEPTION.match(line)) and traceback.file:
+                is_assertion = raised[1] == "AssertionError"
+                if not raised[1].endswith("ExceptionGroup"):  # its members follow
+                    yield traceback._replace(
+                        kind=raised[1], message=raised[2] or "", is_assertion=is_assertion
+                    )
+                traceback = None
+        elif text.lstrip(" |").startswith(_CHAINED):
+            yield None
+        else:
+            yield from _in_line(text, before[-1] if before else "", at)
+            before = [*before, text][-LINES_BEFORE:]
+        if ALWAYS in text:
+            with suppress(ValueError, TypeError):
+                name, file, number = json.loads(text.partition(ALWAYS)[2])
+                yield LoggedError(name, "", file, number, at, True)
+
+
+def _in_line(text: str, before: str, at: int) -> Iterator[LoggedError]:
+    """The errors of other languages, and of Antithesis' SDK."""
+    if panic := _GO_PANIC.match(text):
+        yield LoggedError("panic", panic[1] or panic[2], "", 0, at)
+    elif panic := _RUST_PANIC.match(before):
+        yield LoggedError("panic", text, panic[1], int(panic[2]), at, text.startswith("assertion "))
+    elif "Assertion" in text and (failed := _C_ASSERTION.match(text)):
+        yield LoggedError("assertion", failed[3], failed[1], int(failed[2]), at, True)
+    elif text.startswith("{") and '"antithesis_assert"' in text:
+        with suppress(ValueError, KeyError, TypeError):  # a kill may cut a line short
+            stated = json.loads(text)["antithesis_assert"]
+            is_false = stated["assert_type"] == "always" and not stated["condition"]
+            if stated["hit"] and (is_false or stated["display_type"] == "Unreachable"):
+                place = stated.get("location") or {}
+                details = json.dumps(stated["details"]) if stated.get("details") else ""
+                yield LoggedError(
+                    stated["message"], details, place.get("file", ""), place.get("begin_line", 0), at, True
+                )

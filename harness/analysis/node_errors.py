@@ -1,0 +1,173 @@
+"""Judges the errors in the nodes' logs. Each kind is shown once, with its count and the faults at its time.
+
+A failed assertion makes the run invalid, because the program itself says that its state is wrong. Other
+errors are notes, unless the user forbids them: a service that loses its database is expected to log
+connection errors.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.escape import brief
+from stormcellar.harness.analysis.log_errors import LoggedError, errors_in
+from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.plan import Plan
+from stormcellar.harness.run_dir import RunDir, read_lines
+from stormcellar.harness.runner.client_exceptions import IO_NAMES, MESSAGE_CHARS_MAX
+from stormcellar.harness.runner.node_logs import LogSizes, logs_of, name_of_log
+
+NAME: Final = "node-errors"
+ALL: Final = "all"
+NOTES_MAX: Final = 5
+IO_KINDS: Final = (
+    "BrokenPipeError",
+    "EOFError",
+    "ReadError",
+    "WriteError",
+    "RemoteProtocolError",
+    "AdminShutdown",
+)
+
+
+@dataclass
+class Group:
+    """The errors of one kind from one line. `when` describes the faults at the time of the `first`."""
+
+    first: LoggedError
+    when: str
+    count: int = 0
+    nodes: dict[str, None] = field(default_factory=dict)
+
+    @property
+    def is_of_connection(self) -> bool:
+        name = self.first.kind.rpartition(".")[2]
+        return not self.first.is_assertion and (name in IO_KINDS or bool(IO_NAMES.search(name)))
+
+    def is_among(self, kinds: Sequence[str]) -> bool:
+        return self.first.kind in kinds or self.first.kind.rpartition(".")[2] in kinds
+
+    def __str__(self) -> str:
+        error = self.first
+        what = f"the condition {error.kind!r} was false" if _is_condition(error) else error.kind
+        what += f": {brief(error.message[:MESSAGE_CHARS_MAX])}" if error.message else ""
+        source = f": {error.source[:MESSAGE_CHARS_MAX]}" if error.is_assertion and error.source else ""
+        place = f" ({short_path(error.file)}:{error.line}{source})" if error.file else ""
+        times = "once" if self.count == 1 else f"{self.count:,} times"
+        ended = f", which ended a {error.ended}" if error.ended else ""
+        when = self.when and f", {'first ' * (self.count > 1)}{self.when}"
+        return f"{what}{place}{ended}, {times} at {', '.join(self.nodes)}{when}"
+
+
+class NodeErrors(NamedTuple):
+    """`verdict` is None if there is nothing to say."""
+
+    verdict: Verdict | None
+    notes: list[str]
+
+
+def node_errors(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> NodeErrors:
+    groups = _groups(plan, run, entries)
+    if not groups:
+        return NodeErrors(None, [])
+    forbidden = [group for group in groups if _is_forbidden(group, plan)]
+    others = [group for group in groups if group not in forbidden and not group.is_of_connection]
+    usual = [group for group in groups if group not in forbidden and group.is_of_connection]
+    notes = [f"in the nodes' logs: {group}" for group in others[:NOTES_MAX]]
+    notes += [f"the other {len(others) - NOTES_MAX} kinds of error are in results.json"] * (
+        len(others) > NOTES_MAX
+    )
+    if usual:
+        kinds = ", ".join(dict.fromkeys(group.first.kind for group in usual))
+        count = sum(group.count for group in usual)
+        notes.append(
+            f"the nodes logged connection errors, which are normal during faults: {count:,} of {kinds}"
+        )
+    details = {
+        "errors": [
+            {**group.first._asdict(), "count": group.count, "nodes": list(group.nodes), "when": group.when}
+            for group in groups
+        ],
+        "uncaught": list(
+            dict.fromkeys(
+                f"{each.first.kind} ended a {each.first.ended}" for each in groups if each.first.ended
+            )
+        ),
+    }
+    if not forbidden:
+        summary = f"the nodes logged {sum(group.count for group in groups):,} errors, none of them forbidden"
+        return NodeErrors(Verdict(NAME, Status.VALID, summary, details), notes)
+    summary = "; ".join(map(str, forbidden[:NOTES_MAX]))
+    named = tuple(dict.fromkeys(group.first.kind for group in forbidden))
+    return NodeErrors(Verdict(NAME, Status.INVALID, summary, details, kinds=named), notes)
+
+
+def _is_condition(error: LoggedError) -> bool:
+    return error.is_assertion and error.kind not in ("AssertionError", "assertion", "panic")
+
+
+def _is_forbidden(group: Group, plan: Plan) -> bool:
+    """A kind that the user names wins over `all`, which does not forbid connection errors."""
+    if group.is_among(plan.allow_errors) or group.is_among(plan.forbid_errors):
+        return group.is_among(plan.forbid_errors)
+    if ALL in plan.allow_errors:
+        return False
+    return group.first.is_assertion or (ALL in plan.forbid_errors and not group.is_of_connection)
+
+
+def _groups(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> list[Group]:
+    """Failed assertions come first, and then the errors that ended a thread or a task."""
+    samples = read_lines(run.log_sizes, LogSizes)
+    groups: dict[tuple[str, str, int, str], Group] = {}
+    for log in logs_of(run):
+        name = name_of_log(run, log)
+        node = node_of(name, plan)
+        has_times = bool(samples) and name in samples[-1].sizes
+        end = samples[-1].sizes[name] if has_times and run.quiet.exists() else log.stat().st_size
+        with log.open("rb") as lines:
+            for error in errors_in(lines):
+                if error.offset >= end or (node is None and not _is_condition(error)):
+                    continue
+                key = error.kind, error.file, error.line, "" if error.file else error.message
+                if key not in groups:
+                    groups[key] = Group(
+                        error, _when(error.offset, name, samples, entries) if has_times else ""
+                    )
+                groups[key].count += 1
+                groups[key].nodes[node or "the clients"] = None
+    return sorted(groups.values(), key=lambda group: (not group.first.is_assertion, not group.first.ended))
+
+
+def node_of(log: str, plan: Plan) -> str | None:
+    """The node that a log belongs to. None for the clients' and those of the harness."""
+    own = [node for node in plan.nodes if log.startswith((f"{node}.", f"{node}-", f"{node}/"))]
+    return max(own, key=len, default=None)
+
+
+def _when(offset: int, log: str, samples: Sequence[LogSizes], entries: Sequence[FaultEntry]) -> str:
+    start_s = max([sample.at_s for sample in samples if sample.sizes.get(log, 0) <= offset], default=-1.0)
+    begun = [entry for entry in entries if entry.intended_s <= start_s and not entry.skipped]
+    if active := [entry for entry in begun if entry.healed_s is None or entry.healed_s > start_s]:
+        return f"during {' and '.join(map(fault_in_words, active))}"
+    if begun:
+        return f"after {fault_in_words(max(begun, key=lambda entry: entry.healed_s or 0))}"
+    return "before any fault" if entries else ""
+
+
+def fault_in_words(entry: FaultEntry) -> str:
+    """For example, `the kill of n1 at 2.5 s`."""
+    nodes = entry.value.get("nodes") if isinstance(entry.value, dict) else None
+    struck = f" of {', '.join(nodes)}" if nodes else ""
+    return f"the {entry.fault}{struck} at {entry.intended_s:.1f} s"
+
+
+def short_path(file: str) -> str:
+    """The path from the current directory, or within the installed packages."""
+    if "-packages/" in file:
+        return file.rpartition("-packages/")[2]
+    return os.path.relpath(file) if Path.cwd() in Path(file).parents else file
