@@ -13,7 +13,7 @@ from stormcellar.checkers.formats import read_history
 from stormcellar.harness import catalog
 from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.cli import main
-from stormcellar.harness.cluster.base import ClusterError, NodeState, NotSent, Session
+from stormcellar.harness.cluster.base import NodeState, NotSent, Session, TooSlow
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.run import execute
@@ -92,7 +92,7 @@ class Overloaded(Slow):
     async def setup(self, run_dir: Path) -> None:
         while self.readings < 3:  # noqa: ASYNC110 (the run measures meanwhile)
             await trio.sleep(0.01)
-        raise ClusterError("nodes do not serve: n1")
+        raise TooSlow("nodes do not serve: n1")
 
     def processors(self) -> dict[str, tuple[int, int]]:
         self.readings += 1
@@ -109,7 +109,7 @@ def test_failed_start_names_processor_shortage(
     recorded = execute(PLAN, pieces._replace(cluster=Overloaded(StopRequest())), RunDir(tmp_path))
     (failure,) = recorded.failures
     assert failure.startswith("nodes do not serve: n1")
-    assert ("--nodes (5)" in failure) is is_named
+    assert ("Load may be the cause" in failure) is is_named
 
 
 class Still(Slow):
