@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import _posixsubprocess
 import os
-import site
 import sys
 from pathlib import Path
 from traceback import FrameSummary, extract_stack
-from typing import Any
+from typing import Any, NoReturn
+
+from stormcellar.harness.simulator.inside.kernel import kernel
+from stormcellar.harness.simulator.inside.sharing import library_folders
 
 LEAVES = {
     "subprocess.Popen": "starts another program",
@@ -29,32 +31,32 @@ WAY_OUT = "for real processes use `--cluster local`, or pytest without `--chaos-
 
 
 class LeftSimulation(BaseException):
-    pass
+    """Raised in the fork server, where there is no process to stop."""
 
 
-def library_folders() -> tuple[str, ...]:
-    folders = {str(Path(os.__file__).parent), *site.getsitepackages()}
-    return tuple(folders | {str(Path(folder).resolve()) for folder in folders})
+def refuse(act: str) -> NoReturn:
+    """Stops the process, and writes the line of the program that does `act` to its log.
+
+    An exception would not do, because a framework or the end of a thread would swallow it."""
+    message = describe(_frames(), library_folders(), act)
+    if kernel.link is None:
+        raise LeftSimulation(message)
+    os.write(2, f"{message}\n".encode(errors="replace"))
+    kernel.end(1)
+    os._exit(1)
 
 
-def library_modules() -> list[str]:
-    """The names of the modules that are loaded, without the user's own."""
-    libraries = library_folders()
-    files = {name: getattr(module, "__file__", None) or "" for name, module in list(sys.modules.items())}
-    return [name for name, file in files.items() if name != "__main__" and file.startswith(libraries)]
+def _frames() -> list[FrameSummary]:
+    own = str(Path(__file__).parent)
+    return [frame for frame in extract_stack() if not frame.filename.startswith((own, "<"))]
 
 
 def install() -> None:
-    libraries = library_folders()
-    own = str(Path(__file__).parent)
-
     def hook(event: str, values: tuple[Any, ...]) -> None:
         if event not in LEAVES and event not in SOCKETS:
             return
-        frames = [frame for frame in extract_stack() if not frame.filename.startswith((own, "<"))]
-        if any(frame.filename.endswith(ASKING) for frame in frames):
-            return
-        raise LeftSimulation(describe(frames, libraries, LEAVES.get(event, "uses a real socket")))
+        if not any(frame.filename.endswith(ASKING) for frame in _frames()):
+            refuse(LEAVES.get(event, "uses a real socket"))
 
     sys.addaudithook(hook)
     real = _posixsubprocess.fork_exec
@@ -69,6 +71,8 @@ def install() -> None:
 
 def describe(frames: list[FrameSummary], libraries: tuple[str, ...], act: str) -> str:
     """The last line of the user's own code, and the library's function below it."""
+    if not frames:  # the program was given with -c
+        return f"the program {act}, which the simulation cannot control; {WAY_OUT}"
     own = [frame for frame in frames if not frame.filename.startswith(libraries)] or frames
     place, last = own[-1], frames[-1]
     through = f" ({last.name} in {Path(last.filename).name})" if last is not place else ""

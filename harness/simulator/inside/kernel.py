@@ -7,6 +7,7 @@ its threads wait.
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -17,6 +18,9 @@ FREE_TURNS = 100
 that polls in a loop comes to an end."""
 TURN_NS = 10_000
 OWN_NAMES = frozenset({"", "localhost", "127.0.0.1", "0.0.0.0", "::", "::1"})
+
+real_time, real_monotonic_ns = time.time, time.monotonic_ns
+"""The machine's own clocks, saved before `clocks.py` replaces them."""
 
 
 class Kernel:
@@ -36,6 +40,8 @@ class Kernel:
         self._quiet_until = 0
         """No event arrives before this time."""
         self._actions: list[tuple[Any, ...]] = []
+        self._events: list[tuple[Any, ...]] = []
+        """Events that have arrived, but are not handled yet."""
         self._turns = 0
         self.readings = 0
         """Of the clock, since the last wait."""
@@ -49,22 +55,34 @@ class Kernel:
     def pass_time(self, until: int | None) -> None:
         """Waits for the first event, or until the time `until`."""
         self.readings = self._turns = 0
+        if not self._events:
+            self._exchange(until)
+        events, self._events = self._events, []
+        for kind, *values in events:
+            self.handlers[kind](*values)
+
+    def stall(self, until: int) -> None:
+        """Stops the whole process until a time. Events are handled at the next `pass_time`."""
+        while self.now < until:
+            self._exchange(until)
+
+    def _exchange(self, until: int | None) -> None:
+        """Gives the simulator its turn, unless nothing can happen before `until`."""
         if until is not None and until < self._quiet_until and not self._actions:
-            self.now = max(self.now, until)
-            return
-        if self.link is None:
+            now = until
+        elif self.link is None:
             raise RuntimeError("a module waits while it is imported")
-        actions, self._actions = self._actions, []
-        try:
-            self.link.send((self.now, until, actions, self.take_marks()))
-            now, self.wall_offset, self._quiet_until, events = self.link.receive()
-        except (EOFError, ConnectionError):  # the simulator has ended
-            os._exit(1)
+        else:
+            actions, self._actions = self._actions, []
+            try:
+                self.link.send((self.now, until, actions, self.take_marks()))
+                now, self.wall_offset, self._quiet_until, events = self.link.receive()
+            except (EOFError, ConnectionError):  # the simulator has ended
+                os._exit(1)
+            self._events += events
         self.now = max(self.now, now)
         if self.c_wall is not None:
             self.c_wall.value = self.now + self.wall_offset
-        for kind, *values in events:
-            self.handlers[kind](*values)
 
     def end(self, status: int) -> None:
         """Sends the last actions, and the exit status."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import builtins
 import os
 import re
 import runpy
@@ -10,6 +11,9 @@ import shutil
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from types import ModuleType
+
+from stormcellar.harness.simulator.inside.sharing import put_first
 
 _PYTHON = re.compile(r"(python|pypy)[\d.]*(\.exe)?")
 _WITH_VALUE = ("-W", "-X")
@@ -51,25 +55,37 @@ def run(arguments: Sequence[str]) -> None:
     if not rest:
         raise SystemExit("python without a program waits for its input, and there is none")
     add_python_path()
+    # `runpy.run_path` would remove the module when the script ends, though its threads may still need it.
+    main = sys.modules["__main__"] = ModuleType("__main__")
+    vars(main)["__builtins__"] = builtins
     if rest[0] == "-c":
         sys.argv = ["-c", *rest[2:]]
         _add_path("", is_safe)
-        exec(compile(rest[1], "<string>", "exec"), {"__name__": "__main__"})  # noqa: S102 -- as asked for
+        exec(compile(rest[1], "<string>", "exec", dont_inherit=True), vars(main))  # noqa: S102 -- as asked for
     elif rest[0] == "-m":
         sys.argv = rest[1:]
         _add_path(os.getcwd(), is_safe)
-        runpy.run_module(rest[1], run_name="__main__", alter_sys=True)
+        runpy._run_module_as_main(rest[1])  # type: ignore[attr-defined]
+    elif not rest[0].endswith(".py") and not _is_source(rest[0]):
+        sys.argv = rest
+        runpy.run_path(rest[0], run_name="__main__")
     else:
         sys.argv = rest
         _add_path(str(Path(rest[0]).resolve().parent), is_safe)
-        runpy.run_path(rest[0], run_name="__main__")
+        file = main.__file__ = os.path.abspath(rest[0])
+        exec(compile(Path(file).read_bytes(), file, "exec", dont_inherit=True), vars(main))  # noqa: S102
+
+
+def _is_source(path: str) -> bool:
+    """False for the other things that Python runs: a directory, a zip archive or a compiled file."""
+    return os.path.isfile(path) and b"\0" not in Path(path).read_bytes()
 
 
 def add_python_path() -> None:
     added = [part for part in os.environ.get("PYTHONPATH", "").split(os.pathsep) if part]
-    sys.path[:0] = [part for part in added if part not in sys.path]
+    put_first([part for part in added if part not in sys.path])
 
 
 def _add_path(folder: str, is_safe: bool) -> None:
     if not is_safe:
-        sys.path.insert(0, folder)
+        put_first([folder])

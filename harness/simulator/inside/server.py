@@ -132,9 +132,6 @@ def _run(order: dict[str, Any]) -> int:
         if end.code is not None and not isinstance(end.code, int):
             print(end.code, file=sys.stderr)
         return end.code if isinstance(end.code, int) else int(end.code is not None)
-    except boundary.LeftSimulation as error:
-        print(error, file=sys.stderr)
-        return 1
     except BaseException:
         traceback.print_exc()
         return 1

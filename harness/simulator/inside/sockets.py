@@ -8,7 +8,6 @@ import socket
 from itertools import count
 from typing import Any
 
-from stormcellar.harness.simulator.inside.boundary import library_modules
 from stormcellar.harness.simulator.inside.endpoints import (
     ROOM_BYTES,
     Endpoint,
@@ -19,6 +18,7 @@ from stormcellar.harness.simulator.inside.endpoints import (
 )
 from stormcellar.harness.simulator.inside.kernel import error, kernel
 from stormcellar.harness.simulator.inside.polling import open_files
+from stormcellar.harness.simulator.inside.sharing import shareable_modules
 from stormcellar.marks import declare
 from stormcellar.trace_context import traceparent
 
@@ -133,7 +133,7 @@ class Socket:
         if (port := _port_of(end)) in listeners:
             raise error(errno.EADDRINUSE)
         if not listeners:
-            kernel.act("loaded", library_modules())
+            kernel.act("loaded", shareable_modules())
             declare()
         end.state = "listening"
         listeners[port] = end

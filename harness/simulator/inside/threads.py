@@ -94,9 +94,16 @@ def _main_handle(ident: int) -> ThreadHandle:
 
 
 def _join_all() -> None:
-    """Waits for all threads that are no daemons, as Python does at its end."""
-    import threading
-
-    for thread in threading.enumerate():
-        if thread is not threading.current_thread() and not thread.daemon:
-            thread.join()
+    """Does what Python does at its end: runs the hooks of `threading`, which stop the workers of a
+    `ThreadPoolExecutor`, and waits for all threads that are not daemons."""
+    threading: Any = sys.modules["threading"]
+    threading._SHUTTING_DOWN = True
+    for hook in reversed(threading._threading_atexits):
+        hook()
+    main = threading.main_thread()
+    if sys.version_info >= (3, 13):
+        next(value for value in vars(main).values() if isinstance(value, ThreadHandle))._set_done()
+    elif main._tstate_lock is not None and main._tstate_lock.locked():
+        main._tstate_lock.release()
+    while running := [t for t in threading.enumerate() if t is not main and not t.daemon and t.is_alive()]:
+        running[0].join()

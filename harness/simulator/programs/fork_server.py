@@ -17,9 +17,11 @@ from stormcellar.harness.simulator.inside.link import Link
 
 SOURCES: Final = Path(stormcellar.__file__).parent.parent
 START: Final = (
-    "import sys; sys.path.append(sys.argv[1]); from stormcellar.harness.simulator.inside.start import main; "
-    "main(int(sys.argv[2]))"
+    "import sys; sys.path.append(sys.argv[1]); import stormcellar; sys.path.pop(); "
+    "from stormcellar.harness.simulator.inside.start import main; main(int(sys.argv[2]))"
 )
+"""`SOURCES` does not stay on the path, because it may be the harness's site-packages, whose libraries would
+hide those of the program's interpreter."""
 FIXED_ADDRESSES: Final = 0x0040000
 """ADDR_NO_RANDOMIZE of personality(2)."""
 STUCK_S: Final = 60.0
@@ -51,14 +53,13 @@ class ForkServer:
         self._socket = ours
         self._link = Link(ours)
         self._loaded: set[str] = set()
-        self._pending: tuple[list[str], Mapping[str, str]] | None = None
+        self._pending: list[tuple[list[str], Mapping[str, str]]] = []
 
     def start(self, order: Mapping[str, Any]) -> tuple[int, Link]:
         """The process id, and the connection to the process, which waits for its first turn."""
-        if self._pending is not None:
-            self._link.send(("import", self._pending))
+        while self._pending:
+            self._link.send(("import", self._pending.pop(0)))
             self._link.receive()
-            self._pending = None
         self._link.send(("start", dict(order)))
         try:
             _, fds, _, _ = socket.recv_fds(self._socket, 1, 1)
@@ -81,7 +82,7 @@ class ForkServer:
         """Imports the libraries of a process with this environment before all later ones."""
         if new := [name for name in modules if name not in self._loaded]:
             self._loaded.update(new)
-            self._pending = new, env
+            self._pending.append((new, env))
 
     def close(self) -> None:
         self._socket.close()

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from stormcellar.harness.cluster.base import NodeState
-from stormcellar.harness.simulator.inside.files import keep_all, lose_unsynced
+from stormcellar.harness.simulator.inside.durable import keep_all, lose_unsynced
 from stormcellar.harness.simulator.programs.fork_server import ForkServer
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.programs.wires import Station, Wires

@@ -7,7 +7,7 @@ import pytest
 from stormcellar.harness import catalog
 from stormcellar.harness.plan import PlanError
 from stormcellar.harness.plan_defaults import complete
-from stormcellar.harness.simulator.inside.files import keep_all, lose_unsynced
+from stormcellar.harness.simulator.inside.durable import keep_all, lose_unsynced
 from stormcellar.harness.simulator.world.conditions import ALLOWED, Conditions, parse_conditions
 from stormcellar.harness.simulator.world.network import NetworkOptions
 from stormcellar.harness.simulator.world.world import ShuffledWorld
