@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from stormcellar.checkers.faults import FaultTimeline
 from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.linear.draw.text import shortened
 from stormcellar.checkers.operations import operation_details
 from stormcellar.checkers.stats import is_answered
 from stormcellar.checkers.verdict import Status, Verdict
@@ -15,6 +16,9 @@ from stormcellar.escape import brief
 from stormcellar.harness.scenario.declarations import Declared
 from stormcellar.harness.scenario.generators import BROKEN, is_broken
 
+ATTEMPTS_SHOWN: Final = 2
+SITUATIONS_MAX: Final = 3
+TEXT_CHARS: Final = 70
 LAST_SHOWN: Final = 8
 """The number of operations that are shown for an assertion that names none."""
 
@@ -85,16 +89,19 @@ class Rules:
             shown = possible[-LAST_SHOWN:]
             if len(possible) > len(shown):
                 explanation.append(f"the assertion names no operation, so these are the last {len(shown)}")
-        shown = _without_repeated_refusals(shown)
+        shown, left_out = _first_and_last_attempts(shown)
+        explanation += [f"{left_out} attempts in between are only in the history"] * bool(left_out)
+        around: dict[str, str] = {}
         for each in shown:
             situations = {node: faults.situation(node, each) for node in self.nodes if node != each.node}
-            around = "; ".join(f"{node}: {words}" for node, words in situations.items() if words)
-            explanation += [f"during {_title(each)}, {around}"] * bool(around)
+            if words := "; ".join(f"{node}: {words}" for node, words in situations.items() if words):
+                around.setdefault(words, f"during {_title(each)}, {words}")
+        explanation += list(around.values())[:SITUATIONS_MAX]
         details = {
             "rule": failed.f,
             "assertion": broken["lines"],
             "explanation": explanation,
-            "operations": [_details(each, each is failed) for each in (*shown, failed)],
+            "operations": [_details(each, each is failed, faults) for each in (*shown, failed)],
         }
         return Verdict(self.name, Status.INVALID, summary, details, kinds=(failed.f,))
 
@@ -116,15 +123,13 @@ def _final(operations: Sequence[Operation]) -> dict[tuple[str, str | None], list
     return found
 
 
-def _without_repeated_refusals(attempts: Sequence[Operation]) -> list[Operation]:
-    """Leaves out an attempt that ended with the same error as the attempt before it."""
-    errors: dict[str | None, Any] = {}
-    kept = []
+def _first_and_last_attempts(attempts: Sequence[Operation]) -> tuple[list[Operation], int]:
+    """Returns the first and the last attempts of each operation, and the number of the others."""
+    by_id: dict[str | None, list[Operation]] = {}
     for each in attempts:
-        if each.outcome != "fail" or errors.get(each.key) != each.error:
-            kept.append(each)
-        errors[each.key] = each.error
-    return kept
+        by_id.setdefault(each.key, []).append(each)
+    between = {each.start for own in by_id.values() for each in own[ATTEMPTS_SHOWN:-ATTEMPTS_SHOWN]}
+    return [each for each in attempts if each.start not in between], len(between)
 
 
 def _title(operation: Operation) -> str:
@@ -132,7 +137,7 @@ def _title(operation: Operation) -> str:
     return f"{operation.f} {operation.key or ''}".strip() + (f" (attempt {attempt})" if attempt else "")
 
 
-def _details(operation: Operation, has_failed: bool) -> dict[str, Any]:
+def _details(operation: Operation, has_failed: bool, faults: FaultTimeline) -> dict[str, Any]:
     value = operation.answer or {}
     label = _title(operation)
     label += "".join(f" of {id}" for id in (operation.invoke.value or {}).values())
@@ -141,7 +146,8 @@ def _details(operation: Operation, has_failed: bool) -> dict[str, Any]:
     if has_failed:
         label += ": the assertion failed"
     elif "result" in value:
-        label += f" = {value['result']!r:.60}"
+        label += f" = {shortened(repr(value['result']), TEXT_CHARS)}"
     elif operation.error:
-        label += f": {operation.error!s:.60}"
-    return operation_details(operation) | {"value": None, "text": label}
+        label += f": {shortened(str(operation.error).partition(' for url')[0], TEXT_CHARS)}"
+    situation = faults.situation(operation.node, operation)
+    return operation_details(operation) | {"value": None, "text": label, "situation": situation}
