@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 
-from msgspec import to_builtins
+from msgspec import Raw
 from msgspec.json import decode, encode
 
 from stormcellar.duration import parse_seconds
@@ -19,7 +19,7 @@ from stormcellar.store.cli.commands import Parser, command
 from stormcellar.store.cli.output import write
 from stormcellar.store.cli.session import CommandSession
 from stormcellar.store.client import streams
-from stormcellar.store.client.jsonform import Json, parse_json
+from stormcellar.store.client.jsonform import event_json, parse_json
 from stormcellar.store.core.data.streams import Event
 
 EPILOG: Final = """\
@@ -44,13 +44,13 @@ async def append(session: CommandSession) -> int:
 async def read(session: CommandSession) -> int:
     args = session.args
     found: list[Event] = []
-    async for event in streams.read(session.store, args.stream, args.start - 1, args.timeout):
+    async for event in streams.read(session.store, args.stream, args.start - 1, args.timeout, raw=True):
         if (args.as_of is not None and event.time_ms > args.as_of) or len(found) == args.limit:
             break
         found.append(event)
     rows = [_columns(event) for event in found]
     return session.output.answer(
-        {"events": to_builtins(found)},
+        {"events": [event_json(event) for event in found]},
         b"".join([b"\t".join(map(listed, row)) + b"\n" for row in rows]),
         lambda views: views.rows_view(("version", "time", "type", "data"), rows, ("version",), args.stream),
     )
@@ -61,10 +61,12 @@ async def follow(session: CommandSession) -> int:
     args, store = session.args, session.store
     stored = None if args.resume is None else await store.get(args.resume, timeout_s=args.timeout)
     position: dict[str, int] = decode(stored or b"{}", type=dict[str, int])
-    events = streams.follow(store, args.prefix, position, until_idle=args.once, timeout_s=args.timeout)
+    events = streams.follow(
+        store, args.prefix, position, until_idle=args.once, timeout_s=args.timeout, raw=True
+    )
     async for stream, event in events:
         if args.json:
-            line = json_text({"stream": stream, **to_builtins(event)}).encode()
+            line = json_text({"stream": stream, **event_json(event)}).encode()
         else:
             line = b"\t".join(map(listed, (stream, *_columns(event))))
         if stopped := write(line + b"\n"):
@@ -89,8 +91,11 @@ def moment_ms(text: str) -> int:
         raise ValueError(f"{text!r} is not a time, as 2026-12-15, 2026-12-15T14:30 or 5m (ago)") from None
 
 
-def _json(text: str) -> Json:
-    return parse_json((sys.stdin.read() if text == "-" else text).encode(errors="surrogateescape"))
+def _json(text: str) -> Raw:
+    """The JSON as it was given, so that its numbers keep their digits."""
+    given = (sys.stdin.read() if text == "-" else text).encode(errors="surrogateescape")
+    parse_json(given)
+    return Raw(given)
 
 
 def add_commands(commands: Subparsers[Parser], epilog: str) -> None:

@@ -12,6 +12,7 @@ from typing import Any, Final, Literal, TypeAlias, assert_never
 
 import msgspec
 
+from stormcellar.store.core.data.streams import Event
 from stormcellar.store.core.messages import (
     DEFINITE,
     Access,
@@ -63,6 +64,12 @@ def parse_json(data: bytes) -> Json:
         return msgspec.json.decode(data)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise ValueError(f"not JSON: {error}") from None
+
+
+def event_json(event: Event) -> dict[str, Json]:
+    """The fields of an event, whose data may be `Raw`."""
+    fields = {"version": event.version, "time_ms": event.time_ms, "type": event.type, "data": event.data}
+    return fields | ({"id": event.id} if event.id else {})
 
 
 def context_json(context: bytes) -> str:

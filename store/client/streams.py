@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from stormcellar.store.client.errors import Mismatch, StoreError
+from stormcellar.store.client.errors import Mismatch, StoreError, WrongKind
 from stormcellar.store.client.operations import TIMEOUT_S, Operations
 from stormcellar.store.core.data.streams import Event, before_streams, chunk_key, events_in
 from stormcellar.store.core.messages import Access
@@ -41,25 +41,29 @@ async def append_json(
     store: Operations, stream: str, event: Mapping[str, Any], expect_version: int | None, timeout_s: float
 ) -> int:
     """As `append`. The node refuses an `event` with other fields."""
-    steps = [Access("event", stream, msgspec.json.encode(event))]
+    encoded = msgspec.json.encode(event)
+    steps = [Access("event", stream, encoded)]
     if expect_version is not None:
         steps.insert(0, Access("version", stream, b"%d" % expect_version))
     try:
         return int((await store.transact(steps, timeout_s=timeout_s))[-1] or 0)
     except Mismatch:
-        async for there in read(store, stream, expect_version or 0, timeout_s):
-            if there.id and there.id == event.get("id"):
+        async for there in read(store, stream, expect_version or 0, timeout_s, raw=True):
+            if there.id and there.id == msgspec.json.decode(encoded).get("id"):
                 return there.version
             break
         raise
 
 
 async def read(
-    store: Operations, stream: str, after: int = 0, timeout_s: float = TIMEOUT_S
+    store: Operations, stream: str, after: int = 0, timeout_s: float = TIMEOUT_S, *, raw: bool = False
 ) -> AsyncIterator[Event]:
-    """The events after version `after` that the stream has now, in order. `timeout_s` is for each request."""
+    """The events after version `after` that the stream has now, in order. `timeout_s` is for each request.
+
+    With `raw`, the data of each event are `msgspec.Raw`: the JSON that was appended, with every digit of its
+    numbers."""
     value = await store.get(stream, timeout_s=timeout_s)
-    async for event in events_after(store, stream, value, after, timeout_s):
+    async for event in events_after(store, stream, value, after, timeout_s, raw):
         yield event
 
 
@@ -70,16 +74,18 @@ async def follow(
     *,
     until_idle: bool = False,
     timeout_s: float = TIMEOUT_S,
+    raw: bool = False,
 ) -> AsyncIterator[tuple[str, Event]]:
     """The events of all streams with `prefix`, each with the name of its stream: first those after
     `position`, and then new ones as they come. Events of one stream come in order.
 
     `position` has the version of the last event of each stream that has been handled, and is updated before
-    the next event, so that a later call continues there. `until_idle`: ends when there are no more events."""
+    the next event, so that a later call continues there. `until_idle`: ends when there are no more events.
+    `raw` is as for `read`."""
     while True:
         is_idle, began = True, time.monotonic()
         async for stream, value in latest_events(store, prefix, timeout_s):
-            async for event in events_after(store, stream, value, position.get(stream, 0), timeout_s):
+            async for event in events_after(store, stream, value, position.get(stream, 0), timeout_s, raw):
                 is_idle = False
                 yield stream, event
                 position[stream] = event.version
@@ -102,13 +108,18 @@ async def latest_events(
 
 
 async def events_after(
-    store: Operations, stream: str, value: bytes | None, after: int, timeout_s: float = TIMEOUT_S
+    store: Operations,
+    stream: str,
+    value: bytes | None,
+    after: int,
+    timeout_s: float = TIMEOUT_S,
+    raw: bool = False,
 ) -> AsyncIterator[Event]:
     """The events of a stream whose key has this `value`, after version `after`."""
-    latest = events_in(value)
+    latest = _events(stream, value, raw)
     while latest and after + 1 < latest[0].version:
-        chunk = events_in(await store.get(chunk_key(stream, after + 1), timeout_s=timeout_s))
-        if not chunk:
+        chunk = _events(stream, await store.get(chunk_key(stream, after + 1), timeout_s=timeout_s), raw)
+        if not chunk or chunk[-1].version <= after:
             raise StoreError(f"event {after + 1} of {stream!r:.100} is missing")
         for event in chunk:
             if event.version > after:
@@ -117,3 +128,10 @@ async def events_after(
     for event in latest:
         if event.version > after:
             yield event
+
+
+def _events(stream: str, value: bytes | None, raw: bool) -> list[Event]:
+    try:
+        return events_in(value, raw)
+    except ValueError as error:
+        raise WrongKind(f"{stream!r:.100}: {error}") from None

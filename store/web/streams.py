@@ -6,10 +6,12 @@ from typing import Any, Final
 
 import msgspec
 import trio
-from msgspec import to_builtins
 
 from stormcellar.store.client import streams
+from stormcellar.store.client.errors import WrongKind
+from stormcellar.store.client.jsonform import event_json
 from stormcellar.store.client.operations import Operations
+from stormcellar.store.core.data.streams import TOO_DEEP
 from stormcellar.store.core.messages import BATCH_MAX, TIMEOUT_MS_MAX
 from stormcellar.store.web.messages import LINES, HttpReply, HttpRequest, Refusal, json_reply
 
@@ -25,14 +27,17 @@ async def reply(store: Operations, request: HttpRequest, stream: str) -> HttpRep
         if not stream:
             return await _follow(store, request)
         return await (_append if request.method == "POST" else _read)(store, request, stream)
-    except ValueError as error:
+    except (ValueError, WrongKind) as error:
         raise Refusal(400, str(error)) from None
+    except RecursionError:
+        raise Refusal(400, TOO_DEEP) from None
 
 
 async def _append(store: Operations, request: HttpRequest, stream: str) -> HttpReply:
-    parameters, event = request.parameters(_APPEND), request.json()
-    if not isinstance(event, dict):
+    parameters = request.parameters(_APPEND)
+    if not isinstance(request.json(), dict):
         raise ValueError('an event is {"type": "paid", "data": any JSON value, "id": "optional"}')
+    event = msgspec.json.decode(request.body, type=dict[str, msgspec.Raw])  # keeps the digits of numbers
     expected = parameters.number("expect_version", -1, 0, VERSION_MAX)
     version = await streams.append_json(
         store, stream, event, None if expected < 0 else expected, parameters.timeout_s
@@ -46,7 +51,7 @@ async def _read(store: Operations, request: HttpRequest, stream: str) -> HttpRep
     as_of_ms = parameters.number("as_of_ms", VERSION_MAX, 0, VERSION_MAX)
     limit = parameters.number("limit", BATCH_MAX, 1, BATCH_MAX)
     found: list[Any] = []
-    async for event in streams.read(store, stream, after, parameters.timeout_s):
+    async for event in streams.read(store, stream, after, parameters.timeout_s, raw=True):
         if event.time_ms > as_of_ms:
             break
         if len(found) == limit:
@@ -68,10 +73,10 @@ async def _follow(store: Operations, request: HttpRequest) -> HttpReply:
     found: list[Any] = []
     while True:
         events = streams.follow(
-            store, prefix, dict(position), until_idle=True, timeout_s=parameters.timeout_s
+            store, prefix, dict(position), until_idle=True, timeout_s=parameters.timeout_s, raw=True
         )
         async for stream, event in events:
-            found.append({"stream": stream, **to_builtins(event)})
+            found.append({"stream": stream, **event_json(event)})
             position[stream] = event.version
             if len(found) == limit:
                 break

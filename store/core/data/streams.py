@@ -1,21 +1,31 @@
 """Streams of events. The value of a stream's key has a line of JSON for each of its latest events. Earlier
 ones are moved to further keys, `CHUNK` events to each, so that an append need not send the whole stream.
+
+A node decodes an event's data only once, to check it on arrival. From then on it reads just the beginning of
+the line, so the data stay as they were sent, and no stored event can exhaust the node's stack.
 """
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final
+import re
+from hashlib import blake2b
+from itertools import accumulate
+from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
 from msgspec import Meta, Raw, Struct
 
-from stormcellar.store.core.messages import RESERVED
+from stormcellar.store.core.messages import KEY_BYTES_MAX, RESERVED
 
 CHUNK: Final = 16
 LATEST_MAX: Final = 2 * CHUNK
 """With so many events, the value of the stream's key gives away the first `CHUNK`."""
 EVENT_BYTES_MAX: Final = 30_000
 """The longest line, so that `LATEST_MAX` of them fit into a value."""
+DEPTH_MAX: Final = 256
+"""The deepest nesting of arrays and objects in an event's data. Readers decode JSON recursively."""
+NAME_KEPT: Final = 150
+"""The characters of a stream's name that the keys of its chunks always contain."""
 
 
 class NewEvent(Struct, frozen=True, forbid_unknown_fields=True):
@@ -37,9 +47,23 @@ class Event(Struct, frozen=True, omit_defaults=True):
     id: str = ""
 
 
+class Stamp(NamedTuple):
+    """The beginning of an event's line."""
+
+    version: int
+    time_ms: int
+
+
 _new_event: Final = msgspec.json.Decoder(NewEvent)
 _event: Final = msgspec.json.Decoder(Event)
 _line: Final = msgspec.json.Encoder().encode
+
+_STRING: Final = rb'"(?:[^"\\]|\\.)*+"'
+_STAMP: Final = re.compile(rb'\{"version":(\d{1,19}),"time_ms":(-?\d{1,19}),')
+_LINE: Final = re.compile(_STAMP.pattern + rb'"type":(%s),"data":(.+?)(?:,"id":(%s))?\}' % (_STRING, _STRING))
+_NOT_BRACKETS: Final = re.compile(_STRING + rb'|[^"\[\]{}]+')
+TOO_DEEP: Final = f"the data of an event are nested at most {DEPTH_MAX} deep"
+_NOT_EVENTS: Final = "the key holds other data than events"
 
 
 def stamped(given: bytes, time_ms: int) -> bytes:
@@ -47,10 +71,17 @@ def stamped(given: bytes, time_ms: int) -> bytes:
     try:
         new = _new_event.decode(msgspec.json.format(given, indent=-1))
         line = _line(Event(0, time_ms, new.type, new.data, new.id))
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise ValueError(f'an event is JSON like {{"type": "paid", "data": 5}}: {error}') from None
+        if len(line) <= EVENT_BYTES_MAX:
+            _event.decode(line)  # as readers will, who cannot decode a number such as 1e999
+    except RecursionError:
+        raise ValueError(TOO_DEEP) from None
+    except (msgspec.MsgspecError, ValueError) as error:
+        raise ValueError(f'an event is JSON like {{"type": "paid", "data": 5}}: {error!s:.200}') from None
     if len(line) > EVENT_BYTES_MAX:
         raise ValueError(f"an event has at most {EVENT_BYTES_MAX:,} bytes")
+    brackets = _NOT_BRACKETS.sub(b"", bytes(new.data))
+    if max(accumulate([1 if bracket in b"[{" else -1 for bracket in brackets]), default=0) > DEPTH_MAX:
+        raise ValueError(TOO_DEEP)
     return line
 
 
@@ -61,21 +92,54 @@ def version_of(value: bytes | None) -> int:
 
 def appended(value: bytes | None, line: bytes) -> tuple[bytes, int]:
     """The value with one more event, and its version. Raises `ValueError`."""
-    event = _event.decode(line)
-    last = Event(0, 0, "", None) if value is None else _last(value)
-    event = msgspec.structs.replace(event, version=last.version + 1, time_ms=max(last.time_ms, event.time_ms))
-    return (value or b"") + _line(event) + b"\n", event.version
+    last = Stamp(0, 0) if value is None else _last(value)
+    stamp = Stamp(version=last.version + 1, time_ms=max(last.time_ms, stamp_of(line).time_ms))
+    rest = line.split(b",", 2)[2]
+    return b'%s{"version":%d,"time_ms":%d,%s\n' % (value or b"", *stamp, rest), stamp.version
 
 
-def events_in(value: bytes | None) -> list[Event]:
-    """The events of a stream's key, or of a chunk."""
-    return _event.decode_lines(value or b"")
+def stamp_of(lines: bytes) -> Stamp:
+    """The version and time of the first event in `lines`. Raises `ValueError` for other data."""
+    found = _STAMP.match(lines)
+    if found is None:
+        raise ValueError(_NOT_EVENTS)
+    return Stamp(int(found[1]), int(found[2]))
+
+
+def events_in(value: bytes | None, raw: bool = False) -> list[Event]:
+    """The events of a stream's key, or of a chunk. With `raw`, their data are not decoded, but `Raw` JSON.
+    Raises `ValueError` for other data."""
+    try:
+        if raw:
+            return [_raw_event(line) for line in (value or b"").splitlines()]
+        return _event.decode_lines(value or b"")
+    except RecursionError:  # earlier releases had no limit
+        raise ValueError("an event is nested too deeply to be decoded; read it with raw=True") from None
+    except (msgspec.MsgspecError, ValueError):
+        raise ValueError(_NOT_EVENTS) from None
+
+
+def _raw_event(line: bytes) -> Event:
+    found = _LINE.fullmatch(line)
+    if found is None:
+        raise ValueError(_NOT_EVENTS)
+    kind, name = msgspec.json.decode(found[3]), msgspec.json.decode(found[5] or b'""')
+    return Event(int(found[1]), int(found[2]), kind, Raw(found[4]), name)
 
 
 def chunk_key(stream: str, version: int) -> str:
     """The key of the chunk with this event. All chunks of a bucket come before its streams."""
+    return f"{chunks_prefix(stream)}{(version - 1) // CHUNK:08}"
+
+
+def chunks_prefix(stream: str) -> str:
+    """The keys of the stream's chunks without their numbers. If the name leaves no room for a number, a hash
+    stands for its end."""
     bucket, _, name = stream.partition("/")
-    return f"{bucket}/{RESERVED}{name}/{(version - 1) // CHUNK:08}"
+    encoded = stream.encode(errors="replace")
+    if len(encoded) + len(f"{RESERVED}/{0:08}") > KEY_BYTES_MAX:
+        name = f"{name[:NAME_KEPT]}{RESERVED}{blake2b(encoded, digest_size=16).hexdigest()}"
+    return f"{bucket}/{RESERVED}{name}/"
 
 
 def before_streams(prefix: str) -> str:
@@ -87,13 +151,10 @@ def full_chunks(value: bytes) -> list[tuple[int, bytes]]:
     """The lines that can be moved to other keys, each chunk with its first version. The latest `CHUNK` events
     stay."""
     lines = value.splitlines(keepends=True)
-    first = _event.decode(lines[0]).version
+    first = stamp_of(value).version
     count = len(lines) // CHUNK * CHUNK - CHUNK
     return [(first + at, b"".join(lines[at : at + CHUNK])) for at in range(0, count, CHUNK)]
 
 
-def _last(value: bytes) -> Event:
-    try:
-        return _event.decode(value[value.rfind(b"\n", 0, -1) + 1 :])
-    except (msgspec.MsgspecError, UnicodeDecodeError):
-        raise ValueError("the key holds other data than events") from None
+def _last(value: bytes) -> Stamp:
+    return stamp_of(value[value.rfind(b"\n", 0, -1) + 1 :])

@@ -215,7 +215,7 @@ def parse(body: Admin) -> LayoutRequest:
         case "bucket":
             conflict = arguments.get("conflict", "")
             if conflict not in CONFLICTS:
-                raise BadRequest(f"conflict {conflict!r} is not one of: {', '.join(CONFLICTS)}")
+                raise BadRequest(f"conflict {conflict!r:.100} is not one of: {', '.join(CONFLICTS)}")
             n = _number(arguments, "n", REPLICATION_MAX)
             return Bucket(_name(arguments, "bucket"), n, cast("Conflict", conflict))
     raise BadRequest(f"action {body.action!r} is not one of: join, leave, replace, bucket")
@@ -225,7 +225,7 @@ def _name(arguments: dict[str, str], argument: str) -> str:
     name = arguments.get(argument, "")
     if not 1 <= len(name) <= NAME_CHARS_MAX or "/" in name:
         allowed = f"a name of 1 to {NAME_CHARS_MAX} characters without '/'"
-        raise BadRequest(f"{argument} needs {allowed}, not {name!r}")
+        raise BadRequest(f"{argument} needs {allowed}, not {name!r:.100}")
     return name
 
 
@@ -236,5 +236,5 @@ def _instance_id(arguments: dict[str, str]) -> int:
 def _number(arguments: dict[str, str], argument: str, most: int) -> int:
     text = arguments.get(argument, "")
     if not (text.isascii() and text.isdigit() and len(text) < 20 and 1 <= int(text) <= most):
-        raise BadRequest(f"{argument} must be a whole number from 1 to {most}, not {text!r}")
+        raise BadRequest(f"{argument} must be a whole number from 1 to {most}, not {text!r:.100}")
     return int(text)

@@ -22,7 +22,14 @@ from stormcellar.store.client import (
     streams,
 )
 from stormcellar.store.client.read_models import Rows
-from stormcellar.store.core.data.streams import CHUNK, EVENT_BYTES_MAX, LATEST_MAX, Event, chunk_key
+from stormcellar.store.core.data.streams import (
+    CHUNK,
+    DEPTH_MAX,
+    EVENT_BYTES_MAX,
+    LATEST_MAX,
+    Event,
+    chunk_key,
+)
 from stormcellar.store.core.messages import Body, Done, Response
 from stormcellar.store.core.options import SECOND
 from stormcellar.store.web.messages import HttpRequest, Refusal
@@ -45,6 +52,10 @@ def run(cluster: ScriptedDriver, test: Test, node: str = "n1") -> None:
         return cluster.call(node, body)
 
     trio.run(test, OwnNode(ask))
+
+
+def nested(depth: int) -> bytes:
+    return b"[" * depth + b"]" * depth
 
 
 async def events(store: Operations, after: int = 0) -> list[Event]:
@@ -109,6 +120,48 @@ def test_long_stream_is_split(cluster: ScriptedDriver, size: int) -> None:
     run(cluster, test)
 
 
+def test_longest_name_of_stream(cluster: ScriptedDriver) -> None:
+    async def test(store: Operations) -> None:
+        names = ["account/" + "x" * 1015 + end for end in "ab"]
+        for name in names:
+            await store.transact([Access("event", name, b'{"type": "%s"}' % name[-1].encode())] * LATEST_MAX)
+            cluster.run_for(1)
+        for name in names:
+            assert await store.get(chunk_key(name, 1)) is not None
+            assert [event.type async for event in streams.read(store, name)] == [name[-1]] * LATEST_MAX
+
+    run(cluster, test)
+
+
+@pytest.mark.parametrize(
+    "data",
+    [b"19.90", b"12345678901234567.89", b'{"a":1,"id":"x"}', b'"%s"' % (b"[" * 999), nested(DEPTH_MAX)],
+    ids=range(5),
+)
+def test_data_stay_as_sent(cluster: ScriptedDriver, data: bytes) -> None:
+    async def test(store: Operations) -> None:
+        routes = Routes(store.request, lambda status: b"", lambda key: "linearizable")
+        headers, event = {"content-type": "application/json"}, b'{"type": "a", "data": %s}' % data
+        await routes.reply(HttpRequest("POST", b"/streams/account/7", b"", headers, event))
+        for request in (
+            HttpRequest("GET", b"/streams/account/7", b"", {}, b""),
+            HttpRequest("POST", b"/streams", b"prefix=account/", headers, b"{}"),
+        ):
+            assert b'"data":%s}\n' % data in (await routes.reply(request)).body
+
+    run(cluster, test)
+
+
+def test_deep_event_of_earlier_release(cluster: ScriptedDriver) -> None:
+    async def test(store: Operations) -> None:
+        await store.cas("account/7", None, b'{"version":1,"time_ms":1,"type":"a","data":%s}\n' % nested(999))
+        assert await streams.append(store, "account/7", "b") == 2
+        found = [bytes(event.data) async for event in streams.read(store, "account/7", raw=True)]
+        assert found == [nested(999), b"null"]
+
+    run(cluster, test)
+
+
 def test_missing_events_are_reported(cluster: ScriptedDriver) -> None:
     async def test(store: Operations) -> None:
         for _ in range(LATEST_MAX + 9):
@@ -150,6 +203,11 @@ def test_time_of_events_is_the_clusters(cluster: ScriptedDriver) -> None:
         ("account/7", b'{"type": "a", "data": "%s"}' % (b"x" * EVENT_BYTES_MAX)),
         ("account/7", b'{"type": "a"'),
         ("account/7", b"\xff"),
+        ("account/7", b'{"type": "a", "data": 1e999}'),
+        *[
+            pytest.param("account/7", b'{"type": "a", "data": %s}' % nested(depth), id=f"depth {depth}")
+            for depth in (DEPTH_MAX + 1, 900, 100_000)
+        ],
         ("other/7", b'{"type": "a"}'),
         ("7", b'{"type": "a"}'),
     ],
