@@ -8,7 +8,6 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
-import trio
 from msgspec.structs import astuple
 
 from stormcellar.store import interrupt
@@ -21,6 +20,7 @@ from stormcellar.store.cli.restore import OUTCOMES, Restorer
 from stormcellar.store.cli.session import CommandSession, failure, run
 from stormcellar.store.client.jsonform import Json, failure_json
 from stormcellar.store.client.operations import LEVEL, MERGED
+from stormcellar.store.core.data.streams import NAME_KEPT
 from stormcellar.store.core.messages import RESERVED
 
 SIDE_BY_SIDE: Final = 128
@@ -41,7 +41,7 @@ async def dump(session: CommandSession) -> int:
         if f"{bucket.name}/".startswith(args.prefix) or args.prefix.startswith(f"{bucket.name}/")
     ]
     streams = [f"{bucket.name}/" for bucket in buckets if bucket.conflict == "stream"]
-    chunks = tuple([f"{bucket}{RESERVED}{args.prefix[len(bucket) :]}" for bucket in streams])
+    chunks = tuple([f"{bucket}{RESERVED}{args.prefix[len(bucket) :][:NAME_KEPT]}" for bucket in streams])
     scans = [(args.prefix, LEVEL), (args.prefix, MERGED), *[(prefix, LEVEL) for prefix in chunks]]
     keys = 0
     if stopped := write(first_line(buckets)):
@@ -84,13 +84,12 @@ async def load(session: CommandSession) -> int:
         return output.fail(f"buckets are missing; use --buckets, or {commands}", "bad-request", True)
     for name, n, kind in map(astuple, missing):
         await store.admin("bucket", ADMIN_S, bucket=name, n=str(n), conflict=kind)
-    restorer = Restorer(store, args.existing == "overwrite", args.timeout)
+    streams = [bucket.name for bucket in args.dump.buckets if bucket.conflict == "stream"]
+    restorer = Restorer(store, args.existing == "overwrite", args.timeout, streams)
     entries, damage = iter(args.dump), ""
     try:
         while not restorer.failed and (batch := _batch(entries)):
-            async with trio.open_nursery() as nursery:
-                for entry in batch:
-                    nursery.start_soon(restorer.restore, entry)
+            await restorer.restore_all(batch)
     except DumpError as error:
         damage = str(error)
     return _report(output, restorer, damage)

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from typing import Final, Literal, get_args
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final, Literal, NamedTuple, get_args
 
 import trio
 
 from stormcellar.store.cli.dump_file import DumpedKey
-from stormcellar.store.client.errors import BadRequest, Mismatch, StoreError
+from stormcellar.store.client import streams
+from stormcellar.store.client.errors import BadRequest, Mismatch, NotServed, StoreError, WrongKind
 from stormcellar.store.client.operations import LEVEL, MERGED, TIMEOUT_S, Operations
+from stormcellar.store.core.data.streams import Event, are_events, chunks_prefix, events_in, split_chunk_key
 from stormcellar.store.core.messages import (
     BATCH_MAX,
-    Access,
     Found,
     FoundCount,
     FoundElements,
@@ -31,17 +34,38 @@ Outcome = Literal["written", "kept", "expired"]
 OUTCOMES: Final[tuple[Outcome, ...]] = get_args(Outcome)
 
 
+class DumpedStream(NamedTuple):
+    """`first_version`: the first event in the stream's own key; its chunks have those before. `is_restored`:
+    the cluster has this stream, and not another one with the same name."""
+
+    first_version: int
+    is_restored: bool
+
+
 class Restorer:
     """`counts`: the keys by outcome. `refused`: those that the cluster does not accept. `failed`: the first
     one that could not be written within `patience_s`."""
 
-    def __init__(self, store: Operations, overwrites: bool, patience_s: float) -> None:
+    def __init__(
+        self, store: Operations, overwrites: bool, patience_s: float, stream_buckets: Iterable[str]
+    ) -> None:
         self._store = store
         self._overwrites = overwrites
         self._patience_s = patience_s
+        self._stream_prefixes = tuple([f"{bucket}/" for bucket in stream_buckets])
+        self._streams: dict[str, DumpedStream] = {}
+        """The streams so far that have chunks, by the prefix of these."""
         self.counts: Counter[Outcome] = Counter()
         self.refused: list[tuple[DumpedKey, StoreError]] = []
         self.failed: tuple[DumpedKey, StoreError] | None = None
+
+    async def restore_all(self, entries: list[DumpedKey]) -> None:
+        """Restores `entries` concurrently, but chunks after the streams that they belong to."""
+        for chunks in (False, True):
+            async with trio.open_nursery() as nursery:
+                for entry in entries:
+                    if not self.failed and (split_chunk_key(entry.key) is not None) == chunks:
+                        nursery.start_soon(self.restore, entry)
 
     async def restore(self, entry: DumpedKey) -> None:
         """Tries again while that can help, for example until a node has restarted."""
@@ -63,6 +87,8 @@ class Restorer:
 
     async def _restore(self, entry: DumpedKey, timeout_s: float) -> Outcome:
         if isinstance(entry.content, Found):
+            if entry.level == LEVEL and entry.key.startswith(self._stream_prefixes):
+                return await self._restore_events(entry.key, entry.content.value or b"", timeout_s)
             return await self._restore_value(entry.key, entry.level, entry.content, timeout_s)
         held = await self._store.read(entry.key, MERGED, timeout_s)
         is_empty = is_nothing(held) or held == FoundCount(held.id, 0)
@@ -75,17 +101,55 @@ class Restorer:
         ttl_ms = content.expires_ms and content.expires_ms - time.time_ns() // 1_000_000
         if ttl_ms < 0 or content.value is None:
             return "expired"
-        if self._overwrites and level == LEVEL:  # streams refuse a put
-            await self._store.transact([Access("write", key, content.value)], timeout_s=timeout_s)
-        elif level == LEVEL:
-            try:
-                await self._store.cas(key, None, content.value, level, timeout_s)
-            except Mismatch:
-                return "kept"
-        elif self._overwrites or is_nothing(await self._store.read(key, level, timeout_s)):
-            await self._store.put(key, content.value, level, timeout_s, ttl_ms=ttl_ms)
-        else:
+        if level == LEVEL and not self._overwrites:
+            return await self._create(key, content.value, timeout_s)
+        if self._overwrites or is_nothing(await self._store.read(key, level, timeout_s)):
+            await self._store.put(
+                key, content.value, level, timeout_s, ttl_ms=0 if level == LEVEL else ttl_ms
+            )
+            return "written"
+        return "kept"
+
+    async def _create(self, key: str, value: bytes, timeout_s: float) -> Outcome:
+        try:
+            await self._store.cas(key, None, value, LEVEL, timeout_s)
+        except Mismatch:
             return "kept"
+        return "written"
+
+    async def _restore_events(self, key: str, value: bytes, timeout_s: float) -> Outcome:
+        """A stream is restored or kept as a whole: its own key decides, and its chunks follow."""
+        if not are_events(value):
+            raise NotServed(
+                "bad-request", "the key is in a bucket of streams, but its value is not a list of events"
+            )
+        if chunk := split_chunk_key(key):
+            stream = self._streams.get(chunk[0])
+            if stream is None or chunk[1] >= stream.first_version:
+                return "expired"  # the stream was deleted, or its own key has these events, too
+            return await self._replace(key, value, timeout_s) if stream.is_restored else "kept"
+        outcome = await (self._replace if self._overwrites else self._create)(key, value, timeout_s)
+        first = events_in(value, raw=True)[0]
+        if first.version > 1:
+            is_restored = outcome == "written" or await self._has(key, first, timeout_s)
+            self._streams[chunks_prefix(key)] = DumpedStream(first.version, is_restored)
+        return outcome
+
+    async def _has(self, stream: str, event: Event, timeout_s: float) -> bool:
+        """Whether the cluster's stream has this event, for example from a load that was interrupted."""
+        with suppress(WrongKind):
+            async for there in streams.read(self._store, stream, event.version - 1, timeout_s, raw=True):
+                return there == event
+        return False
+
+    async def _replace(self, key: str, value: bytes, timeout_s: float) -> Outcome:
+        """Nodes refuse to overwrite events, so other ones are deleted first."""
+        held = await self._store.get(key, LEVEL, timeout_s)
+        if held == value:
+            return "written" if self._overwrites else "kept"
+        if held is not None:
+            await self._store.delete(key, LEVEL, timeout_s)
+        await self._store.cas(key, None, value, LEVEL, timeout_s)
         return "written"
 
     async def _change(self, key: str, held: ReadResponse, wanted: ReadResponse, timeout_s: float) -> None:

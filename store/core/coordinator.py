@@ -12,6 +12,7 @@ from stormcellar.store.core.data import deletion, edit_coordinator, maps, quorum
 from stormcellar.store.core.data.levels import LevelError, parse_level
 from stormcellar.store.core.data.record import RECORD_BYTES_MAX, edit_bytes_max, response, stamps
 from stormcellar.store.core.data.siblings import ContextError, read_context
+from stormcellar.store.core.data.streams import are_events
 from stormcellar.store.core.messages import (
     KEY_BYTES_MAX,
     RESERVED,
@@ -45,7 +46,7 @@ from stormcellar.store.core.messages import (
 )
 from stormcellar.store.core.options import MS
 from stormcellar.store.core.ownership.layout import Placement
-from stormcellar.store.core.procedure import Procedure, Respond, Sleep
+from stormcellar.store.core.procedure import Procedure, Respond, Sleep, run_all
 from stormcellar.store.core.transactions import keys, streams
 from stormcellar.store.core.transactions.manager import Transactions
 
@@ -96,6 +97,8 @@ class Coordinator:
             text = f"level {level!r} needs more replicas than the cluster has nodes"
             return Failed(c.request_id, "unavailable", text)
         match body:
+            case Delete(key) if _is_stream(key, place):
+                return self._sweeping(c, _linearizable(c, body), [key])
             case Put() | Get() | Cas() | Delete() | Increment() | ChangeElements() | ChangeFields():
                 if body.level == LINEARIZABLE:
                     return _linearizable(c, body)
@@ -106,11 +109,23 @@ class Coordinator:
                 return self.scan(c, body)
             case Inspect():
                 return self._inspect(c, body.key)
-            case Transact(accesses) if any(access.verb == "event" for access in accesses):
-                return streams.append(c, self._transactions, body)
             case Transact():
-                return self._transactions.transact(c, body)
+                return self._transact(c, body, place)
         raise AssertionError(f"{body} should have been refused")
+
+    def _transact(self, c: RequestContext, body: Transact, place: Placement) -> Procedure[Response]:
+        deleted = [step.key for step in body.accesses if step.verb == "write" and _is_stream(step.key, place)]
+        if any(access.verb == "event" for access in body.accesses):
+            return streams.append(c, self._transactions, body, partial(streams.sweep, c, self.scan, deleted))
+        transaction = self._transactions.transact(c, body)
+        return self._sweeping(c, transaction, deleted) if deleted else transaction
+
+    def _sweeping(
+        self, c: RequestContext, change: Procedure[Response], deleted: list[str]
+    ) -> Procedure[Response]:
+        """Carry out a `change` that deletes streams, and then remove their older events."""
+        [changed] = yield from run_all([change])
+        return (yield from streams.sweep(c, self.scan, deleted, changed))
 
     def _by_key(self, c: RequestContext, body: KeyBody, place: Placement) -> Procedure[Response]:
         bucket, key, level = place.bucket(body.key), body.key, body.level
@@ -270,7 +285,23 @@ def _bad_transaction(accesses: tuple[Access, ...], place: Placement) -> str | No
     for access in accesses:
         if access.verb in ("event", "version") and place.bucket(access.key).conflict != "stream":
             return _wrong_bucket(Transact, access.key, place)
+        overwrites = access.verb == "append" or (access.verb == "write" and access.value is not None)
+        if overwrites and _in_stream_bucket(access.key, place):
+            return _only_events(access.key)
     return next((reason for name in names if (reason := _bad_name(name, "a key"))), None)
+
+
+def _in_stream_bucket(key: str, place: Placement) -> bool:
+    return bool(place.buckets) and place.bucket(key).conflict == "stream"
+
+
+def _is_stream(key: str, place: Placement) -> bool:
+    """Whether `key` is a stream's own key, and not that of a chunk."""
+    return _in_stream_bucket(key, place) and not key.partition("/")[2].startswith(RESERVED)
+
+
+def _only_events(key: str) -> str:
+    return f"{key!r:.100} is a stream, to which 'kv append' adds events"
 
 
 def _bad_level(spec: str, replica_counts: Iterable[int]) -> str | None:
@@ -291,8 +322,12 @@ def _bad_linearizable(body: KeyBody, place: Placement) -> str | None:
             f"{_NAMES[kind]} is not for level linearizable, which has get, put, cas and delete; "
             "use level quorum"
         )
-    if kind is Put and place.buckets and place.bucket(body.key).conflict == "stream":
-        return f"{body.key!r:.100} is a stream, to which 'kv append' adds events"
+    if kind in (Put, Cas) and _in_stream_bucket(body.key, place):
+        restores = (
+            isinstance(body, Cas) and body.expect is None and are_events(body.value)
+        )  # as 'kv load' does
+        if not restores:
+            return _only_events(body.key)
     if getattr(body, "ttl_ms", 0):
         return "ttl_ms is not for level linearizable, where a value lasts; all other levels have it"
     if getattr(body, "context", b""):

@@ -8,6 +8,7 @@ the line, so the data stay as they were sent, and no stored event can exhaust th
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from hashlib import blake2b
 from itertools import accumulate
 from typing import Annotated, Any, Final, NamedTuple
@@ -62,6 +63,7 @@ _STRING: Final = rb'"(?:[^"\\]|\\.)*+"'
 _STAMP: Final = re.compile(rb'\{"version":(\d{1,19}),"time_ms":(-?\d{1,19}),')
 _LINE: Final = re.compile(_STAMP.pattern + rb'"type":(%s),"data":(.+?)(?:,"id":(%s))?\}' % (_STRING, _STRING))
 _NOT_BRACKETS: Final = re.compile(_STRING + rb'|[^"\[\]{}]+')
+_CHUNK_KEY: Final = re.compile(rf"([^/]*/{RESERVED}.*/)([0-9]{{8,18}})", re.DOTALL)
 TOO_DEEP: Final = f"the data of an event are nested at most {DEPTH_MAX} deep"
 _NOT_EVENTS: Final = "the key holds other data than events"
 
@@ -142,6 +144,27 @@ def chunks_prefix(stream: str) -> str:
     return f"{bucket}/{RESERVED}{name}/"
 
 
+def split_chunk_key(key: str) -> tuple[str, int] | None:
+    """The `chunks_prefix` and the first version of a chunk; None if `key` has another form."""
+    found = _CHUNK_KEY.fullmatch(key)
+    return None if found is None else (found[1], int(found[2]) * CHUNK + 1)
+
+
+def are_events(value: bytes) -> bool:
+    """Whether `value` is what appends produce: complete lines of events with consecutive versions."""
+    try:
+        events = events_in(value, raw=True)
+        versions = [event.version for event in events]
+        for event in events:
+            with suppress(RecursionError):  # earlier releases had no limit
+                msgspec.json.decode(event.data)
+    except (msgspec.MsgspecError, ValueError):
+        return False
+    if not value.endswith(b"\n") or (versions[0] - 1) % CHUNK:
+        return False
+    return versions == list(range(versions[0], versions[0] + len(versions)))
+
+
 def before_streams(prefix: str) -> str:
     """A key after all chunks, and before all streams with `prefix`."""
     return f"{prefix}{RESERVED}\U0010ffff" if prefix.endswith("/") else ""
@@ -150,6 +173,8 @@ def before_streams(prefix: str) -> str:
 def full_chunks(value: bytes) -> list[tuple[int, bytes]]:
     """The lines that can be moved to other keys, each chunk with its first version. The latest `CHUNK` events
     stay."""
+    if not _STAMP.match(value):  # earlier releases let clients write other data
+        return []
     lines = value.splitlines(keepends=True)
     first = stamp_of(value).version
     count = len(lines) // CHUNK * CHUNK - CHUNK

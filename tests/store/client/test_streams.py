@@ -228,10 +228,19 @@ def test_stream_refuses_other_changes(cluster: ScriptedDriver) -> None:
             with pytest.raises(NotServed) as refused:
                 await store.put("account/7", b"x", level)
             assert refused.value.code == "bad-request"
-        await store.cas("account/7", None, b"x")  # as kv load does
-        with pytest.raises(NotServed) as refused:
-            await streams.append(store, "account/7", "paid")
-        assert refused.value.code == "bad-request"
+        await streams.append(store, "account/7", "paid")
+        held = await store.get("account/7")
+        for change in (
+            lambda: store.cas("account/8", None, b"x"),
+            lambda: store.cas("account/8", None, b'{"version":1,"time_ms":1,"type":"a","data":{}\n'),
+            lambda: store.cas("account/7", held, held),
+            lambda: store.transact([Access("write", "account/7", held)]),
+            lambda: store.transact([Access("append", "account/7", b"x")]),
+            lambda: store.transact([Access("write", chunk_key("account/7", 1), b"x")]),
+        ):
+            with pytest.raises(NotServed) as refused:
+                await change()
+            assert refused.value.code == "bad-request"
 
     run(cluster, test)
 
