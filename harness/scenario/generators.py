@@ -22,6 +22,8 @@ from stormcellar.harness.scenario.declarations import Declared
 BROKEN: Final = "broken"
 """The field of a completion's value that holds a failed assertion."""
 RETRY_NS: Final = 100_000_000
+RETRY_MAX_NS: Final = 800_000_000
+"""The pause before a retry doubles with each attempt, up to this, as a real client's does."""
 POLL_MAX_NS: Final = 2_000_000_000
 INVARIANTS_SHARE: Final = 0.15
 """The weight of all invariants together, relative to that of all operations."""
@@ -106,7 +108,9 @@ class Operations(Struct, frozen=True):
         if event.type == "invoke" or event.key is None or thread is None or thread not in self.sent:
             return self
         if self.declared[event.f].retry and is_unanswered(event):
-            retry = replace(self.sent[thread], time=event.time + RETRY_NS)
+            attempt = (event.value or {}).get("attempt", 1)
+            pause_ns = min(RETRY_NS << min(attempt - 1, 10), RETRY_MAX_NS)
+            retry = replace(self.sent[thread], time=event.time + pause_ns)
             return replace(self, retries={**self.retries, thread: retry})
         if event.type != "ok" or is_broken(event):
             return self
