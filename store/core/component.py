@@ -23,6 +23,7 @@ from stormcellar.store.core.timers import Timers
 
 if TYPE_CHECKING:
     from stormcellar.store.core.gossip.clocks import Clocks
+    from stormcellar.store.core.gossip.features import Features
     from stormcellar.store.core.proposer import Proposer
     from stormcellar.store.core.repair.hints import Hints
 
@@ -68,6 +69,8 @@ class NodeContext(ABC):
 
     clocks: Clocks
     """The cluster's time."""
+    features: Features
+    """What the releases of the other owners support."""
     hints: Hints
     """Writes that other nodes missed."""
     proposer: Proposer

@@ -113,8 +113,8 @@ class Node(NodeContext):
         self._replica = replica = Replica(self, actor)
         self._edits = Edits(self, replica, actor)
         self.proposer = Proposer(self, replica, options.tombstone_grace_nanos)
-        self._features = Features(self)
-        self._transactions = Transactions(self, self._features.know_changes)
+        self.features = Features(self)
+        self._transactions = Transactions(self, self.features.know_changes)
         self._coordinator = Coordinator(self, self._transactions)
 
         # Layout and membership.
@@ -137,7 +137,7 @@ class Node(NodeContext):
             self._swim,
             Reachability(self, self._swim),
             self._layout_state,
-            self._features,
+            self.features,
             self.hints,
             self._antientropy,
             self._collector,
@@ -273,7 +273,7 @@ class Node(NodeContext):
                     return resolve(c, body.arguments)
             change = self._layout_state.requests.admin(c, body, self._coordinator.scan)
             if body.arguments.get("conflict") == "stream":
-                return self._features.when_known(c, KNOW_STREAMS, change)
+                return self.features.when_known(c, KNOW_STREAMS, change)
             return change
         if self._layout_state.membership_status == "left":
             return Failed(c.request_id, "unavailable", "this node has left the cluster")
@@ -281,7 +281,7 @@ class Node(NodeContext):
         if type(planned) is Failed:
             return planned
         if type(body) is Transact:
-            planned = self._features.when_known(c, KNOW_LOCKS, planned)
+            planned = self.features.when_known(c, KNOW_LOCKS, planned)
         if type(body) is Get and body.stale_ms:
             planned = self._stale_reads.read(c, body, planned)
         if self._tasks.crowded:

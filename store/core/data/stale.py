@@ -187,7 +187,10 @@ class StaleReads(Component):
             self._count()
         is_known = self._complete and self._epoch == question.epoch and peer in self._sums
         sums = _merged(self._sums[peer], FAN_OUT << min(question.splits, SPLITS)) if is_known else ()
-        answer = Compared(question.rid, sums, registers=True, one_lock_less=True, streams=True)
+        confirmed = self._node.features.confirmed() if question.branches else ()  # only `Features` names one
+        answer = Compared(
+            question.rid, sums, registers=True, one_lock_less=True, streams=True, confirmed=confirmed
+        )
         self._node.journal.send_when_all_durable(peer, answer)
 
     def _compared(self, peer: str, began: Moment, ours: Sequence[int], theirs: Sequence[int]) -> None:

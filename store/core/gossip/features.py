@@ -4,16 +4,19 @@ that do not lock their first key; until then, all lock it. And so do buckets of 
 release cannot read in the layout.
 
 From its start on, a node asks the owners until all have confirmed. It stores the confirmations, as some
-owners may be down at its next start.
+owners may be down at its next start. No owner has to be up for this once one of the others has its
+confirmation, because each response also names the owners that its sender has heard of. A newcomer confirms
+in its response to a ping, before its join begins, so it may crash at any time after that.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from itertools import dropwhile
 from typing import Final
 
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
-from stormcellar.store.core.messages import Compare, Failed, Note, Response
+from stormcellar.store.core.messages import Compare, Failed, Note, Pong, Response
 from stormcellar.store.core.options import MS
 from stormcellar.store.core.procedure import Procedure, Sleep, ask
 
@@ -29,8 +32,9 @@ ANSWER_NANOS: Final = 2_000 * MS
 AGAIN_NANOS: Final = 50 * MS
 """The wait before an owner that could not answer yet is asked again."""
 UPDATED_NANOS: Final = 500 * MS
-"""The wait before an owner of an earlier release is asked again."""
+"""The wait before an owner that has answered is asked again."""
 POLL_NANOS: Final = 5 * MS
+NEWCOMERS_MAX: Final = 1_000
 
 
 class Features(Component):
@@ -42,17 +46,45 @@ class Features(Component):
         self._outdated: set[str] = set()
         """The owners that have answered as an earlier release does."""
         self._asked: set[str] = set()
+        self._newcomers: dict[str, Pong] = {}
+        """The latest response to a ping from each instance that is not an owner yet."""
 
     def start(self) -> None:
-        for peer in self._unknown():
-            if peer not in self._asked:
+        for peer in self._node.placement.names if self._unknown() else ():
+            if peer != self._node.name and peer not in self._asked:
                 self._asked.add(peer)
                 self._node.begin(self._ask(peer))
 
     def layout_changed(self) -> None:
         for known in self._know.values():
             known.intersection_update((self._node.name, *self._node.placement.names))
+        for name, pong in self._newcomers.copy().items():
+            if pong.instance_id in self._node.placement.instance_ids(name):
+                del self._newcomers[name]
+                if pong.streams:
+                    self._confirm(KNOW_STREAMS, [name])
         self.start()
+
+    def observe(self, peer: str, pong: Pong) -> None:
+        if pong.instance_id not in self._node.placement.instance_ids(peer):
+            self._newcomers[peer] = pong
+            if len(self._newcomers) > NEWCOMERS_MAX:
+                del self._newcomers[next(iter(self._newcomers))]
+
+    def has_answered(self, newcomer: str, instance_id: int) -> bool:
+        """Whether this node will know what the release of `newcomer` supports when it becomes an owner."""
+        pong = self._newcomers.get(newcomer)
+        return pong is not None and pong.instance_id in (0, instance_id)
+
+    def confirmed(self) -> tuple[str, ...]:
+        """The owners that support all features."""
+        return tuple(sorted(self._know[KNOW_STREAMS]))
+
+    def _confirm(self, feature: str, names: Iterable[str]) -> None:
+        new = set(names).intersection(self._node.placement.names) - self._know[feature]
+        if new:
+            self._know[feature] |= new
+            self._node.journal.put(feature, Note(sorted(self._know[feature])))
 
     def _unknown(self, feature: str = KNOW_STREAMS) -> list[str]:
         """The owners that have not confirmed."""
@@ -64,17 +96,17 @@ class Features(Component):
         return not self._unknown(KNOW_CHANGES)
 
     def _ask(self, peer: str) -> Procedure[None]:
-        """Ask `peer` until it has confirmed, or is no longer an owner."""
-        while peer in self._unknown():
+        """Ask `peer` until all owners have confirmed, or it is no longer one of them."""
+        while self._unknown() and peer in self._node.placement.names:
             question = Compare(self._node.next_rid(), self._node.epoch, (0,), registers=True)
             answer = yield from ask(peer, question, ANSWER_NANOS)
             is_outdated = answer is not None and not answer.streams
             (self._outdated.add if is_outdated else self._outdated.discard)(peer)
             if answer is not None and answer.registers:
-                feature = [*FEATURES][answer.one_lock_less + answer.streams]
-                self._know[feature].add(peer)
-                self._node.journal.put(feature, Note(sorted(self._know[feature])))
-            yield Sleep(UPDATED_NANOS if is_outdated else AGAIN_NANOS)
+                self._confirm([*FEATURES][answer.one_lock_less + answer.streams], [peer])
+                self._confirm(KNOW_STREAMS, answer.confirmed)
+            is_awaited = peer in self._unknown() and not is_outdated
+            yield Sleep(AGAIN_NANOS if is_awaited else UPDATED_NANOS)
         self._asked.discard(peer)
 
     def when_known(

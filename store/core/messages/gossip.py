@@ -50,6 +50,8 @@ class Pong(Message, frozen=True, tag=101):
     """The sender's wall clock."""
     instance_id: Natural = 0
     """The sender's; earlier releases do not send it."""
+    streams: bool = False
+    """As in `Compared`, which a node cannot send before it is an owner."""
 
 
 class PingFor(Message, frozen=True, tag=102):

@@ -20,6 +20,7 @@ from stormcellar.store.core.messages.base import (
     Hash,
     Key,
     Natural,
+    NodeName,
     PeerAnswer,
     PeerQuestion,
     Prefix,
@@ -63,6 +64,8 @@ class Compared(PeerAnswer, frozen=True, tag=121):
     """The sender knows `Lock.unless_changed`."""
     streams: bool = False
     """The sender knows buckets of streams."""
+    confirmed: Annotated[tuple[NodeName, ...], Meta(max_length=BATCH_MAX)] = ()
+    """The owners that know them too, as far as the sender has learned."""
 
 
 class Itemize(PeerQuestion, frozen=True, tag=122):

@@ -57,6 +57,9 @@ INSTANCE_ID_MAX: Final = 1 << 62
 SCAN_LEVELS: Final = ("linearizable", "quorum")
 """A scan at each of these finds all keys."""
 
+NEWCOMER_POLLS: Final = 100
+"""How many polls wait for a newcomer to answer a ping."""
+
 ScanKeys = Callable[[RequestContext, Scan], Procedure[Response]]
 
 
@@ -95,6 +98,7 @@ class LayoutRequests(Component):
                     return Failed(c.request_id, "bad-request", copied(running))
                 if address:
                     self._node.meet(newcomer, address)
+                yield from self._greet(c, newcomer, instance_id)
                 if isinstance(request, Join):
                     request = request._replace(replaces=is_there)
             case Bucket():
@@ -102,6 +106,17 @@ class LayoutRequests(Component):
                 if refusal is not None:
                     return refusal
         return (yield from self._pursue(c, request))
+
+    def _greet(self, c: RequestContext, newcomer: str, instance_id: int) -> Procedure[None]:
+        """Learn what the newcomer's release supports while it is still up: see gossip/features.py."""
+        node = self._node
+        for polls in range(NEWCOMER_POLLS):
+            is_owner = instance_id in node.placement.instance_ids(newcomer)
+            if is_owner or c.late() or node.features.has_answered(newcomer, instance_id):
+                return
+            if polls % ASK_EVERY == 0:
+                node.send(newcomer, Ping(0, node.epoch, ()))
+            yield Sleep(POLL_NANOS)
 
     def _pursue(self, c: RequestContext, request: LayoutRequest) -> Procedure[Response]:
         polls = proposed = moves_since = 0

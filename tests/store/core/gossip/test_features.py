@@ -16,7 +16,7 @@ from stormcellar.store.core.messages import (
     Transacted,
     Unable,
 )
-from stormcellar.store.core.options import SECOND
+from stormcellar.store.core.options import QUIET, SECOND
 from tests.support.scripted_driver import ScriptedDriver
 
 BOTH = Transact((Access("write", "a", b"1"), Access("write", "b", b"1")))
@@ -116,3 +116,25 @@ def test_first_transaction_is_quick() -> None:
     cluster = ScriptedDriver(5)
     assert isinstance(cluster.call("n1", BOTH, 100), Transacted)
     assert not isinstance(cluster.call("n1", Put("c", b"1", "linearizable")), Failed)
+
+
+def test_newcomer_crashes_as_join_begins() -> None:
+    cluster = ScriptedDriver(3)
+    cluster.run_for(1)
+    cluster.add("n4", with_seeds=False)
+    birth = cluster.instance_id("n4")
+    cluster.ask_admin("n1", "join", lambda answer: None, node="n4", birth=birth, address="n4")
+    cluster.run_until(lambda: cluster.newest().joint)
+    cluster.stop("n4")
+    cluster.run_for(3)
+    for node in ("n1", "n2", "n3"):
+        assert isinstance(cluster.call(node, BOTH), Transacted)
+
+
+def test_join_while_owner_is_down() -> None:
+    cluster = ScriptedDriver(5, replace(QUIET, probe_nanos=SECOND))
+    cluster.run_for(1)
+    cluster.stop("n5")
+    cluster.run_for(15)
+    cluster.join("n6", by="n1")
+    assert isinstance(cluster.call("n6", BOTH), Transacted)
