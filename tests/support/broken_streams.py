@@ -92,4 +92,4 @@ def stamp_by_own_clock(monkeypatch: Any) -> None:
         return longer[: longer.rfind(b"\n", 0, -1) + 1] + msgspec.json.encode(event) + b"\n", version
 
     monkeypatch.setattr(accesses, "appended", appended)
-    monkeypatch.setattr(Clocks, "agreed", lambda clocks: clocks._node.wall)
+    monkeypatch.setattr(Clocks, "for_events", lambda clocks: clocks._node.wall)

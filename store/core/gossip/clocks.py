@@ -7,7 +7,7 @@ battery for its clock starts at the time at which it stopped.
 from __future__ import annotations
 
 from collections.abc import Collection
-from statistics import median_high
+from statistics import median_high, median_low
 from typing import Final
 
 from stormcellar.marks import sometimes
@@ -35,16 +35,23 @@ class Clocks:
     def wall(self, place: Placement | None = None) -> int:
         """The median of the known clocks of the owners in `place`, by default the present ones, and of this
         node, in ns; of two, the later."""
+        return median_high(self._known(place or self._node.placement))
+
+    def _known(self, place: Placement) -> list[int]:
         node, ahead = self._node, self._ahead
-        others = self._others(place or node.placement)
-        return median_high([node.wall, *[node.now + ahead[name] for name in others if name in ahead]])
+        return [node.wall, *[node.now + ahead[name] for name in self._others(place) if name in ahead]]
 
     def _others(self, place: Placement) -> Collection[str]:
         """The other owners; without a layout, all nodes that this one has heard from."""
         return [name for name in place.names if name != self._node.name] if place.epoch else self._ahead
 
+    def for_events(self) -> int | None:
+        """As `agreed`, but of two clocks the earlier one. The times of a stream never go back, so a time
+        that is too late would be passed on to all later events, whereas one that is too early is not."""
+        return None if self.agreed() is None else median_low(self._known(self._node.placement))
+
     def agreed(self) -> int | None:
-        """The same, if the clocks of a majority are known. If not, None, and the others are asked for
+        """As `wall`, if the clocks of a majority are known. If not, None, and the others are asked for
         theirs."""
         others = self._others(self._node.placement)
         unknown = [name for name in others if name not in self._ahead]

@@ -43,7 +43,7 @@ def append(
 ) -> Procedure[Response]:
     """Carry out a transaction that appends events. Their time is the cluster's, so a single wrong clock does
     not matter. `finish` returns the client's response. Long streams are split after that."""
-    while (wall := c.node.clocks.agreed()) is None:
+    while (wall := c.node.clocks.for_events()) is None:
         if c.late():
             return Failed(c.request_id, "unavailable", "too few nodes have told their time")
         yield Sleep(POLL_NANOS)

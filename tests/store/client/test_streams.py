@@ -194,6 +194,20 @@ def test_time_of_events_is_the_clusters(cluster: ScriptedDriver) -> None:
     assert all(abs(time_ms - BEGIN // 1_000_000) < 60_000 for time_ms in times)
 
 
+def test_one_of_two_clocks_ahead(cluster: ScriptedDriver) -> None:
+    async def test(store: Operations) -> None:
+        await streams.append(store, "account/7", "paid")
+        [event] = await events(store)
+        assert abs(event.time_ms - BEGIN // 1_000_000) < 60_000
+
+    cluster.run_for(1)
+    cluster.clock_lag["n2"] = -365 * 86_400 * SECOND
+    cluster.stop("n3")
+    for name in ("n2", "n1"):
+        cluster.restart(name)
+    run(cluster, test)
+
+
 @pytest.mark.parametrize(
     ("key", "event"),
     [
