@@ -43,6 +43,7 @@ from stormcellar.store.core.messages import (
     Located,
     MembershipUpdate,
     Merge,
+    Pong,
     Prepare,
     Question,
     Report,
@@ -155,6 +156,7 @@ class Node(NodeContext):
         for component in self._components:
             self._handlers |= component.handlers
             self._questions |= component.questions
+        self._handlers[Pong] = self._pong
         self._inputs: dict[type, Callable[[Any], None]] = {
             Started: self._started,
             FromClient: self._from_client,
@@ -235,6 +237,10 @@ class Node(NodeContext):
         except DamagedRecord as damage:
             self._scrub.found(damage.key)
             self.send(peer, Unable(question.rid, "unavailable"))
+
+    def _pong(self, peer: str, pong: Pong) -> None:
+        self.features.observe(peer, pong)
+        self._swim.handlers[Pong](peer, pong)
 
     def _stale(self, peer: str, answer: Stale) -> None:
         self._layout_state.observe_epoch(peer, answer.epoch)

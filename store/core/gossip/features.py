@@ -18,7 +18,7 @@ from typing import Final
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
 from stormcellar.store.core.messages import Compare, Failed, Note, Pong, Response
 from stormcellar.store.core.options import MS
-from stormcellar.store.core.procedure import Procedure, Sleep, ask
+from stormcellar.store.core.procedure import Procedure, Sleep, ask, run_all
 
 KNOW_LOCKS: Final = "m/know-locks"
 """Storage key of the owners that know the locks of transactions."""
@@ -32,7 +32,7 @@ ANSWER_NANOS: Final = 2_000 * MS
 AGAIN_NANOS: Final = 50 * MS
 """The wait before an owner that could not answer yet is asked again."""
 UPDATED_NANOS: Final = 500 * MS
-"""The wait before an owner that has answered is asked again."""
+"""The wait before an owner of an earlier release is asked again, or the others about a silent one."""
 POLL_NANOS: Final = 5 * MS
 NEWCOMERS_MAX: Final = 1_000
 
@@ -46,14 +46,18 @@ class Features(Component):
         self._outdated: set[str] = set()
         """The owners that have answered as an earlier release does."""
         self._asked: set[str] = set()
+        self._asks_others = False
         self._newcomers: dict[str, Pong] = {}
         """The latest response to a ping from each instance that is not an owner yet."""
 
     def start(self) -> None:
-        for peer in self._node.placement.names if self._unknown() else ():
-            if peer != self._node.name and peer not in self._asked:
+        for peer in self._unknown():
+            if peer not in self._asked:
                 self._asked.add(peer)
                 self._node.begin(self._ask(peer))
+        if self._asked and not self._asks_others:
+            self._asks_others = True
+            self._node.begin(self._ask_others())
 
     def layout_changed(self) -> None:
         for known in self._know.values():
@@ -66,7 +70,7 @@ class Features(Component):
         self.start()
 
     def observe(self, peer: str, pong: Pong) -> None:
-        if pong.instance_id not in self._node.placement.instance_ids(peer):
+        if not pong.instance_id or pong.instance_id not in self._node.placement.instance_ids(peer):
             self._newcomers[peer] = pong
             if len(self._newcomers) > NEWCOMERS_MAX:
                 del self._newcomers[next(iter(self._newcomers))]
@@ -96,18 +100,30 @@ class Features(Component):
         return not self._unknown(KNOW_CHANGES)
 
     def _ask(self, peer: str) -> Procedure[None]:
-        """Ask `peer` until all owners have confirmed, or it is no longer one of them."""
-        while self._unknown() and peer in self._node.placement.names:
-            question = Compare(self._node.next_rid(), self._node.epoch, (0,), registers=True)
-            answer = yield from ask(peer, question, ANSWER_NANOS)
-            is_outdated = answer is not None and not answer.streams
-            (self._outdated.add if is_outdated else self._outdated.discard)(peer)
-            if answer is not None and answer.registers:
-                self._confirm([*FEATURES][answer.one_lock_less + answer.streams], [peer])
-                self._confirm(KNOW_STREAMS, answer.confirmed)
-            is_awaited = peer in self._unknown() and not is_outdated
-            yield Sleep(AGAIN_NANOS if is_awaited else UPDATED_NANOS)
+        """Ask `peer` until it has confirmed, or is no longer an owner."""
+        while peer in self._unknown():
+            yield from self._ask_once(peer)
+            yield Sleep(UPDATED_NANOS if peer in self._outdated else AGAIN_NANOS)
         self._asked.discard(peer)
+
+    def _ask_others(self) -> Procedure[None]:
+        """While owners stay silent, ask those that have confirmed what they have heard from them."""
+        yield Sleep(UPDATED_NANOS)
+        while self._unknown():
+            if not self._outdated.issuperset(self._unknown()):
+                others = [name for name in self.confirmed() if name != self._node.name]
+                yield from run_all([self._ask_once(name) for name in others])
+            yield Sleep(UPDATED_NANOS)
+        self._asks_others = False
+
+    def _ask_once(self, peer: str) -> Procedure[None]:
+        question = Compare(self._node.next_rid(), self._node.epoch, (0,), registers=True)
+        answer = yield from ask(peer, question, ANSWER_NANOS)
+        is_outdated = answer is not None and not answer.streams
+        (self._outdated.add if is_outdated else self._outdated.discard)(peer)
+        if answer is not None and answer.registers:
+            self._confirm([*FEATURES][answer.one_lock_less + answer.streams], [peer])
+            self._confirm(KNOW_STREAMS, answer.confirmed)
 
     def when_known(
         self, c: RequestContext, feature: str, procedure: Procedure[Response]

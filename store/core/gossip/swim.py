@@ -191,7 +191,6 @@ class Swim(Component):
 
     def _pong(self, peer: str, message: Pong) -> None:
         self._node.clocks.observe(peer, message.wall_ms)
-        self._node.features.observe(peer, message)
         if not self._quiet:
             held = self.members.get(peer)
             if held is not None:

@@ -194,7 +194,8 @@ class LayoutRequests(Component):
             self._node.meet(peer, message.address)
         match self._next_step(place, Join(peer, message.instance_id, replaces=True)):
             case Propose(following) if self._are_known(following, LEAVER_POLLS):
-                self._leader.propose(following)
+                if self._node.features.has_answered(peer, message.instance_id):  # otherwise it asks again
+                    self._leader.propose(following)
             case Rejected(text, again=False):
                 self._node.send(peer, OwnershipRefused(text))
 

@@ -121,7 +121,7 @@ def test_pull_returns_only_moving_keys() -> None:
     cluster = calm(3)
     filled(cluster, 20)
     cluster.add("n4")
-    cluster.run_until(lambda: cluster.placement("n2").joint)
+    cluster.run_until(lambda: cluster.placement("n2").joint and not cluster.nodes["n2"].journal.writes)
     epoch, after, found = cluster.placement("n2").epoch, "", []
     for _ in range(20):
         effects = cluster.nodes["n2"].step(FromPeer("n4", Pull(1, epoch, after, 3)), cluster.now, cluster.now)
