@@ -3,13 +3,28 @@
 A model has rows, each a key with any JSON value. A transaction writes the rows that some events of one stream
 change, together with the position in that stream. So a restart neither loses nor repeats an event.
 
-The key `NAME` of the model has the number of its generation, to which its rows belong. `rebuild` computes the
-next generation beside the present one, and then changes that number.
+The rows belong to a generation. `rebuild` computes a new one beside the present one, and then replaces it.
+The keys of the model NAME are these, where \\0 is a zero byte:
+
+    NAME                 the number of the present generation; 1 if the key is absent
+    NAME/7/ROW           a row of generation 7
+    NAME/7/\\0STREAM      the version of the last event of STREAM that generation 7 contains
+    NAME/7/\\0            the version of the function that generation 7 was rebuilt with
+    NAME/\\0claimed       the highest number that a rebuild has taken, so that no two share a generation
+
+Every write has the condition that NAME is unchanged, and NAME only grows. So nobody writes to the generations
+below it any more, and they can be removed.
 """
 
 from __future__ import annotations
 
+import inspect
+import logging
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from hashlib import blake2b
 from typing import Any, Final
 
 import msgspec
@@ -21,6 +36,9 @@ from stormcellar.store.client.streams import POLL_S, events_after, latest_events
 from stormcellar.store.core.data.streams import Event
 from stormcellar.store.core.messages import RESERVED, TRANSACTION_MAX, Access
 
+_log = logging.getLogger(__name__)
+
+PAGE: Final = 100
 ROWS_MAX: Final = TRANSACTION_MAX // 4
 EVENTS_MAX: Final = 100
 """After so many rows or events, the changes are written. A single event may touch `ROWS_MAX` - 2 rows."""
@@ -57,31 +75,55 @@ class Rows:
 
 
 async def project(
-    store: Operations, prefix: str, model: str, update: Update, *, until_idle: bool = False
+    store: Operations, prefix: str, model: str, update: Update, *, until_idle: bool = False, version: str = ""
 ) -> None:
     """Keep `model` up to date with the events of all streams with `prefix`. `until_idle`: return when there
-    are no more events now. Several programs may do so at the same time."""
+    are no more events now. Several programs may do so at the same time.
+
+    Logs a warning and returns if `rebuild` replaces the model using another function, because this one would
+    make it wrong again. Functions are compared by `version`, or else by their names and source text. With a
+    `version`, it also returns if that happened before this call."""
+    own = _version(update, version)
     present: _Projection | None = None
     while True:
         generation = await store.get(model)
         if present is None or present.generation != generation:
-            present = _Projection(store, model, generation, _number(generation), update)
-        if not await present.advance(prefix):
+            number = _number(generation)
+            if (version or present) and await store.get(_version_key(model, number)) not in (None, own):
+                _log.warning("read model %r was rebuilt with another function, so this one stops", model)
+                return
+            present = _Projection(store, model, generation, number, update)
+        if not await present.advance(prefix) and not present.was_overtaken:
             if until_idle:
                 return
             await trio.sleep(POLL_S)
 
 
-async def rebuild(store: Operations, prefix: str, model: str, update: Update) -> None:
-    """Compute `model` again from the first event, and replace it once the new one has caught up."""
-    generation = await store.get(model)
-    number = _number(generation)
-    await _clear(store, model, number + 1)
-    following = _Projection(store, model, generation, number + 1, update)
-    while await following.advance(prefix):
-        pass
-    await store.cas(model, generation, b"%d" % (number + 1))
-    await _clear(store, model, number)
+async def rebuild(store: Operations, prefix: str, model: str, update: Update, *, version: str = "") -> None:
+    """Compute `model` again from the first event, and replace it. The new one contains at least all events
+    from before the call; `project` adds the rest. `version` is as for `project`.
+
+    Several programs may do so at the same time. The result of the call that began last is the one that stays,
+    and each call returns once the model is its own or that of a later one."""
+    own, number = _version(update, version), await _claim(store, model)
+    await _clear(store, model, number)  # an earlier release or a restored backup may have left rows
+    while (replaced := _number(generation := await store.get(model))) < number:
+        following = _Projection(store, model, generation, number, update)
+        behind = math.inf
+        while 0 < (taken := await following.advance(prefix)) < behind:  # as long as it is catching up
+            behind = taken
+        if following.was_overtaken:
+            continue
+        steps = [
+            Access("expect", model, generation),
+            Access("write", model, b"%d" % number),
+            Access("write", _version_key(model, number), own),
+        ]
+        with suppress(Mismatch):
+            await store.transact(steps)
+            for old in range(replaced, number):
+                await _clear(store, model, old)
+            return
 
 
 async def read_row(store: Operations, model: str, row: str, default: Any = None) -> Any:
@@ -96,11 +138,20 @@ async def read_row(store: Operations, model: str, row: str, default: Any = None)
 
 
 async def read_rows(store: Operations, model: str) -> AsyncIterator[tuple[str, Any]]:
-    """All rows, in the order of their names."""
-    prefix = _prefix(model, _number(await store.get(model)))
-    async for key, held in store.scan(prefix):
-        if not key.startswith(prefix + RESERVED):
-            yield key.removeprefix(prefix), msgspec.json.decode(getattr(held, "value", b"null"))
+    """All rows, in the order of their names. If `rebuild` replaces the model meanwhile, the remaining rows
+    come from the new one."""
+    generation, last, more = await store.get(model), None, True
+    while more:
+        prefix = _prefix(model, _number(generation))
+        page = await store.scan_page(prefix, "" if last is None else prefix + last, PAGE)
+        if (present := await store.get(model)) != generation:  # rows may have been removed from this page
+            generation = present
+            continue
+        for key, held in page.items:
+            last = key.removeprefix(prefix)
+            if not last.startswith(RESERVED):
+                yield last, msgspec.json.decode(getattr(held, "value", b"null"))
+        more = page.more
 
 
 class _Projection:
@@ -110,27 +161,32 @@ class _Projection:
         self, store: Operations, model: str, generation: bytes | None, number: int, update: Update
     ) -> None:
         self.generation = generation
+        self.was_overtaken = False
+        """Whether the latest `advance` left events out, because another program had changed the model."""
         self._store = store
         self._model = model
         self._prefix = _prefix(model, number)
         self._update = update
         self._position: dict[str, int] = {}
 
-    async def advance(self, prefix: str) -> bool:
-        """Take all events that there are now; False if there was none."""
-        found = False
+    async def advance(self, prefix: str) -> int:
+        """Take all events that there are now, and return their number."""
+        taken, self.was_overtaken = 0, False
         async for stream, value in latest_events(self._store, prefix):
             if stream not in self._position:
                 self._position[stream] = int(await self._store.get(self._position_key(stream)) or 0)
-            events = events_after(self._store, stream, value, self._position[stream])
+            before = self._position[stream]
             try:
-                found = await self._take(stream, events) or found
-            except Mismatch:  # another program has changed the model, or replaced it
+                await self._take(stream, events_after(self._store, stream, value, before))
+                taken += self._position[stream] - before
+            except Mismatch:
                 del self._position[stream]
-                found = True
-        return found
+                self.was_overtaken = True
+                if await self._store.get(self._model) != self.generation:
+                    break
+        return taken
 
-    async def _take(self, stream: str, events: AsyncIterator[Event]) -> bool:
+    async def _take(self, stream: str, events: AsyncIterator[Event]) -> None:
         rows, last = Rows(self._store, self._prefix), self._position[stream]
         async for event in events:
             await self._update(rows, stream, event)
@@ -138,10 +194,8 @@ class _Projection:
             if len(rows) >= ROWS_MAX or last - self._position[stream] >= EVENTS_MAX:
                 await self._write(stream, last, rows)
                 rows = Rows(self._store, self._prefix)
-        found = last != self._position[stream]
-        if found:
+        if last != self._position[stream]:
             await self._write(stream, last, rows)
-        return found
 
     async def _write(self, stream: str, last: int, rows: Rows) -> None:
         key, before = self._position_key(stream), self._position[stream]
@@ -156,6 +210,34 @@ class _Projection:
 
     def _position_key(self, stream: str) -> str:
         return f"{self._prefix}{RESERVED}{stream}"
+
+
+async def _claim(store: Operations, model: str) -> int:
+    """A number for a new generation, above all that are in use."""
+    key = f"{model}/{RESERVED}claimed"
+    while True:
+        claimed = await store.get(key)
+        number = max(_number(claimed), _number(await store.get(model))) + 1
+        with suppress(Mismatch):
+            await store.cas(key, claimed, b"%d" % number)
+            return number
+
+
+def _version(update: Update, given: str) -> bytes:
+    """The `given` version, or else a hash of the function's name and source text."""
+    if given:
+        return given.encode()
+    while isinstance(update, partial):
+        update = update.func
+    named: Any = update if inspect.isroutine(update) else type(update)
+    text: str = named.__qualname__
+    with suppress(OSError, TypeError):  # there is no source file, as in the interactive interpreter
+        text += inspect.getsource(named)
+    return blake2b(text.encode(errors="replace"), digest_size=16).hexdigest().encode()
+
+
+def _version_key(model: str, number: int) -> str:
+    return _prefix(model, number) + RESERVED
 
 
 async def _clear(store: Operations, model: str, number: int) -> None:

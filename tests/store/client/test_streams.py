@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -16,6 +17,7 @@ from stormcellar.store.client import (
     Operations,
     StoreError,
     project,
+    read_models,
     read_row,
     read_rows,
     rebuild,
@@ -360,6 +362,94 @@ def test_rebuilt_model_replaces_wrong_one(cluster: ScriptedDriver) -> None:
         await project(store, "account/", "balances", balance, until_idle=True)
         assert await read_row(store, "balances", "sum") == 11
         assert [key async for key, _ in store.scan("balances/1/")] == []
+
+    run(cluster, test)
+
+
+async def negated(rows: Rows, stream: str, event: Event) -> None:
+    rows.put("sum", await rows.get("sum", 0) - event.data)
+
+
+def interrupted(store: Operations, before: Callable[[int], Awaitable[None]]) -> Operations:
+    """A client that awaits `before` with the number of each of its requests."""
+    numbers = itertools.count()
+
+    async def ask(body: Body, timeout_s: float) -> Response:
+        number = next(numbers)
+        assert number < 500, "it does not end"
+        await before(number)
+        return await store.request(body, timeout_s)
+
+    return OwnNode(ask)
+
+
+@pytest.mark.parametrize("moment", range(0, 24, 2))
+def test_rebuild_during_rebuild(cluster: ScriptedDriver, moment: int) -> None:
+    async def test(store: Operations) -> None:
+        async def other(number: int) -> None:
+            if number == moment:
+                await rebuild(store, "account/", "balances", balance)
+
+        for name in "abc":
+            await streams.append(store, f"account/{name}", "paid", 1)
+        await rebuild(interrupted(store, other), "account/", "balances", balance)
+        assert await balances(store) == {"account/a": 1, "account/b": 1, "account/c": 1, "sum": 3}
+        generations = {key.split("/")[1] async for key, _ in store.scan("balances/")}
+        assert len([name for name in generations if name.isdigit()]) == 1
+
+    run(cluster, test)
+
+
+def test_rebuild_ends_under_appends(cluster: ScriptedDriver) -> None:
+    async def test(store: Operations) -> None:
+        async def append(number: int) -> None:
+            await streams.append(store, "account/7", "paid", 1)
+
+        await rebuild(interrupted(store, append), "account/", "balances", balance)
+        await project(store, "account/", "balances", balance, until_idle=True)
+        assert await read_row(store, "balances", "sum") == len(await events(store))
+
+    run(cluster, test)
+
+
+@pytest.mark.parametrize(("running", "expected"), [(negated, 1), (balance, 3)])
+def test_only_same_function_continues(cluster: ScriptedDriver, running: Any, expected: int) -> None:
+    async def test(store: Operations) -> None:
+        async def deploy(number: int) -> None:
+            if number == 3:
+                await rebuild(store, "account/", "balances", balance)
+                await streams.append(store, "account/7", "paid", 2)
+
+        await streams.append(store, "account/7", "paid", 1)
+        await project(interrupted(store, deploy), "account/", "balances", running, until_idle=True)
+        assert await read_row(store, "balances", "sum") == expected
+
+    run(cluster, test)
+
+
+def test_old_version_does_not_start(cluster: ScriptedDriver) -> None:
+    async def test(store: Operations) -> None:
+        await rebuild(store, "account/", "balances", balance, version="2")
+        await streams.append(store, "account/7", "paid", 1)
+        for version, expected in (("1", None), ("2", 1)):
+            await project(store, "account/", "balances", balance, until_idle=True, version=version)
+            assert await read_row(store, "balances", "sum") == expected
+
+    run(cluster, test)
+
+
+def test_rows_are_read_across_rebuild(cluster: ScriptedDriver, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(read_models, "PAGE", 2)
+
+    async def test(store: Operations) -> None:
+        for name in "abc":
+            await streams.append(store, f"account/{name}", "paid", 1)
+        await project(store, "account/", "balances", balance, until_idle=True)
+        found = []
+        async for row, _ in read_rows(store, "balances"):
+            found.append(row)
+            await rebuild(store, "account/", "balances", balance)
+        assert found == ["account/a", "account/b", "account/c", "sum"]
 
     run(cluster, test)
 
