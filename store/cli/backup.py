@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import astuple
 
@@ -20,6 +20,7 @@ from stormcellar.store.cli.restore import OUTCOMES, Restorer
 from stormcellar.store.cli.session import CommandSession, failure, run
 from stormcellar.store.client.jsonform import Json, failure_json
 from stormcellar.store.client.operations import LEVEL, MERGED
+from stormcellar.store.client.read_models import RESTORED
 from stormcellar.store.core.data.streams import NAME_KEPT
 from stormcellar.store.core.messages import RESERVED
 
@@ -31,27 +32,44 @@ PATIENCE_S: Final = 30.0
 ADMIN_S: Final = 600.0
 
 
+class Part(NamedTuple):
+    """One scan of a dump. Keys that begin with one of `without` are left to a later one."""
+
+    prefix: str
+    level: str
+    without: tuple[str, ...] = ()
+
+
 async def dump(session: CommandSession) -> int:
-    """Linearizable and other data of a key have a line each, as they are separate. The chunks of streams come
-    last: an event that moves to one meanwhile is then there twice, and not missing."""
+    """Linearizable and other data of a key have a line each, as they are separate. Streams come after the
+    other keys, so that no follower's position is beyond the end of its stream. Their chunks come last: an
+    event that moves to one meanwhile is then there twice, and not missing."""
     args, store = session.args, session.store
     buckets = [
         bucket
         for bucket in (await store.locate(args.timeout)).layout.buckets
         if f"{bucket.name}/".startswith(args.prefix) or args.prefix.startswith(f"{bucket.name}/")
     ]
-    streams = [f"{bucket.name}/" for bucket in buckets if bucket.conflict == "stream"]
-    chunks = tuple([f"{bucket}{RESERVED}{args.prefix[len(bucket) :][:NAME_KEPT]}" for bucket in streams])
-    scans = [(args.prefix, LEVEL), (args.prefix, MERGED), *[(prefix, LEVEL) for prefix in chunks]]
+    streams = tuple([f"{bucket.name}/" for bucket in buckets if bucket.conflict == "stream"])
+    chunks = tuple([f"{bucket}{RESERVED}" for bucket in streams])
+    scans = [
+        Part(args.prefix, LEVEL, without=streams),
+        Part(args.prefix, MERGED),
+        *[Part(max(bucket, args.prefix, key=len), LEVEL, without=chunks) for bucket in streams],
+        *[Part(f"{bucket}{RESERVED}{args.prefix[len(bucket) :][:NAME_KEPT]}", LEVEL) for bucket in streams],
+    ]
     keys = 0
     if stopped := write(first_line(buckets)):
         return stopped
-    for prefix, level in scans:
+    for prefix, level, without in scans:
         async for page in store.scan_pages(prefix, level, args.timeout):
             if not page.has_expiry:
                 text = "a node of an earlier release does not report when values expire; name an updated one"
                 return session.output.fail(text, "unavailable", True)
-            items = [item for item in page.items if prefix in chunks or not item[0].startswith(chunks)]
+            # Each load marks the read models again, so their marks are left out.
+            items = [
+                item for item in page.items if not (item[0].startswith(without) or item[0].endswith(RESTORED))
+            ]
             if stopped := write(b"".join([entry_line(key, level, held) for key, held in items])):
                 return stopped
             keys += len(items)

@@ -14,6 +14,7 @@ from stormcellar.store.cli.dump_file import DumpedKey
 from stormcellar.store.client import streams
 from stormcellar.store.client.errors import BadRequest, Mismatch, NotServed, StoreError, WrongKind
 from stormcellar.store.client.operations import LEVEL, MERGED, TIMEOUT_S, Operations
+from stormcellar.store.client.read_models import RESTORED, model_of
 from stormcellar.store.core.data.streams import Event, are_events, chunks_prefix, events_in, split_chunk_key
 from stormcellar.store.core.messages import (
     BATCH_MAX,
@@ -55,6 +56,8 @@ class Restorer:
         self._stream_prefixes = tuple([f"{bucket}/" for bucket in stream_buckets])
         self._streams: dict[str, DumpedStream] = {}
         """The streams so far that have chunks, by the prefix of these."""
+        self._models: set[str] = set()
+        """The read models so far, which have been marked as restored."""
         self.counts: Counter[Outcome] = Counter()
         self.refused: list[tuple[DumpedKey, StoreError]] = []
         self.failed: tuple[DumpedKey, StoreError] | None = None
@@ -86,6 +89,10 @@ class Restorer:
             await trio.sleep(RETRY_S)
 
     async def _restore(self, entry: DumpedKey, timeout_s: float) -> Outcome:
+        model = model_of(entry.key) if entry.level == LEVEL else None
+        if model is not None and model not in self._models:
+            await self._create(model + RESTORED, b"", timeout_s)
+            self._models.add(model)
         if isinstance(entry.content, Found):
             if entry.level == LEVEL and entry.key.startswith(self._stream_prefixes):
                 return await self._restore_events(entry.key, entry.content.value or b"", timeout_s)

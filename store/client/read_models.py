@@ -11,6 +11,7 @@ The keys of the model NAME are these, where \\0 is a zero byte:
     NAME/7/\\0STREAM      the version of the last event of STREAM that generation 7 contains
     NAME/7/\\0            the version of the function that generation 7 was rebuilt with
     NAME/\\0claimed       the highest number that a rebuild has taken, so that no two share a generation
+    NAME/\\0restored      exists from `kv load` until the next rebuild
 
 Every write has the condition that NAME is unchanged, and NAME only grows. So nobody writes to the generations
 below it any more, and they can be removed.
@@ -21,6 +22,7 @@ from __future__ import annotations
 import inspect
 import logging
 import math
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -37,6 +39,10 @@ from stormcellar.store.core.data.streams import Event
 from stormcellar.store.core.messages import RESERVED, TRANSACTION_MAX, Access
 
 _log = logging.getLogger(__name__)
+
+RESTORED: Final = f"/{RESERVED}restored"
+"""The end of the key that marks a model as restored from a dump."""
+_POSITION_KEY: Final = re.compile(rf"([^{RESERVED}]+)/[0-9]+/{RESERVED}[^/]+/.*", re.DOTALL)
 
 PAGE: Final = 100
 ROWS_MAX: Final = TRANSACTION_MAX // 4
@@ -82,7 +88,10 @@ async def project(
 
     Logs a warning and returns if `rebuild` replaces the model using another function, because this one would
     make it wrong again. Functions are compared by `version`, or else by their names and source text. With a
-    `version`, it also returns if that happened before this call."""
+    `version`, it also returns if that happened before this call.
+
+    A model that `kv load` has restored is rebuilt first, because a dump is not a snapshot: its rows, its
+    positions and the streams are from different moments."""
     own = _version(update, version)
     present: _Projection | None = None
     while True:
@@ -92,6 +101,9 @@ async def project(
             if (version or present) and await store.get(_version_key(model, number)) not in (None, own):
                 _log.warning("read model %r was rebuilt with another function, so this one stops", model)
                 return
+            if await store.get(model + RESTORED) is not None:
+                await rebuild(store, prefix, model, update, version=version)
+                continue
             present = _Projection(store, model, generation, number, update)
         if not await present.advance(prefix) and not present.was_overtaken:
             if until_idle:
@@ -106,6 +118,7 @@ async def rebuild(store: Operations, prefix: str, model: str, update: Update, *,
     Several programs may do so at the same time. The result of the call that began last is the one that stays,
     and each call returns once the model is its own or that of a later one."""
     own, number = _version(update, version), await _claim(store, model)
+    is_restored = await store.get(model + RESTORED) is not None
     await _clear(store, model, number)  # an earlier release or a restored backup may have left rows
     while (replaced := _number(generation := await store.get(model))) < number:
         following = _Projection(store, model, generation, number, update)
@@ -118,6 +131,7 @@ async def rebuild(store: Operations, prefix: str, model: str, update: Update, *,
             Access("expect", model, generation),
             Access("write", model, b"%d" % number),
             Access("write", _version_key(model, number), own),
+            *[Access("delete", model + RESTORED)] * is_restored,
         ]
         with suppress(Mismatch):
             await store.transact(steps)
@@ -152,6 +166,12 @@ async def read_rows(store: Operations, model: str) -> AsyncIterator[tuple[str, A
             if not last.startswith(RESERVED):
                 yield last, msgspec.json.decode(getattr(held, "value", b"null"))
         more = page.more
+
+
+def model_of(key: str) -> str | None:
+    """The name of the model, if `key` holds its position in a stream."""
+    found = _POSITION_KEY.fullmatch(key)
+    return found[1] if found else None
 
 
 class _Projection:

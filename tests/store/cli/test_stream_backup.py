@@ -12,10 +12,10 @@ from stormcellar.store.cli import backup
 from stormcellar.store.cli.dump_file import DumpFile
 from stormcellar.store.cli.output import Output
 from stormcellar.store.cli.session import CommandSession
-from stormcellar.store.client import Access, streams
+from stormcellar.store.client import Access, project, read_row, streams
 from stormcellar.store.client.routing import Routing
 from stormcellar.store.core.data.streams import LATEST_MAX, chunk_key
-from stormcellar.store.core.messages import Transact, Transacted
+from stormcellar.store.core.messages import Scan, Transact, Transacted
 from stormcellar.store.web.routes import OwnNode
 from tests.support.scripted_driver import ScriptedDriver
 
@@ -108,6 +108,32 @@ async def test_interrupted_load_is_completed(dump):
     await store.fill("B", 40)
     await load(store)
     assert await store.kinds() == "A" * 40 + "B" * 40
+
+
+async def count(rows, stream, event):
+    rows.put("events", await rows.get("events", 0) + 1)
+
+
+async def test_model_dumped_under_writes(dump, monkeypatch):
+    """Before each page of the dump, which has one key, an event is appended and projected."""
+    store, restored = Store(), Store()
+
+    async def write(body):
+        if isinstance(body, Scan):
+            store.before = None
+            await store.fill("A", 1)
+            await project(store, "account/", "model", count, until_idle=True)
+            store.before = write
+
+    await write(Scan("", "", 1, "one"))
+    pages = store.scan_pages
+    monkeypatch.setattr(store, "scan_pages", lambda *given, **more: pages(*given, **more | {"page": 1}))
+    await (await dump(store))(restored)
+    await restored.fill("B", 3)
+    for _ in range(2):
+        await project(restored, "account/", "model", count, until_idle=True)
+        assert await read_row(restored, "model", "events") == len(await restored.kinds())
+        assert await restored.get("model") == b"2"
 
 
 def test_busy_stream_is_split():
