@@ -20,8 +20,6 @@ LEAVES = {
     "os.spawn": "starts another program",
     "os.fork": "starts another process",
     "os.forkpty": "starts another process",
-    "signal.setitimer": "uses a timer of the kernel",
-    "signal.alarm": "uses a timer of the kernel",
 }
 """By audit event. Real sockets have other ones (`socket.connect`), as the simulated ones raise none."""
 SOCKETS = frozenset({"socket.bind", "socket.connect", "socket.sendto"})

@@ -9,10 +9,16 @@ from typing import Any
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 
+WALL_CLOCKS = (0, 5, 11)
+"""CLOCK_REALTIME, CLOCK_REALTIME_COARSE and CLOCK_TAI."""
 READINGS_MAX = 1_000
 """Readings of the clock without a wait. Then the thread loses the processor for `SLICE_S`, so that a program
 that waits for the clock in a loop comes to an end."""
 SLICE_S = 0.02
+READING_NS = 250
+"""The time that it takes to read a clock that programs use for stamps and ids, so that no two are equal.
+`monotonic()` and `perf_counter()` take none: event loops read them in every turn, and a history must not
+depend on how often a version of Python does that."""
 
 
 def install() -> None:
@@ -20,11 +26,12 @@ def install() -> None:
         "time": _time_ns,
         "monotonic": _monotonic_ns,
         "perf_counter": _monotonic_ns,
-        "process_time": _monotonic_ns,
-        "thread_time": _monotonic_ns,
+        "process_time": _now_ns,
+        "thread_time": _now_ns,
     }
-    functions: dict[str, Callable[..., Any]] = {f"{name}_ns": clock for name, clock in clocks.items()}
+    functions: dict[str, Callable[..., Any]] = {f"{name}_ns": _slow(clock) for name, clock in clocks.items()}
     functions |= {name: _in_seconds(clock) for name, clock in clocks.items()}
+    functions["time"] = _in_seconds(functions["time_ns"])
     functions |= {name: _at_present(getattr(time, name)) for name in ("localtime", "gmtime", "ctime")}
     functions |= {name: _with_present(getattr(time, name)) for name in ("strftime", "asctime")}
     functions |= {
@@ -37,7 +44,7 @@ def install() -> None:
         setattr(time, name, staticmethod(function))
 
 
-def _monotonic_ns() -> int:
+def _now_ns() -> int:
     kernel.readings += 1
     if kernel.readings > READINGS_MAX and kernel.link is not None:
         scheduler.sleep(SLICE_S)
@@ -45,7 +52,19 @@ def _monotonic_ns() -> int:
 
 
 def _time_ns() -> int:
-    return _monotonic_ns() + kernel.wall_offset
+    return _now_ns() + kernel.wall_offset
+
+
+def _monotonic_ns() -> int:
+    return _now_ns() - kernel.boot
+
+
+def _slow(clock: Callable[[], int]) -> Callable[[], int]:
+    def read() -> int:
+        kernel.now += READING_NS
+        return clock()
+
+    return read
 
 
 def _in_seconds(clock: Callable[[], int]) -> Callable[[], float]:
@@ -63,7 +82,7 @@ def _with_present(real: Callable[..., str]) -> Callable[..., str]:
 
 
 def _clock_gettime_ns(clock: int) -> int:
-    return _time_ns() if clock == getattr(time, "CLOCK_REALTIME", 0) else _monotonic_ns()
+    return time.time_ns() if clock in WALL_CLOCKS else time.monotonic_ns()
 
 
 def sleep(seconds: float) -> None:

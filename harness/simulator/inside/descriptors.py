@@ -2,25 +2,34 @@
 
 from __future__ import annotations
 
+import builtins
 import fcntl
+import io
 import os
+import stat
+import struct
 import sys
+import termios
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from functools import wraps
 from typing import Any
 
+from stormcellar.harness.simulator.inside.boundary import refuse
 from stormcellar.harness.simulator.inside.polling import open_files
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 from stormcellar.harness.simulator.inside.sockets import Socket, socketpair
 
 LOCK_POLL_S = 0.001
-_real_pipe = os.pipe
+PIPE_BYTES = 1 << 16
+_real_pipe, _real_open = os.pipe, io.open
 
 
 @contextmanager
 def _socket(fd: int) -> Iterator[Socket]:
     """The socket with this descriptor, which stays open."""
     sock = Socket(fileno=fd)
+    sock._timeout = None  # the default timeout is a matter of Python's sockets
     try:
         yield sock
     finally:
@@ -30,8 +39,92 @@ def _socket(fd: int) -> Iterator[Socket]:
 def _pipe() -> tuple[int, int]:
     if sys._getframe(1).f_globals["__name__"] == "subprocess":  # which gives it to a real program
         return _real_pipe()
+    return _pipe_with(0)
+
+
+def _pipe_with(flags: int) -> tuple[int, int]:
     reader, writer = socketpair()
+    for end in (reader._end, writer._end):
+        end.is_pipe, end.is_blocking = True, not flags & os.O_NONBLOCK
+    reader._end.room, writer._end.room = 0, PIPE_BYTES
     return reader.detach(), writer.detach()
+
+
+class RawFile(io.RawIOBase):
+    """Takes the place of `io.FileIO` for a simulated descriptor."""
+
+    def __init__(self, fd: int, mode: str, closefd: bool) -> None:
+        self.name, self.mode, self._closes = fd, mode, closefd
+
+    def fileno(self) -> int:
+        return self.name
+
+    def readable(self) -> bool:
+        return "r" in self.mode
+
+    def writable(self) -> bool:
+        return "r" not in self.mode
+
+    def readinto(self, buffer: Any) -> int | None:
+        with _socket(self.name) as sock, suppress(BlockingIOError):
+            return sock.recv_into(buffer)
+        return None
+
+    def write(self, data: Any) -> int | None:
+        with suppress(BlockingIOError):
+            return _write(self.name, data)
+        return None
+
+    def close(self) -> None:
+        if not self.closed:
+            super().close()
+            if self._closes:
+                os.close(self.name)
+
+
+def _open(file: Any, *values: Any, **named: Any) -> Any:
+    """Replaces `open`, which `os.fdopen` calls too."""
+    if isinstance(file, int) and file in open_files:
+        return _open_simulated(file, *values, **named)
+    return _real_open(file, *values, **named)
+
+
+def _open_simulated(
+    fd: int,
+    mode: str = "r",
+    buffering: int = -1,
+    encoding: str | None = None,
+    errors: str | None = None,
+    newline: str | None = None,
+    closefd: bool = True,
+) -> Any:
+    if "+" in mode:
+        refuse("opens a socket or a pipe as a file for both reading and writing")
+    raw = RawFile(fd, mode, closefd)
+    if buffering == 0:
+        return raw
+    buffered: Any = io.BufferedReader(raw) if raw.readable() else io.BufferedWriter(raw)
+    return buffered if "b" in mode else io.TextIOWrapper(buffered, encoding, errors, newline, buffering == 1)
+
+
+def _status(fd: int) -> os.stat_result:
+    with _socket(fd) as sock:
+        mode = stat.S_IFIFO | 0o600 if sock._end.is_pipe else stat.S_IFSOCK | 0o777
+    return os.stat_result((mode, fd, 0, 1, os.getuid(), os.getgid(), 0, 0, 0, 0))
+
+
+def _ioctl(fd: int, request: int, value: Any = 0, mutate: bool = True) -> Any:
+    """Replaces `fcntl.ioctl`, of which only the count of unread bytes is simulated."""
+    if request != termios.FIONREAD:
+        refuse(f"calls ioctl {request:#x} on a socket or a pipe")
+    with _socket(fd) as sock:
+        end = sock._end
+        is_datagram = end.state == "datagrams" and end.arrived
+        count = struct.pack("i", len(end.arrived[0][0] if is_datagram else end.received))
+    if isinstance(value, (bytes, str)) or not mutate:
+        return count
+    memoryview(value).cast("B")[: len(count)] = count
+    return 0
 
 
 def _read(fd: int, size: int) -> bytes:
@@ -61,12 +154,20 @@ def _get_blocking(fd: int) -> bool:
 
 
 def _control(fd: int, command: int, value: Any = 0) -> int:
-    """As `fcntl.fcntl`. Commands without an effect here succeed."""
+    """Replaces `fcntl.fcntl`."""
+    if command not in (fcntl.F_GETFL, fcntl.F_SETFL, fcntl.F_GETFD, fcntl.F_SETFD):
+        refuse(f"calls fcntl {command} on a socket or a pipe")
+    if command == fcntl.F_SETFD:
+        _set_inheritable(fd, not value & fcntl.FD_CLOEXEC)
     if command == fcntl.F_SETFL:
         _set_blocking(fd, not value & os.O_NONBLOCK)
     if command == fcntl.F_GETFL:
         return os.O_RDWR | (0 if _get_blocking(fd) else os.O_NONBLOCK)
-    return fcntl.FD_CLOEXEC if command == fcntl.F_GETFD else 0
+    return fcntl.FD_CLOEXEC if command == fcntl.F_GETFD and not open_files[fd].is_inheritable else 0
+
+
+def _set_inheritable(fd: int, inheritable: bool) -> None:
+    open_files[fd].is_inheritable = bool(inheritable)
 
 
 def _by_kind(real: Callable[..., Any], simulated: Callable[..., Any]) -> Callable[..., Any]:
@@ -76,13 +177,15 @@ def _by_kind(real: Callable[..., Any], simulated: Callable[..., Any]) -> Callabl
         fd = file if isinstance(file, int) else file.fileno()
         return simulated(fd, *values) if fd in open_files else real(file, *values)
 
-    return call
+    return staticmethod(call)  # as with a function in C, an attribute of a class does not become a method
 
 
 def _letting_others_run(real: Callable[..., Any]) -> Callable[..., Any]:
     """`fcntl.flock` or `lockf`: the holder of the lock may be another thread."""
 
     def lock(file: Any, operation: int, *values: Any) -> Any:
+        if operation & fcntl.LOCK_UN:
+            return real(file, operation, *values)
         while True:
             try:
                 return real(file, operation | fcntl.LOCK_NB, *values)
@@ -95,7 +198,21 @@ def _letting_others_run(real: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def install() -> None:
-    os.pipe = _pipe
+    os.pipe, os.pipe2 = _pipe, _pipe_with
+    builtins.open = io.open = staticmethod(wraps(_real_open)(_open))
+    os.fstat = _by_kind(os.fstat, _status)
+    os.writev = _by_kind(os.writev, lambda fd, buffers: _write(fd, b"".join(buffers)))
+    os.set_inheritable = _by_kind(os.set_inheritable, _set_inheritable)
+    os.get_inheritable = _by_kind(os.get_inheritable, lambda fd: open_files[fd].is_inheritable)
+    fcntl.ioctl = _by_kind(fcntl.ioctl, _ioctl)
+    real_dup2 = os.dup2
+
+    def dup2(fd: int, fd2: int, inheritable: bool = True) -> int:
+        if fd in open_files or fd2 in open_files:
+            refuse("gives a socket or a pipe another descriptor")
+        return real_dup2(fd, fd2, inheritable)
+
+    os.dup2 = dup2
     os.read = _by_kind(os.read, _read)
     os.write = _by_kind(os.write, _write)
     os.close = _by_kind(os.close, lambda fd: Socket(fileno=fd).close())

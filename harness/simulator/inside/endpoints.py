@@ -3,26 +3,42 @@
 from __future__ import annotations
 
 import errno
+import socket
 from collections import deque
-from typing import Any
+from typing import Any, Literal
 
-from stormcellar.harness.simulator.inside.kernel import kernel
-from stormcellar.harness.simulator.inside.polling import ERR, HUP, IN, OUT, Pollable
+from stormcellar.harness.simulator.inside.kernel import is_loopback, kernel
+from stormcellar.harness.simulator.inside.options import BUFFER_BYTES, RCVBUF, Options
+from stormcellar.harness.simulator.inside.polling import ERR, HUP, IN, OUT, READ_HUP, Pollable
 
-ROOM_BYTES = 1 << 18
-"""The data that a connection takes before they have arrived."""
+ROOM_BYTES = 2 * BUFFER_BYTES
+"""The data that a connection takes while its receiver does not read: the buffers of both ends."""
+CREDIT_BYTES = BUFFER_BYTES // 2
+"""A receiver reports new room once it has read this much, because each report costs the sender a turn."""
+DATAGRAM_OVERHEAD_BYTES = 768
+DATAGRAMS_MAX_BYTES = 212_992
+TIME_WAIT_NS = 60_000_000_000
+UNBOUND = ("0.0.0.0", 0)
+USUAL_PATIENCE = Options().patience()
+
+State = Literal["new", "listening", "connecting", "refused", "connected", "broken", "datagrams", "closed"]
+"""`refused`: a connection failed before it was made. `broken`: it was reset, or timed out, afterwards."""
 
 
 class Endpoint(Pollable):
     """The state of a socket in the kernel."""
 
-    def __init__(self) -> None:
+    def __init__(self, family: int = socket.AF_INET) -> None:
         super().__init__()
-        self.state = "new"
+        self.family = family
+        self.state: State = "new"
         self.number = 0
-        """That of its connection."""
-        self.own: Any = ("0.0.0.0", 0)
+        """The number of its connection."""
+        self.own: Any = "" if family == socket.AF_UNIX else UNBOUND
         self.peer: Any = None
+        self.port: Any = 0
+        """What others connect to: the port that it is bound to, or the absolute path of a local socket."""
+        self.options = Options()
         self.received = bytearray()
         self.traceparent = ""
         """The trace context of the last data."""
@@ -32,34 +48,91 @@ class Endpoint(Pollable):
         """The other side sends no more."""
         self.is_shut = False
         """This side sends no more."""
+        self.is_outcome_due = False
+        """`connect` has begun a connection, and has not reported its outcome yet."""
         self.error = 0
         self.room = ROOM_BYTES
+        self.uncredited = 0
+        """Bytes that were read, of which the sender does not know yet; or those of the waiting datagrams."""
         self.other: Endpoint | None = None
         """For a pair of sockets within the process."""
+        self._patience = USUAL_PATIENCE
+        self.is_pipe = False
         self.references = 1
         self.is_blocking = True
         """False: `O_NONBLOCK` is set."""
 
     def mask(self) -> int:
-        if self.error:
-            return IN | OUT | ERR | HUP
+        failed = ERR if self.error else 0
         if self.state == "listening":
             return IN if self.arrived else 0
         if self.state == "datagrams":
-            return OUT | (IN if self.arrived else 0)
+            return OUT | failed | (IN if self.arrived or self.is_ended else 0)
+        if self.state in ("refused", "broken"):
+            return IN | OUT | HUP | READ_HUP | failed
         if self.state != "connected":
             return 0 if self.state == "connecting" else OUT | HUP
         return (
-            (IN if self.received or self.is_ended else 0)
-            | (OUT if self.room > 0 else 0)
+            failed
+            | (IN if self.received else 0)
+            | (IN | READ_HUP if self.is_ended else 0)
+            | (OUT if self.room > 0 or self.is_shut else 0)
             | (HUP if self.is_ended and self.is_shut else 0)
         )
 
+    def take_error(self) -> int:
+        """Returns the pending error, which is reported only once."""
+        number, self.error = self.error, 0
+        return number
+
     def fail(self, number: int) -> None:
         self.error = number
-        self.is_ended = True
+        self.state = "refused" if self.state == "connecting" else "broken"
         connections.pop(self.number, None)
         self.changed()
+
+    def put(self, data: bytes, traceparent: str = "") -> None:
+        """Sends data on a connection, whether or not there is room."""
+        self.room -= len(data)
+        if self.other is not None:
+            self.other.received += data
+            self.other.changed()
+        elif data:
+            kernel.act("data", self.number, data, traceparent)
+
+    def consume(self, size: int) -> None:
+        """Removes received data, which makes room for the sender."""
+        del self.received[:size]
+        if self.other is not None:
+            self.other.room += size
+            if self.other.room <= size:
+                self.other.changed()
+            return
+        self.uncredited += size
+        if self.uncredited >= CREDIT_BYTES:
+            kernel.act("room", self.number, self.uncredited)
+            self.uncredited = 0
+
+    def add_datagram(self, data: bytes, sender: Any) -> None:
+        self.uncredited += len(data) + DATAGRAM_OVERHEAD_BYTES
+        self.arrived.append((data, sender))
+        self.changed()
+
+    def take_datagram(self) -> None:
+        self.uncredited -= len(self.arrived.popleft()[0]) + DATAGRAM_OVERHEAD_BYTES
+
+    def report_patience(self, is_new: bool = False) -> None:
+        """Tells the simulator, which sends keepalive probes and retransmits, when to give up."""
+        if self.options and self.number in connections:
+            patience = self.options.patience()
+            if patience != (USUAL_PATIENCE if is_new else self._patience):
+                self._patience = patience
+                kernel.act("patience", self.number, *patience)
+
+    def linger(self) -> None:
+        """The end that closes first keeps its port in the state TIME_WAIT."""
+        if self.number < 0 and not self.is_ended and self.family != socket.AF_UNIX:
+            lingering[self.port] = kernel.now + TIME_WAIT_NS
 
 
 connections: dict[int, Endpoint] = {}
@@ -68,15 +141,31 @@ listeners: dict[Any, Endpoint] = {}
 """By port, or by path."""
 receivers: dict[int, Endpoint] = {}
 """Sockets for datagrams, by port."""
+lingering: dict[int, int] = {}
+"""The time until which each port is in the state TIME_WAIT, also from earlier processes of the host."""
 
 
-def end_connection(end: Endpoint) -> None:
+def end_connection(end: Endpoint, resets: bool = False) -> None:
+    """Closes a connection. As on Linux, the peer gets a reset if data were not read."""
+    resets = resets or bool(end.received) or end.options.resets_on_close()
     if end.other is not None:
-        end.other.is_ended = True
+        end.other.is_ended = end.other.is_shut = True
+        if end.received and not end.is_pipe:
+            end.other.error = errno.ECONNRESET
         end.other.changed()
     elif connections.pop(end.number, None) is not None:
-        # As a kernel does if data were not read.
-        kernel.act("reset" if end.received else "close", end.number)
+        if not resets:
+            end.linger()
+        kernel.act("reset" if resets else "close", end.number)
+
+
+def stop_listening(end: Endpoint) -> None:
+    del listeners[end.port]
+    kernel.act("unlisten", end.port)
+    while end.arrived:
+        waiting = end.arrived.popleft()
+        end_connection(waiting, resets=True)
+        waiting.forget()
 
 
 # The simulator's events --------------------------------------------------------------------------------
@@ -87,9 +176,15 @@ def _accepted(port: Any, number: int, peer: Any) -> None:
     if listener is None:
         kernel.act("reset", number)
         return
-    end = connections[number] = Endpoint()
-    end.state, end.number, end.peer = "connected", number, peer
-    end.own = port if isinstance(port, (str, bytes)) else (kernel.address, port)
+    end = connections[number] = Endpoint(listener.family)
+    end.state, end.number, end.peer, end.port = "connected", number, peer, port
+    if listener.family == socket.AF_UNIX:
+        end.own = listener.own
+    else:
+        end.own = (peer[0] if is_loopback(peer[0]) else kernel.address, port)
+    end.options.update(listener.options)
+    end.room = listener.room
+    end.report_patience()
     listener.arrived.append(end)
     listener.changed()
 
@@ -119,20 +214,35 @@ def _ended(number: int) -> None:
 
 
 def _reset(number: int) -> None:
-    if number in connections:
-        connections[number].fail(errno.ECONNRESET)
+    if end := connections.get(number):
+        end.fail(errno.EPIPE if end.is_ended else errno.ECONNRESET)
 
 
-def _has_room(number: int) -> None:
+def _has_room(number: int, size: int) -> None:
     if number in connections:
-        connections[number].room = ROOM_BYTES
+        connections[number].room += size
         connections[number].changed()
 
 
+def _is_peer(end: Endpoint, address: Any) -> bool:
+    return bool(end.peer[1] == address[1] and kernel.address_of(end.peer[0]) == kernel.address_of(address[0]))
+
+
 def _datagram(port: int, data: bytes, sender: Any) -> None:
-    if port in receivers:
-        receivers[port].arrived.append((data, sender))
-        receivers[port].changed()
+    """A full buffer drops the datagram, and so does a socket that is connected to somebody else."""
+    end = receivers.get(port)
+    if end is None or (end.peer is not None and not _is_peer(end, sender)):
+        return
+    if end.uncredited < end.options.get(RCVBUF, DATAGRAMS_MAX_BYTES):
+        end.add_datagram(data, sender)
+
+
+def _unreachable(port: int, target: Any) -> None:
+    """A datagram has met a closed port. Only a connected socket hears of it."""
+    end = receivers.get(port)
+    if end is not None and end.peer is not None and _is_peer(end, target):
+        end.error = errno.ECONNREFUSED
+        end.changed()
 
 
 def install() -> None:
@@ -145,4 +255,5 @@ def install() -> None:
         "reset": _reset,
         "room": _has_room,
         "datagram": _datagram,
+        "unreachable": _unreachable,
     }

@@ -17,10 +17,12 @@ FREE_TURNS = 100
 """Turns of an event loop that take no time between two waits. Further ones take `TURN_NS`, so that a program
 that polls in a loop comes to an end."""
 TURN_NS = 10_000
-OWN_NAMES = frozenset({"", "localhost", "127.0.0.1", "0.0.0.0", "::", "::1"})
+ANY_HOSTS = ("0.0.0.0", "::")
 
-real_time, real_monotonic_ns = time.time, time.monotonic_ns
-"""The machine's own clocks, saved before `clocks.py` replaces them."""
+REAL_DATE_S = time.time()
+"""The machine's date when the fork server started."""
+real_monotonic_ns = time.monotonic_ns
+"""The machine's own clock, saved before `clocks.py` replaces it."""
 
 
 class Kernel:
@@ -31,6 +33,8 @@ class Kernel:
     def __init__(self) -> None:
         self.now = 0
         self.wall_offset = 0
+        self.boot = 0
+        """The virtual time at which the monotonic clock of this host was zero."""
         self.hosts: dict[str, str] = {}
         self.address = ""
         self.handlers: dict[str, Callable[..., None]] = {}
@@ -103,11 +107,16 @@ class Kernel:
             self._turns = turns
 
     def address_of(self, host: str | bytes | None) -> str:
-        """Raises `socket.gaierror` for a host outside of the simulation."""
-        name = host.decode() if isinstance(host, bytes) else host or ""
-        if name in OWN_NAMES or name == self.address:
-            return self.address
-        if name in self.hosts.values():
+        """The address of the host that a name or an address leads to."""
+        address = self.resolve(host)
+        return self.address if address in ANY_HOSTS or is_loopback(address) else address
+
+    def resolve(self, host: str | bytes | None) -> str:
+        """The address for a name. Raises `socket.gaierror` for a host outside of the simulation."""
+        name = (host.decode() if isinstance(host, bytes) else host or "0.0.0.0").removeprefix("::ffff:")
+        if name == "localhost":
+            return "127.0.0.1"
+        if name in ANY_HOSTS or is_loopback(name) or name in self.hosts.values():
             return name
         if name not in self.hosts:
             from socket import gaierror
@@ -115,6 +124,10 @@ class Kernel:
             known = ", ".join(self.hosts)
             raise gaierror(-2, f"{name} is not in the simulation; its hosts are {known}")
         return self.hosts[name]
+
+
+def is_loopback(address: str) -> bool:
+    return address == "::1" or (address.startswith("127.") and address.replace(".", "").isdigit())
 
 
 def error(number: int) -> OSError:

@@ -17,12 +17,12 @@ class Lock:
         self._waiting: list[Strand] = []
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
+        if timeout != -1:
+            _check_timeout(blocking, timeout)
         if not self._is_held:
             self._is_held = True
             return True
         if not blocking:
-            if timeout != -1:
-                raise ValueError("can't specify a timeout for a non-blocking call")
             return False
         until = None if timeout < 0 else kernel.now + int(timeout * 1e9)
         me = scheduler.current
@@ -116,6 +116,15 @@ class RLock:
     def _acquire_restore(self, saved: tuple[int, Any]) -> None:
         self._lock.acquire()
         self._count, self._owner = saved
+
+
+def _check_timeout(blocking: bool, timeout: float) -> None:
+    if not blocking:
+        raise ValueError("can't specify a timeout for a non-blocking call")
+    if timeout < 0:
+        raise ValueError("timeout value must be a non-negative number")
+    if timeout > _thread.TIMEOUT_MAX:
+        raise OverflowError("timeout value is too large")
 
 
 def install() -> None:

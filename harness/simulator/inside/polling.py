@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import errno
+import operator
+import os
 import select
+import stat
 from collections.abc import Iterable
 from math import ceil
 from typing import Any
 
-from stormcellar.harness.simulator.inside.kernel import kernel
+from stormcellar.harness.simulator.inside.kernel import error, kernel
 from stormcellar.harness.simulator.inside.priority import HALF, priorities, priority_of
 from stormcellar.harness.simulator.inside.scheduler import Strand, scheduler
 
-IN, OUT, ERR, HUP, ONE_SHOT = 0x1, 0x4, 0x8, 0x10, 1 << 30
+IN, PRIORITY, OUT, ERR, HUP, INVALID, READ_HUP = 0x1, 0x2, 0x4, 0x8, 0x10, 0x20, 0x2000
+ONE_SHOT, EDGE = 1 << 30, 1 << 31
 FIRST_FD = 1 << 20
 """Simulated descriptors begin here, where there are no real ones."""
 
@@ -29,7 +34,8 @@ class Pollable:
         self.fd = Pollable._next_fd
         Pollable._next_fd += 1
         open_files[self.fd] = self
-        self.pollers: dict[Poller, None] = {}
+        self.is_inheritable = False
+        self.pollers: dict[Watch, None] = {}
         self._waiting: list[Strand] = []
 
     def mask(self) -> int:
@@ -50,141 +56,194 @@ class Pollable:
 
     def forget(self) -> None:
         """Closes it."""
-        open_files.pop(self.fd, None)
         for poller in list(self.pollers):
             poller.drop(self.fd)
+        open_files.pop(self.fd, None)
         self.changed()
 
 
-class Poller:
-    """As `select.epoll`. Of several ready connections, the ones with the highest priority come first, and the
-    others wait while the program has something else to do."""
+class Watch:
+    """Descriptors that a thread can wait for. Of several ready ones, the highest priority comes first."""
 
-    def __init__(self, sizehint: int = -1, flags: int = 0) -> None:
-        self.closed = False
+    def __init__(self) -> None:
         self._wanted: dict[int, int] = {}
         self._candidates: dict[int, None] = {}
         """Descriptors that may be ready."""
-        self._real = _real_poll() if _real_poll else None
-        self._real_fds: set[int] = set()
+        self._real: Any = None
+        """A real `select.poll` for real descriptors."""
         self._waiting: list[Strand] = []
 
-    def register(self, fd: Any, eventmask: int = IN | OUT | 0x2) -> None:
-        fd = _number(fd)
-        if fd in self._wanted:
-            raise FileExistsError(17, "File exists")
-        self._want(fd, eventmask)
-
-    def modify(self, fd: Any, eventmask: int) -> None:
-        fd = _number(fd)
-        if fd not in self._wanted:
-            raise FileNotFoundError(2, "No such file or directory")
-        self._want(fd, eventmask)
-
-    def unregister(self, fd: Any) -> None:
-        fd = _number(fd)
-        if fd not in self._wanted:
-            raise FileNotFoundError(2, "No such file or directory")
+    def want(self, fd: int, mask: int) -> None:
         if fd in open_files:
-            open_files[fd].pollers.pop(self, None)
-        self.drop(fd)
-
-    def _want(self, fd: int, mask: int) -> None:
-        if fd >= FIRST_FD:
-            if fd not in open_files:
-                raise OSError(9, "Bad file descriptor")
             open_files[fd].pollers[self] = None
-        elif self._real is not None:
+            self.notice(fd)
+        elif _real_poll is not None:
+            self._real = self._real or _real_poll()
             self._real.register(fd, mask & (IN | OUT))
-            self._real_fds.add(fd)
         self._wanted[fd] = mask
-        self._candidates[fd] = None
 
     def drop(self, fd: int) -> None:
-        self._wanted.pop(fd, None)
+        del self._wanted[fd]
         self._candidates.pop(fd, None)
-        if fd in self._real_fds and self._real is not None:
-            self._real_fds.discard(fd)
+        if fd in open_files:
+            del open_files[fd].pollers[self]
+        elif fd < FIRST_FD:
             self._real.unregister(fd)
+
+    def drop_all(self) -> None:
+        for fd in list(self._wanted):
+            self.drop(fd)
 
     def notice(self, fd: int) -> None:
         self._candidates[fd] = None
         while self._waiting:
             scheduler.wake(self._waiting.pop())
 
-    def poll(self, timeout: float | None = None, maxevents: int = -1) -> list[tuple[int, int]]:
-        forever = timeout is None or timeout < 0
-        until = None if timeout is None or forever else kernel.now + ceil(timeout * 1e9)
+    def ready(self, timeout: float | None) -> list[tuple[int, int]]:
+        """Waits until some descriptors are ready, and returns them with their events."""
+        until = None if timeout is None or timeout < 0 else kernel.now + ceil(timeout * 1e9)
         if until == kernel.now:
-            scheduler.give_way()
             kernel.turn()
-            return self._ready(is_busy=True)
-        while True:
-            found = self._ready()
-            if found or (until is not None and kernel.now >= until):
-                return found
+            scheduler.give_way()
+            return self._ready_now()
+        while not (found := self._ready_now()) and (until is None or kernel.now < until):
             self._waiting.append(scheduler.current)
             scheduler.wait(until)
+        return found
 
-    def _ready(self, is_busy: bool = False) -> list[tuple[int, int]]:
+    def _ready_now(self) -> list[tuple[int, int]]:
         found: list[tuple[int, int]] = []
         for fd in list(self._candidates):
-            wanted = self._wanted.get(fd, 0)
-            mask = open_files[fd].mask() & (wanted | ERR | HUP) if fd in open_files and wanted else 0
-            if mask:
+            wanted = self._wanted[fd]
+            if mask := wanted and open_files[fd].mask() & (wanted | ERR | HUP):
                 found.append((fd, mask))
             else:
                 del self._candidates[fd]
-        if self._real_fds and self._real is not None:
-            found += [(fd, mask) for fd, mask in self._real.poll(0) if self._wanted.get(fd)]
-        if len(found) > 1 or (found and is_busy):
-            found = _by_priority(found, is_busy)
+        if self._real is not None:
+            found += [(fd, mask) for fd, mask in self._real.poll(0) if self._wanted[fd]]
+        if len(found) > 1:
+            found.sort(key=lambda pair: (-priority_of(pair[0], kernel.now), pair[0]))
+        return found
+
+
+class Poller(Watch):
+    """Replaces `select.epoll`. While an event loop has other work, and so polls without a timeout, it does
+    not hear of the data of connections with a low priority. On a real network they could have come later."""
+
+    def __init__(self, sizehint: int = -1, flags: int = 0) -> None:
+        super().__init__()
+        if operator.index(sizehint) <= 0 and sizehint != -1:
+            raise ValueError("negative sizehint")
+        if flags not in (0, os.O_CLOEXEC):
+            raise OSError("invalid flags")
+        self.closed = False
+
+    def register(self, fd: Any, eventmask: int = IN | PRIORITY | OUT) -> None:
+        fd = self._checked(fd)
+        if fd in self._wanted:
+            raise error(errno.EEXIST)
+        if fd not in open_files and stat.S_ISREG(os.fstat(fd).st_mode):
+            raise error(errno.EPERM)
+        self.want(fd, eventmask | HUP)
+
+    def modify(self, fd: Any, eventmask: int) -> None:
+        self.want(self._registered(fd), eventmask | HUP)
+
+    def unregister(self, fd: Any) -> None:
+        self.drop(self._registered(fd))
+
+    def poll(self, timeout: float | None = None, maxevents: int = -1) -> list[tuple[int, int]]:
+        self.fileno()
+        if maxevents < 1 and maxevents != -1:
+            raise ValueError(f"maxevents must be greater than 0, got {maxevents}")
+        found = self.ready(timeout)
+        if timeout == 0 and priorities.seed:
+            found = [(fd, mask) for fd, mask in found if mask & OUT or priority_of(fd, kernel.now) >= HALF]
+        if maxevents > 0:
+            del found[maxevents:]
         for fd, _ in found:
+            if self._wanted[fd] & EDGE:
+                self._candidates.pop(fd, None)
             if self._wanted[fd] & ONE_SHOT:
                 self._wanted[fd] = 0
         return found
 
+    def _checked(self, file: Any) -> int:
+        self.fileno()
+        fd = _number(file)
+        if fd >= FIRST_FD and fd not in open_files:
+            raise error(errno.EBADF)
+        return fd
+
+    def _registered(self, file: Any) -> int:
+        if (fd := self._checked(file)) not in self._wanted:
+            raise error(errno.ENOENT)
+        return fd
+
     def close(self) -> None:
         self.closed = True
-        for fd in list(self._wanted):
-            self.unregister(fd)
+        self.drop_all()
 
     def fileno(self) -> int:
-        return -1 if self.closed else FIRST_FD - 1
+        if self.closed:
+            raise ValueError("I/O operation on closed epoll object")
+        return FIRST_FD - 1
 
     def __enter__(self) -> Poller:
+        self.fileno()
         return self
 
     def __exit__(self, *error: object) -> None:
         self.close()
 
 
-class Poll(Poller):
-    """As `select.poll`, with the timeout in milliseconds."""
+class Poll:
+    """Replaces `select.poll`. Nobody closes such an object, so its sockets know of it only while it waits."""
 
-    def register(self, fd: Any, eventmask: int = IN | OUT | 0x2) -> None:
-        self._want(_number(fd), eventmask)
+    def __init__(self) -> None:
+        self._wanted: dict[int, int] = {}
 
-    def poll(self, timeout: float | None = None, maxevents: int = -1) -> list[tuple[int, int]]:
-        return super().poll(None if timeout is None or timeout < 0 else timeout / 1000)
+    def register(self, fd: Any, eventmask: int = IN | PRIORITY | OUT) -> None:
+        self._wanted[_number(fd)] = eventmask
+
+    def modify(self, fd: Any, eventmask: int) -> None:
+        if _number(fd) not in self._wanted:
+            raise error(errno.ENOENT)
+        self.register(fd, eventmask)
+
+    def unregister(self, fd: Any) -> None:
+        del self._wanted[_number(fd)]
+
+    def poll(self, timeout: float | None = None) -> list[tuple[int, int]]:
+        """The timeout is in milliseconds."""
+        closed = [(fd, INVALID) for fd in self._wanted if fd >= FIRST_FD and fd not in open_files]
+        watch = Watch()
+        try:
+            for fd, mask in self._wanted.items():
+                if (fd, INVALID) not in closed:
+                    watch.want(fd, mask | HUP)
+            return closed + watch.ready(0 if closed else None if timeout is None else timeout / 1000)
+        finally:
+            watch.drop_all()
 
 
 def poll_once(
     reads: Iterable[Any], writes: Iterable[Any], errors: Iterable[Any], timeout: float | None = None
 ) -> tuple[list[Any], list[Any], list[Any]]:
-    """As `select.select`."""
+    """Replaces `select.select`."""
+    if timeout is not None and timeout < 0:
+        raise ValueError("timeout must be non-negative")
     reads, writes = list(reads), list(writes)
     wanted: dict[int, int] = {}
     for mask, files in ((IN, reads), (OUT, writes)):
         for file in files:
             wanted[_number(file)] = wanted.get(_number(file), 0) | mask
-    poller = Poller()
-    try:
-        for fd, mask in wanted.items():
-            poller.register(fd, mask)
-        ready = dict(poller.poll(timeout))
-    finally:
-        poller.close()
+    poll = Poll()
+    for fd, mask in wanted.items():
+        poll.register(fd, mask)
+    ready = dict(poll.poll(None if timeout is None else timeout * 1000))
+    if INVALID in ready.values():
+        raise error(errno.EBADF)
     return (
         [file for file in reads if ready.get(_number(file), 0) & (IN | ERR | HUP)],
         [file for file in writes if ready.get(_number(file), 0) & (OUT | ERR)],
@@ -196,7 +255,7 @@ def install() -> None:
     """Systems without `select.epoll` get it, too."""
     select.epoll = Poller  # type: ignore[assignment, misc]
     select.poll = Poll  # type: ignore[assignment, misc]
-    select.select = poll_once
+    select.select = staticmethod(poll_once)  # `selectors` stores it in a class
     for name, mask in {"EPOLLIN": IN, "EPOLLOUT": OUT, "EPOLLERR": ERR, "EPOLLHUP": HUP}.items():
         setattr(select, name, mask)
     for name in ("kqueue", "devpoll"):
@@ -205,10 +264,9 @@ def install() -> None:
 
 
 def _number(file: Any) -> int:
-    return file if isinstance(file, int) else file.fileno()
-
-
-def _by_priority(found: list[tuple[int, int]], is_busy: bool) -> list[tuple[int, int]]:
-    """The highest priority first. While the program `is_busy`, those in the lower half have to wait."""
-    ranked = sorted([(-priority_of(fd, kernel.now), fd, mask) for fd, mask in found])
-    return [(fd, mask) for rank, fd, mask in ranked if not (is_busy and priorities.seed and -rank < HALF)]
+    if not isinstance(file, int) and not hasattr(file, "fileno"):
+        raise TypeError("argument must be an int, or have a fileno() method.")
+    fd: int = file if isinstance(file, int) else file.fileno()
+    if fd < 0:
+        raise ValueError(f"file descriptor cannot be a negative integer ({fd})")
+    return fd

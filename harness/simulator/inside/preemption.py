@@ -1,28 +1,39 @@
-"""Threads of a simulated program that lose the processor between two lines, as real ones may at any time.
+"""Threads of a simulated program that lose the processor in the middle of their work, as real ones do.
 
-For each short span of time the seed chooses the lines. Each thread stops at the first of them that it
-reaches, so that others run into the state that it leaves. The main thread goes on.
+A thread may stop before any line. In the program's own code it may also stop after a call within a line,
+where CPython switches threads too: `sums[key] = sums.get(key, 0) + amount` can stop between read and write.
+For each short span of time the seed chooses some of these places. Each thread stops at the first of them that
+it reaches, so that others run into the state that it leaves. The main thread never stops.
 """
 
 from __future__ import annotations
 
+import dis
+import sys
 import sysconfig
+from collections import Counter
+from collections.abc import Callable
+from itertools import pairwise
 from pathlib import Path
-from types import FrameType
+from types import CodeType, FrameType
 from typing import Any
 
 from stormcellar import marks
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.priority import SPAN_NS, priority_of
 from stormcellar.harness.simulator.inside.scheduler import scheduler
+from stormcellar.harness.simulator.inside.sharing import STATELESS
 
 LINES_ONE_IN = 8
 RARER_MAX = 10
 """Half of the threads stop at fewer lines, by up to this power of 2. Otherwise all would stop in the
 framework that calls the program's own functions."""
 STOP_MAX_S = 0.1
-_LINES, _THREADS = 1 << 32, 1 << 33
-"""Added to the numbers of lines and threads, so that each has draws of its own."""
+_LINES, _THREADS, _CALL = 1 << 32, 1 << 33, 1 << 34
+"""Added to the numbers of lines, threads and calls, so that each has draws of its own."""
+_CALLS = ("CALL", "CALL_KW", "CALL_FUNCTION_EX")
+_LAST = ("POP_TOP", "RETURN_VALUE", "STORE_FAST")
+"""A stop before one of these instructions is no different from a stop before the next line."""
 _SIMULATION = (str(Path(__file__).parent), marks.__file__)
 """Its own modules, where a stop would break its locks and lose events."""
 _STANDARD = (sysconfig.get_path("stdlib"), sysconfig.get_path("platstdlib"), "<")
@@ -31,6 +42,7 @@ _LIBRARIES = (sysconfig.get_path("purelib"), sysconfig.get_path("platlib"))
 
 def begin() -> None:
     """For all threads that start from now on."""
+    sys._getframe().f_trace_opcodes = True  # Python 3.12 traces none unless a frame asks before `settrace`
     scheduler.trace = trace
 
 
@@ -38,7 +50,30 @@ def trace(frame: FrameType, event: str, value: Any) -> Any:
     """For `sys.settrace`."""
     file = frame.f_code.co_filename
     is_standard = file.startswith(_STANDARD) and not file.startswith(_LIBRARIES)
-    return None if is_standard or file.startswith(_SIMULATION) else _trace_line
+    if is_standard or file.startswith(_SIMULATION):
+        return None
+    if str(frame.f_globals.get("__name__")).partition(".")[0] in STATELESS:
+        return _trace_lines
+    code = frame.f_code
+    if id(code) not in _tracers:
+        calls = _calls(code)
+        _tracers[id(code)] = code, _tracer(calls) if calls else _trace_lines
+    tracer = _tracers[id(code)][1]
+    frame.f_trace_opcodes = tracer is not _trace_lines
+    return tracer
+
+
+def _calls(code: CodeType) -> dict[int, int]:
+    """Finds the instructions that use the result of a call within a line. Returns a number for each offset,
+    which depends on the line and on the calls before it, and so not on the version of Python."""
+    places: dict[int, int] = {}
+    counts = Counter[int]()
+    for call, after in pairwise(dis.get_instructions(code)):
+        line = after.positions and after.positions.lineno
+        if call.opname in _CALLS and after.opname not in _LAST and line:
+            counts[line] += 1
+            places[after.offset] = line + counts[line] * _CALL
+    return places
 
 
 def _one_in(thread: int) -> int:
@@ -46,16 +81,32 @@ def _one_in(thread: int) -> int:
     return LINES_ONE_IN << (draw >> 1) % RARER_MAX if draw & 1 else LINES_ONE_IN
 
 
-def _trace_line(frame: FrameType, event: str, value: Any) -> Any:
-    if event == "line":
-        draw = priority_of(_LINES + frame.f_lineno, kernel.now)
-        span = kernel.now // SPAN_NS
-        me = scheduler.current
-        if draw % LINES_ONE_IN == 1 and me.stopped_in != span and draw % _one_in(me.number) == 1:
-            me.stopped_in = span
-            if not _is_importing(frame):
-                scheduler.sleep(STOP_MAX_S * draw / (1 << 32))
-    return _trace_line
+def _tracer(calls: dict[int, int]) -> Callable[..., Any]:
+    """The trace function for code that can stop before each line, and at these offsets."""
+
+    def trace_code(frame: FrameType, event: str, value: Any) -> Any:
+        if event == "line":
+            _reach(frame, frame.f_lineno)
+        elif event == "opcode" and frame.f_lasti in calls:
+            _reach(frame, calls[frame.f_lasti])
+        return trace_code
+
+    return trace_code
+
+
+_trace_lines = _tracer({})
+_tracers: dict[int, tuple[CodeType, Callable[..., Any]]] = {}
+"""By the identity of the code, because hashing a code object is slow."""
+
+
+def _reach(frame: FrameType, place: int) -> None:
+    draw = priority_of(_LINES + place, kernel.now)
+    span = kernel.now // SPAN_NS
+    me = scheduler.current
+    if draw % LINES_ONE_IN == 1 and me.stopped_in != span and draw % _one_in(me.number) == 1:
+        me.stopped_in = span
+        if not _is_importing(frame):
+            scheduler.sleep(STOP_MAX_S * draw / (1 << 32))
 
 
 def _is_importing(frame: FrameType | None) -> bool:

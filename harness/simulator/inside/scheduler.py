@@ -45,6 +45,10 @@ class Scheduler:
         """Called by each thread that goes on."""
         self.trace: Callable[..., Any] | None = None
         """The trace function of new threads."""
+        self.alarm: tuple[int, Callable[[], None]] | None = None
+        """A time, and the function that is called then: the timer of `signal.setitimer`."""
+        self.interruptions: list[Callable[[], None]] = []
+        """The signal handlers that the main thread runs when it continues."""
         self._count = 0
         self._strands = 1
 
@@ -61,15 +65,25 @@ class Scheduler:
             heappush(self._timers, (until, self._count, me.waits, me))
         self._hand_over(me)
         me.waits += 1
+        if self.interruptions:
+            self.interrupt()
+
+    def interrupt(self) -> None:
+        """Runs the pending signal handlers if this is the main thread. They may raise anything."""
+        while self.interruptions and self.current is self.main:
+            self.interruptions.pop(0)()
 
     def give_way(self) -> None:
         """Lets the others run that are ready."""
+        self._ring()
         if self._ready:
             me = self.current
             chosen = self._take()
-            self.wake(me)
+            if chosen is not me:  # an event may have woken it while it ran
+                self.wake(me)
             self._switch(me, chosen)
             me.waits += 1
+        self.interrupt()
 
     def sleep(self, seconds: float) -> None:
         until = kernel.now + int(seconds * 1e9)
@@ -128,11 +142,20 @@ class Scheduler:
         strand.is_ready = False
         return strand
 
+    def _ring(self) -> None:
+        if self.alarm is not None and self.alarm[0] <= kernel.now:
+            (_, ring), self.alarm = self.alarm, None
+            ring()
+
     def _pass_time(self) -> None:
         timers = self._timers
         while timers and timers[0][2] != timers[0][3].waits:
             heappop(timers)
-        kernel.pass_time(timers[0][0] if timers else None)
+        until = timers[0][0] if timers else None
+        if self.alarm is not None and (until is None or self.alarm[0] < until):
+            until = self.alarm[0]
+        kernel.pass_time(until)
+        self._ring()
         while timers and timers[0][0] <= kernel.now:
             _, _, waits, strand = heappop(timers)
             if strand.waits == waits:

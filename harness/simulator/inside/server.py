@@ -18,6 +18,7 @@ from typing import Any
 
 from stormcellar import marks
 from stormcellar.harness.simulator.inside import boundary, files, preemption, program, randomness
+from stormcellar.harness.simulator.inside.endpoints import lingering
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.link import Link
 from stormcellar.harness.simulator.inside.priority import priorities
@@ -103,6 +104,8 @@ def _take_over(order: dict[str, Any]) -> None:
     kernel.take_marks = marks.take
     kernel.handlers["stacks"] = _write_stacks
     kernel.hosts, kernel.address = order["hosts"], order["address"]
+    kernel.boot = order["boot"]
+    lingering.update(order["lingering"])
     randomness.begin(order["seed"])
     priorities.seed = order["priorities"]
     files.begin(order)

@@ -8,6 +8,7 @@ import cloudpickle
 
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.simulator.inside.clients import PORT, complete, framed
+from stormcellar.harness.simulator.inside.endpoints import CREDIT_BYTES
 from stormcellar.harness.simulator.programs.host import Program, ProgramHost
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.world.world import SECOND, Future, World
@@ -26,7 +27,7 @@ class ClientsHost(ProgramHost):
 
     def open(self, program: Program) -> None:
         self._clients = self.begin(program)
-        self._asked = 0
+        self._asked = self._uncredited = 0
         self._waiting: dict[int, Future[Any]] = {}
         self._received = bytearray()
         self._early: list[bytes] | None = []
@@ -50,15 +51,17 @@ class ClientsHost(ProgramHost):
             del self._waiting[number]
 
     def act(self, process: Process, at: int, kind: str, values: tuple[Any, ...]) -> None:
-        if kind == "listen" and values == (PORT,):
+        if kind == "listen" and values[0] == PORT:
             process.post("accepted", PORT, CONNECTION, ("harness", 0))
             for data in self._early or ():
                 process.post("data", CONNECTION, data)
             self._early = None
         elif kind == "data" and values[0] == CONNECTION:
             self._received += values[1]
-            if values[2]:
-                process.post("room", CONNECTION)
+            self._uncredited += len(values[1])
+            if self._uncredited >= CREDIT_BYTES:
+                process.post("room", CONNECTION, self._uncredited)
+                self._uncredited = 0
             self._world.at(at, self._take)
         else:
             super().act(process, at, kind, values)

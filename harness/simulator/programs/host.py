@@ -15,9 +15,12 @@ from stormcellar.harness.simulator.programs.wires import Station, Wires
 from stormcellar.harness.simulator.world.clock import WallClock
 from stormcellar.harness.simulator.world.disk import DiskState
 from stormcellar.harness.simulator.world.network import Network
-from stormcellar.harness.simulator.world.world import World
+from stormcellar.harness.simulator.world.world import SECOND, World
 
 FIRST_PID = 100
+BOOT_MIN_NS, BOOT_MAX_NS = 5 * SECOND, 30 * SECOND
+"""The time from the boot of a host to the start of its programs."""
+UPTIME_MAX_NS = 100_000 * SECOND
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +65,9 @@ class ProgramHost:
         self._home = home
         self._kept = kept
         self._last_pid = FIRST_PID
+        self._boots = world.random(f"boots of {self.name}")
+        self._boot = -self._boots.randrange(BOOT_MAX_NS, UPTIME_MAX_NS)
+        """The virtual time at which its monotonic clock was zero."""
 
     def state(self) -> NodeState:
         if not self.processes:
@@ -69,6 +75,9 @@ class ProgramHost:
         return "paused" if any(process.is_paused for process in self.processes.values()) else "up"
 
     def start(self, network: Network | None = None) -> None:
+        if not self.station.is_on:
+            self._boot = self._world.now - self._boots.randrange(BOOT_MIN_NS, BOOT_MAX_NS)
+            self.station.lingering.clear()
         self.station.is_on = True
         for program in self._programs():
             self.begin(program)
@@ -91,6 +100,8 @@ class ProgramHost:
             "hosts": self._hosts,
             "seed": rng.getrandbits(62),
             "priorities": rng.getrandbits(62),
+            "boot": self._boot,
+            "lingering": dict(self.station.lingering),
             "home": self._home,
             "kept": self._kept,
             "disk": (self.disk.full, self.disk.slowness),
@@ -118,7 +129,17 @@ class ProgramHost:
             case "shut":
                 wires.shut(process, at, *values)
             case "listen":
-                station.listeners[values[0]] = process
+                port, station.backlogs[port] = values
+                if station.listeners.get(port) is not process:
+                    station.listeners[port], station.unaccepted[port] = process, 0
+            case "taken":
+                station.unaccepted[values[0]] -= 1
+            case "room":
+                wires.room(process, at, *values)
+            case "patience":
+                wires.set_patience(process, at, *values)
+            case "unreceive":
+                station.receivers.pop(values[0], None)
             case "unlisten":
                 station.listeners.pop(values[0], None)
             case "receive":

@@ -6,7 +6,7 @@ import os
 import random
 import re
 import signal
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final, Protocol
@@ -65,8 +65,6 @@ class Process:
         self._next: int | None = None
         self._busy_until = 0
         self._is_doomed = False
-        self.when_taken: list[Callable[[], None]] = []
-        """Called once the process has the events that wait for it."""
         self._order = order
         self._pid = 0
         """0 before its first turn."""
@@ -91,14 +89,11 @@ class Process:
         self._next = None
         self.turns += 1
         events, self._inbox = self._inbox, []
-        taken, self.when_taken = self.when_taken, []
         if not self._pid:  # only now, as others may have loaded its libraries meanwhile
             self._pid, self._link = self._server.start(self._order)
             self._link.receive()
         now, until, actions = self._exchange(events)
         self._busy_until = now + int(self._rng.expovariate(1 / SERVICE_US) * US)
-        for act in taken:
-            act()
         for kind, *values in actions:
             if kind == "loaded":
                 self._server.load(values[0], self._order["env"])

@@ -1,17 +1,20 @@
 """Connections and datagrams between simulated processes, over the simulated network.
 
 A connection is reliable and in order, as with TCP: a packet that is lost, or dropped in a partition, is sent
-again. Datagrams are sent once.
+again. A large write arrives in pieces, and a silent peer is given up after a while. Datagrams are sent once.
 """
 
 from __future__ import annotations
 
 import errno
+from collections import Counter
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
+from stormcellar.harness.simulator.inside.endpoints import TIME_WAIT_NS
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.world.network import Network, Packet
 from stormcellar.harness.simulator.world.world import MS, SECOND, US, World
@@ -22,7 +25,14 @@ LOOPBACK_NS: Final = 20 * US
 RESEND_NS: Final = 200 * MS
 """The time until a packet is sent again, which doubles each time up to `RESEND_MAX_NS`."""
 RESEND_MAX_NS: Final = SECOND
-TRIES_MAX: Final = 60
+CONNECT_LIMIT_NS: Final = 127 * SECOND
+RESEND_LIMIT_NS: Final = 924 * SECOND
+"""The times after which Linux gives up on a new connection, and on data that are not acknowledged."""
+SEGMENT_BYTES: Final = 1_448
+"""The data in one Ethernet frame. A write is only ever split at a multiple of this."""
+PIECE_MAX_BYTES: Final = 45 * SEGMENT_BYTES
+BYTE_NS: Final = 8
+"""The time that a byte takes at 1 Gbit/s."""
 HEADER_BYTES: Final = 40
 
 
@@ -39,6 +49,25 @@ class Station:
     """By port, or by path."""
     receivers: dict[int, Process] = field(default_factory=dict)
     """Of datagrams, by port."""
+    backlogs: dict[Any, int] = field(default_factory=dict)
+    """The argument of `listen`, by port."""
+    unaccepted: Counter[Any] = field(default_factory=Counter)
+    """The connections that wait for `accept`, by port."""
+    lingering: dict[int, int] = field(default_factory=dict)
+    """The time until which each port is in the state TIME_WAIT."""
+
+    def has_no_room(self, port: Any) -> bool:
+        """Whether a new connection has to wait. Linux queues one more than the backlog."""
+        return port in self.listeners and self.unaccepted[port] > self.backlogs[port]
+
+
+class Patience(NamedTuple):
+    """The options that say when a silent peer is given up. An `idle_s` of 0 means no keepalive."""
+
+    idle_s: int = 0
+    interval_s: int = 0
+    probes: int = 0
+    user_timeout_ms: int = 0
 
 
 @dataclass(eq=False, slots=True)
@@ -54,6 +83,12 @@ class End:
     due: int = 0
     """The number of the next packet to be received."""
     early: dict[int, Segment] = field(default_factory=dict)
+    port: int = 0
+    """The port at which it was accepted, until the other end has closed."""
+    is_forgotten: bool = False
+    """Its host knows nothing of it any more, after a power failure or a timeout."""
+    patience: Patience = field(default_factory=Patience)
+    heard_at: int = 0
 
 
 @dataclass(eq=False, slots=True)
@@ -64,6 +99,7 @@ class Segment:
     number: int
     kind: str
     values: tuple[Any, ...]
+    sent_at: int
     span: OpenSpan | None = None
     arrived: bool = False
     tries: int = 0
@@ -88,6 +124,7 @@ class Wires:
         self._stations = stations
         self._ends: dict[tuple[Process, int], End] = {}
         self._accepted = count(-2, -1)
+        self._cuts = world.random("cuts")
 
     # What processes ask for --------------------------------------------------------------------------
 
@@ -99,48 +136,126 @@ class Wires:
         end.other.other = end
         self._send(end, at, "connect", port, own)
 
-    def data(self, process: Process, at: int, number: int, data: bytes, is_full: bool, cause: str) -> None:
+    def data(self, process: Process, at: int, number: int, data: bytes, cause: str) -> None:
         """`cause`: the trace context in which the process sends them."""
         if end := self._ends.get((process, number)):
             source, target = end.station.name, end.other.station.name
             span = self._traces.sent(source, target, data, cause) if self._traces else None
-            self._send(end, at, "data", data, is_full, span=span)
+            cause = span.traceparent if span else ""
+            for start, stop in self._pieces(len(data), end.station is end.other.station):
+                last = span if stop == len(data) else None
+                self._send(end, at + start * BYTE_NS, "data", data[start:stop], cause, span=last)
+
+    def _pieces(self, size: int, is_loopback: bool) -> Iterator[tuple[int, int]]:
+        """Splits a write as a network may. A piece is either as large as possible, or ends after a number of
+        frames that is chosen from the seed."""
+        start = 0
+        while start < size:
+            length = min(size - start, PIECE_MAX_BYTES)
+            if length > SEGMENT_BYTES and not is_loopback and self._cuts.random() < 0.5:
+                length = SEGMENT_BYTES * self._cuts.randint(1, (length - 1) // SEGMENT_BYTES)
+            yield start, start + length
+            start += length
+
+    def room(self, process: Process, at: int, number: int, size: int) -> None:
+        """The process has read this many bytes, so the other end may send as many again."""
+        if end := self._ends.get((process, number)):
+            self._send(end, at, "room", size)
 
     def shut(self, process: Process, at: int, number: int) -> None:
         if end := self._ends.get((process, number)):
-            self._send(end, at, "ended")
+            self._finish(end, at)
 
     def close(self, process: Process, at: int, number: int, how: str = "ended") -> None:
         if end := self._ends.pop((process, number), None):
             end.process = None
-            self._send(end, at, how)
+            if not end.station.is_on:
+                end.is_forgotten = True
+            elif how == "ended":
+                self._finish(end, at)
+            else:
+                self._send(end, at, how)
+
+    def _finish(self, end: End, at: int) -> None:
+        if end.port:
+            end.station.lingering[end.port] = at + TIME_WAIT_NS
+        self._send(end, at, "ended")
 
     def end(self, process: Process) -> None:
         """Closes what a process has left open."""
         for _, number in [key for key in self._ends if key[0] is process]:
             self.close(process, self._world.now, number)
 
-    def datagram(self, station: Station, at: int, port: int, address: str, to_port: int, data: bytes) -> None:
+    def datagram(
+        self, station: Station, at: int, sender: tuple[str, int], address: str, port: int, data: bytes
+    ) -> None:
         if target := self._stations.get(address):
-            sender = (station.address, port)
-            arrive = partial(self._receive, target, to_port, data, sender)
+            arrive = partial(self._receive, station, target, port, data, sender)
             self._carry(station, target, at, Packet(HEADER_BYTES + len(data), arrive))
+
+    # Silent peers ------------------------------------------------------------------------------------
+
+    def set_patience(self, process: Process, at: int, number: int, *values: int) -> None:
+        if end := self._ends.get((process, number)):
+            end.patience, end.heard_at = Patience(*values), at
+            if end.patience.idle_s:
+                self._world.at(at, self._keep_alive, end, end.patience)
+
+    def _keep_alive(self, end: End, patience: Patience) -> None:
+        """Probes an idle connection, and gives it up if no probe is answered (tcp(7))."""
+        if end.process is None or end.patience is not patience:
+            return
+        now, first = self._world.now, end.heard_at + patience.idle_s * SECOND
+        last = first + patience.probes * patience.interval_s * SECOND
+        if patience.user_timeout_ms:
+            last = end.heard_at + patience.user_timeout_ms * MS
+        if now < first:
+            self._world.at(first, self._keep_alive, end, patience)
+        elif now >= last and now > first:
+            self._abort(end, "refused", errno.ETIMEDOUT)
+        else:
+            self._signal(end, partial(self._probed, end.other))
+            self._world.at(now + patience.interval_s * SECOND, self._keep_alive, end, patience)
+
+    def _probed(self, end: End) -> None:
+        """The kernel answers a probe, also while the process is paused."""
+        if end.is_forgotten:
+            self._signal(end, partial(self._abort, end.other, "reset"))
+        else:
+            self._signal(end, partial(self._hear, end.other))
+
+    def _hear(self, end: End) -> None:
+        end.heard_at = self._world.now
+
+    def _signal(self, end: End, arrive: Callable[[], None]) -> None:
+        """Sends one packet to the other end, outside of the order of the data."""
+        if end.station.is_on:
+            self._carry(end.station, end.other.station, self._world.now, Packet(HEADER_BYTES, arrive))
+
+    def _abort(self, end: End, event: str, *values: Any) -> None:
+        """Ends a connection at one end, without a word to the other."""
+        end.is_forgotten = True
+        if end.process is not None:
+            self._tell(end, event, *values)
+            del self._ends[end.process, end.number]
+            end.process = None
 
     # Packets -----------------------------------------------------------------------------------------
 
     def _send(self, end: End, at: int, kind: str, *values: Any, span: OpenSpan | None = None) -> None:
-        segment = Segment(end.other, end.sent, kind, values, span)
+        segment = Segment(end.other, end.sent, kind, values, at, span)
         end.sent += 1
         self._transmit(segment, at, RESEND_NS)
 
     def _transmit(self, segment: Segment, at: int, wait_ns: int) -> None:
         """Sends a packet, and again until it arrives."""
         source = segment.end.other
-        if segment.arrived or not source.station.is_on:
+        if segment.arrived or source.is_forgotten or not source.station.is_on:
             return
         segment.tries += 1
-        if segment.tries > TRIES_MAX:
-            self._tell(source, "refused", errno.ETIMEDOUT)
+        limit_ns = CONNECT_LIMIT_NS if segment.kind == "connect" else RESEND_LIMIT_NS
+        if at - segment.sent_at >= (source.patience.user_timeout_ms * MS or limit_ns):
+            self._abort(source, "refused", errno.ETIMEDOUT)
             return
         packet = Packet(segment.size, partial(self._arrive, segment))
         self._carry(source.station, segment.end.station, at, packet)
@@ -167,32 +282,31 @@ class Wires:
         end = segment.end
         if segment.arrived or not end.station.is_on:
             return
-        segment.arrived = True
+        if end.is_forgotten:
+            self._probed(end)
+            return
+        if segment.kind == "connect" and end.station.has_no_room(segment.values[0]):
+            return
+        segment.arrived, end.heard_at = True, self._world.now
         end.early[segment.number] = segment
         while (due := end.early.pop(end.due, None)) is not None:
             end.due += 1
             self._take(end, due)
 
     def _take(self, end: End, segment: Segment) -> None:
-        cause = ""
         if self._traces and segment.span:
-            cause = segment.span.traceparent
             self._traces.arrived(segment.span, lost=segment.tries - 1)
         if segment.kind == "connect":
             self._accept(end, *segment.values)
         elif end.process is None:
             if segment.kind == "data":
                 self._send(end, self._world.now, "reset")
-        elif segment.kind == "data":
-            data, is_full = segment.values
-            self._tell(end, "data", data, cause)
-            if is_full:
-                end.process.when_taken.append(lambda: self._send(end, self._world.now, "room"))
+        elif segment.kind in ("reset", "refused"):
+            self._abort(end, segment.kind, *segment.values)
         else:
             self._tell(end, segment.kind, *segment.values)
-            if segment.kind in ("reset", "refused"):
-                del self._ends[end.process, end.number]
-                end.process = None
+            if segment.kind == "ended":
+                end.port = 0
 
     def _accept(self, end: End, port: Any, peer: Any) -> None:
         process = end.station.listeners.get(port)
@@ -200,6 +314,8 @@ class Wires:
             self._send(end, self._world.now, "refused", errno.ECONNREFUSED)
             return
         end.process, end.number = process, next(self._accepted)
+        end.port = port if isinstance(port, int) else 0
+        end.station.unaccepted[port] += 1
         self._ends[process, end.number] = end
         process.post("accepted", port, end.number, peer)
         self._send(end, self._world.now, "connected")
@@ -208,6 +324,15 @@ class Wires:
         if end.process is not None:
             end.process.post(kind, end.number, *values)
 
-    def _receive(self, target: Station, port: int, data: bytes, sender: tuple[str, int]) -> None:
-        if target.is_on and port in target.receivers:
+    def _receive(self, source: Station, target: Station, port: int, data: bytes, sender: Any) -> None:
+        if not target.is_on:
+            return
+        if port in target.receivers:
             target.receivers[port].post("datagram", port, data, sender)
+        else:
+            arrive = partial(self._unreachable, source, sender[1], (target.address, port))
+            self._carry(target, source, self._world.now, Packet(HEADER_BYTES, arrive))
+
+    def _unreachable(self, source: Station, port: int, target: tuple[str, int]) -> None:
+        if port in source.receivers:
+            source.receivers[port].post("unreachable", port, target)

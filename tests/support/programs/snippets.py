@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from copy import copy
 from pathlib import Path
 
 from stormcellar.harness.simulator.programs.cluster import DELAYS, preload_library
@@ -14,29 +15,43 @@ from stormcellar.harness.simulator.programs.wires import Station, Wires
 from stormcellar.harness.simulator.world.network import Network
 from stormcellar.harness.simulator.world.world import MS, SECOND, World
 
-ADDRESS = "10.0.0.1"
+HOSTS = {"n1": "10.0.0.1", "n2": "10.0.0.2"}
 
 
 class Machine:
     """One simulated host, whose directory is `home`. Its programs write to `folder / "log"`."""
 
     def __init__(self, folder: Path, seed: int = 1, python: str = sys.executable) -> None:
-        self.folder, self.home, self.world = folder, folder / "home", World(seed)
-        self.home.mkdir(exist_ok=True)
-        station = Station("n1", ADDRESS)
-        wires = Wires(self.world, Network(self.world, DELAYS, {}), {ADDRESS: station})
-        places = str(self.home), str(folder / "kept")
-        self.host = ProgramHost(self.world, wires, {"n1": ADDRESS}, lambda *_: None, station, tuple, *places)
-        self.host.keep_files()
+        self.world = World(seed)
+        self._stations = {address: Station(name, address) for name, address in HOSTS.items()}
+        network = Network(self.world, DELAYS, dict.fromkeys(HOSTS, lambda event: event.message.arrive()))
+        self._wires = Wires(self.world, network, self._stations)
+        self._hosts: list[ProgramHost] = []
         library = folder / "preload.so"
         library.write_bytes(preload_library())
         self.server = ForkServer(python, {"LD_PRELOAD": str(library)})
+        self._become("n1", folder)
+
+    def _become(self, name: str, folder: Path) -> None:
+        self.folder, self.home = folder, folder / "home"
+        self.home.mkdir(parents=True, exist_ok=True)
+        station, places = self._stations[HOSTS[name]], (str(self.home), str(folder / "kept"))
+        self.host = ProgramHost(self.world, self._wires, HOSTS, lambda *_: None, station, tuple, *places)
+        self.host.keep_files()
+        self._hosts.append(self.host)
+
+    def neighbour(self) -> Machine:
+        """Adds the host n2 to the same world. It ends with this machine."""
+        other = copy(self)
+        other._become("n2", self.folder / "n2")
+        return other
 
     def __enter__(self) -> Machine:
         return self
 
     def __exit__(self, *error: object) -> None:
-        self.host.kill()
+        for host in self._hosts:
+            host.kill()
         self.server.close()
 
     def start(self, code: str, **env: str) -> Process:

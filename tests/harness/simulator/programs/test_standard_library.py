@@ -153,6 +153,40 @@ print(total)
     assert int(output_of(code, tmp_path, seconds=300)) < 400
 
 
+@pytest.mark.parametrize(
+    ("line", "loses"), [("sums[0] = sums.get(0, 0) + 1", True), ("sums[0] += 1", False)], ids=["call", "none"]
+)
+def test_threads_stop_after_calls(tmp_path: Path, line: str, loses: bool) -> None:
+    """Within a line CPython switches threads after a call, but not between two subscripts."""
+    code = f"""
+import threading, time
+sums = {{0: 0}}
+def work():
+    {line}
+for _ in range(100):
+    threads = [threading.Thread(target=work) for _ in range(4)]
+    for thread in threads: thread.start()
+    for thread in threads: thread.join()
+    time.sleep(0.05)
+print(sums[0])
+"""
+    assert (int(output_of(code, tmp_path, seconds=300)) < 400) == loses
+
+
+def test_poll_objects_are_freed(tmp_path: Path) -> None:
+    """httpx makes one for each request, and never unregisters its socket."""
+    code = """
+import select, socket, weakref
+a, b = socket.socketpair()
+poll = select.poll()
+poll.register(a)
+poll.poll(0)
+poll = weakref.ref(poll)
+print(poll(), len(a._end.pollers))
+"""
+    assert output_of(code, tmp_path) == "None 0\n"
+
+
 def test_full_disk_takes_part_of_one_write(tmp_path: Path) -> None:
     code = """
 import errno

@@ -1,0 +1,69 @@
+"""The differential test: the same programs run on this machine and in the simulator."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.programs import like_linux
+from tests.support.programs.snippets import Machine
+
+pytestmark = [pytest.mark.real, pytest.mark.skipif(sys.platform != "linux", reason="compares with Linux")]
+
+PROGRAMS = Path(like_linux.__file__)
+MANUAL = Path(__file__).parents[4] / "docs/simulation.md"
+
+
+@pytest.fixture(scope="module")
+def machine(tmp_path_factory):
+    with Machine(tmp_path_factory.mktemp("machine")) as machine:
+        yield machine
+
+
+def outputs(name, machine, folder):
+    code = f"import sys; sys.argv[1:] = [{name!r}]\n{PROGRAMS.read_text()}"
+    real = subprocess.run([sys.executable, PROGRAMS, name], cwd=folder, capture_output=True, text=True)
+    assert (real.returncode, real.stderr) == (0, "")
+    return real.stdout, machine.run(code)
+
+
+@pytest.mark.parametrize("name", like_linux.SAME)
+def test_same_output(name, machine, tmp_path):
+    real, simulated = outputs(name, machine, tmp_path)
+    assert simulated.splitlines() == real.splitlines() != []
+
+
+@pytest.mark.parametrize("name", like_linux.DIFFERENT)
+def test_difference_is_in_the_manual(name, machine, tmp_path):
+    real, simulated = outputs(name, machine, tmp_path)
+    assert simulated != real
+    assert "Traceback" not in simulated
+    assert like_linux.DIFFERENT[name][1] in MANUAL.read_text().partition("## Known differences from Linux")[2]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "socket.socket().setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 500)",
+        "socket.socketpair()[0].send(b'x', socket.MSG_OOB)",
+        "socket.send_fds(socket.socketpair()[0], [b'x'], [0])",
+        "os.dup2(os.pipe()[0], 0)",
+        "signal.setitimer(signal.ITIMER_PROF, 1)",
+        "os.system('true')",
+    ],
+)
+def test_other_calls_stop_the_process(line, machine):
+    """Neither a handler nor the end of a thread hides it."""
+    code = f"""import os, signal, socket, threading
+def work():
+    try:
+        {line}
+    except BaseException:
+        pass
+(thread := threading.Thread(target=work)).start()
+thread.join()
+print("continued")
+"""
+    [message] = machine.run(code).splitlines()
+    assert f"snippet.py:4: `{line}`" in message
