@@ -1,7 +1,8 @@
 """Measures the time from the end of faults until each coordinator serves an operation again.
 
-It sets no limit, but each node must run again; `checkers/availability.py` finds operations that should have
-succeeded. The caller knows the faults and the coordinators.
+It sets no limit, which is left to a run's quiet phase, but each node must run again;
+`checkers/availability.py` finds operations that should have succeeded. The caller knows the faults and the
+coordinators.
 """
 
 from __future__ import annotations

@@ -128,7 +128,7 @@ def _groups(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> list[Grou
         name = name_of_log(run, log)
         node = node_of(name, plan)
         has_times = bool(samples) and name in samples[-1].sizes
-        end = samples[-1].sizes[name] if has_times and run.quiet.exists() else log.stat().st_size
+        end = samples[-1].sizes[name] if has_times and samples[-1].is_end else log.stat().st_size
         with log.open("rb") as lines:
             for error in errors_in(lines):
                 if error.offset >= end or (node is None and not _is_condition(error)):

@@ -14,10 +14,12 @@ from stormcellar.harness.run_dir import RunDir, append_lines
 
 
 class LogSizes(NamedTuple):
-    """The sizes in bytes, by the names of the files, at a time since the start of the run."""
+    """The sizes in bytes, by the names of the files, at a time since the start of the run. `is_end` marks the
+    moment before the nodes are stopped."""
 
     at_s: float
     sizes: dict[str, int]
+    is_end: bool = False
 
 
 def logs_of(run: RunDir) -> list[Path]:
@@ -30,7 +32,7 @@ def name_of_log(run: RunDir, log: Path) -> str:
     return log.relative_to(run.nodes).as_posix()
 
 
-def note_sizes(run: RunDir, at_s: float) -> None:
+def note_sizes(run: RunDir, at_s: float, is_end: bool = False) -> None:
     with suppress(OSError):
         if sizes := {name_of_log(run, log): log.stat().st_size for log in logs_of(run)}:
-            append_lines(run.log_sizes, LogSizes(at_s, sizes))
+            append_lines(run.log_sizes, LogSizes(at_s, sizes, is_end))

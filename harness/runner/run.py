@@ -311,7 +311,9 @@ class _Run:
         """Notes where the logs end, since errors during the shutdown are no findings. If the system has not
         recovered, its nodes then write into their logs where they are waiting."""
         history, quiet = self.recorded.history, self.recorded.quiet
-        note_sizes(self.run_dir, max([op.time for op in (*history[-1:], *quiet[-1:])], default=0) / 1e9)
+        note_sizes(
+            self.run_dir, max([op.time for op in (*history[-1:], *quiet[-1:])], default=0) / 1e9, is_end=True
+        )
         if quiet and isinstance(cluster, ShowsStacks):
             is_served = served_by(self.plan, self.pieces.workload)
             owed = owed_after(history, is_served, self.pieces.requested)
