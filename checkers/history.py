@@ -23,6 +23,10 @@ from stormcellar.errors import InvalidInput
 NEMESIS = "nemesis"
 """The process that injects faults; both events of its operations are `info`."""
 
+QUIET: Final = "quiet"
+"""The value of `Op.final` in the quiet phase at the end of a run, whose events are kept apart from its
+history."""
+
 Type = Literal["invoke", "ok", "fail", "info"]
 
 _REFUSED_BY_VALUE: Final = re.compile(r"\W*(?:mismatch|precondition-failed|did-not-succeed|cas-failed)\b")

@@ -118,8 +118,11 @@ class Search:
     def _memory(self, plan: Plan) -> Path:
         """The directory for this search's failure. A test with other settings is another search."""
         settings = sorted((name, value) for name, value in self.given.items() if name != "seed")
-        whose = self.caller.test or sys.argv[0]
-        identity = msgspec.json.encode((whose, plan.system, plan.workload, plan.nodes, settings))
+        whose = self.caller.test or (
+            sys.argv[0],
+            plan.system,
+        )  # a test's command lines may have temporary paths
+        identity = msgspec.json.encode((whose, plan.workload, plan.nodes, settings))
         name = f"{self.caller.name_for(plan)}-{hashlib.sha256(identity).hexdigest()[:12]}"
         return self.caller.root / "failures" / name
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.history import NEMESIS, QUIET, Op
 from stormcellar.checkers.stats import ANSWERS, REFUSAL_PREFIX
 from stormcellar.harness.fault import Effect, RequestedFault
 from stormcellar.harness.fault_ledger import ledger
@@ -24,8 +24,6 @@ from stormcellar.harness.generators.soonest import earlier
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.workload import Workload
 
-QUIET: Final = "quiet"
-"""The value of `Op.final` in this phase."""
 ANY: Final = "any operation"
 """What a node owes if it has not served anything yet."""
 PATIENCE: Final = 300

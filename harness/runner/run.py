@@ -16,7 +16,7 @@ import trio
 from msgspec.structs import replace
 
 from stormcellar import marks
-from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.history import NEMESIS, QUIET, Op
 from stormcellar.harness.cluster.base import (
     Cluster,
     ClusterError,
@@ -43,7 +43,7 @@ from stormcellar.harness.runner.processors import (
     blame_load,
     own_usage,
 )
-from stormcellar.harness.runner.quiet_phase import QUIET, owed_after, owed_by, served_by
+from stormcellar.harness.runner.quiet_phase import owed_after, owed_by, served_by
 from stormcellar.harness.runner.recorder import Recorder, RecorderError
 from stormcellar.harness.runner.schedule import Faults, early_end, replayed, schedule
 from stormcellar.harness.runner.scheduler import Scheduler

@@ -13,7 +13,7 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Any, Final, Protocol, runtime_checkable
 
-from stormcellar.checkers.history import NEMESIS, Op, pair
+from stormcellar.checkers.history import NEMESIS, QUIET, Op, pair
 from stormcellar.escape import brief
 from stormcellar.harness.traces import otlp
 from stormcellar.harness.traces.otlp import SpanRecord, SpanStatus
@@ -34,9 +34,10 @@ def operation_id(index: int) -> str:
 
 
 def enter(op: Op) -> None:
-    """From now on this task works for `op`."""
+    """From now on this task works for `op`. Operations of the quiet phase are not in the history, so they
+    have no trace."""
     if run := traced_run.get():
-        traceparent.set(str(_context(run, op.index)))
+        traceparent.set("" if op.final == QUIET else str(_context(run, op.index)))
 
 
 def _context(run: str, index: int) -> TraceContext:

@@ -286,7 +286,7 @@ def test_documented_commands_are_accepted() -> None:
 @pytest.mark.real
 def test_example_of_run(tmp_path: Path) -> None:
     done = run(tmp_path, sys.executable, "-c", python_examples("api.md")[0])
-    assert done.stdout.startswith("invalid linearizable\n"), done.stderr
+    assert done.stdout.startswith("invalid linearizable: stale read\n"), done.stderr
 
 
 SHOP = """

@@ -598,7 +598,7 @@ def test_service_that_starts_only_once(
             calls = {{"read": lambda node, key: None, "write": lambda node, key, value: None}}
             run = chaos_run(cluster, calls, model="register", time_limit_s=4, faults=["{fault}"])
             assert run.status == "{status}"
-            reasons = [part.summary for part in run.verdict.parts if part.checker == "recovery"]
+            reasons = [part.summary for part in run.verdict.parts if "stayed_down" in part.details]
             assert ["the log ends in zeros" in each for each in reasons] == [True] * (run.failures == ())
         """
     )
