@@ -48,7 +48,7 @@ class Restorer:
     one that could not be written within `patience_s`."""
 
     def __init__(
-        self, store: Operations, overwrites: bool, patience_s: float, stream_buckets: Iterable[str]
+        self, store: Operations, overwrites: bool, patience_s: float, stream_buckets: Iterable[str] = ()
     ) -> None:
         self._store = store
         self._overwrites = overwrites

@@ -72,6 +72,7 @@ async def _run(command: Command, args: argparse.Namespace, output: Output) -> in
     nodes = nodes_of(args)
     store = Cluster(nodes, args.cluster, security_of(args))
     try:
+        await store.skip_frozen_seeds(args.timeout)
         return await command(CommandSession(store, nodes, args, output))
     finally:
         await store.close()

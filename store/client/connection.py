@@ -59,7 +59,8 @@ class Client(Operations):
         self._alarm = trio.CancelScope()
         """Interrupts the reader at `_next_deadline`."""
         self._last_id = REFUSED
-        self._served = False
+        self.responses = 0
+        """The number of responses so far."""
         self._over: StoreError | None = None
 
     @classmethod
@@ -97,17 +98,22 @@ class Client(Operations):
         """Requests in progress end with `Lost`."""
         self._end(Lost(f"{self._where}: the connection was closed here"))
 
-    async def request(self, body: Body, timeout_s: float = TIMEOUT_S) -> Response:
+    async def request(
+        self, body: Body, timeout_s: float = TIMEOUT_S, has_alternative: bool = False
+    ) -> Response:
         if self.over:
             raise NotSent(str(self._over))
-        return await self.exchange(body, timeout_s)
+        return await self.exchange(body, timeout_s, has_alternative)
 
-    async def exchange(self, body: Body, timeout_s: float) -> Response:
-        """As `request`, by a caller that has just looked at `over`, which takes a system call."""
+    async def exchange(self, body: Body, timeout_s: float, has_alternative: bool = False) -> Response:
+        """As `request`, by a caller that has just looked at `over`, which takes a system call.
+        `has_alternative`: see `Request`."""
         self._last_id = number = self._last_id + 1
         try:
             # An invalid request would end the connection for all callers.
-            sent = request_frame(Request(number, coordinators_ms(timeout_s), body, traceparent.get()))
+            sent = request_frame(
+                Request(number, coordinators_ms(timeout_s), body, traceparent.get(), has_alternative)
+            )
         except WireError as error:
             raise BadRequest(str(error)) from None
         waiter = self._waiting[number] = _Waiter(trio.current_time() + timeout_s)
@@ -195,12 +201,12 @@ class Client(Operations):
         try:
             for payload in self._decoder:
                 response = decode_response(payload)
-                if response.id == REFUSED and isinstance(response, Failed) and not self._served:
+                if response.id == REFUSED and isinstance(response, Failed) and not self.responses:
                     self._end(NotSent(f"{self._where} refused the connection: {response.text}"))
                     return
                 if not REFUSED < response.id <= self._last_id:
                     raise WireError(f"an answer to request {response.id}, which was not sent")
-                self._served = True
+                self.responses += 1
                 waiter = self._waiting.get(response.id)
                 if waiter is not None:
                     waiter.response = response

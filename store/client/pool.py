@@ -1,7 +1,8 @@
 """A client of a whole cluster. Sends each request to an owner of the key, keeps connections open, and retries
 on another node if the request had no effect for certain, or is a read.
 
-One background task keeps the layout up to date. `routing.py` selects the nodes.
+One background task keeps the layout up to date, and another one watches for nodes that have stopped
+responding. `routing.py` selects the nodes.
 """
 
 from __future__ import annotations
@@ -32,6 +33,11 @@ LOCATE_EVERY_S: Final = 10.0
 LOCATE_S: Final = 2.0
 LOCATE_PAUSE_S: Final = 0.2
 """The least time between two requests for the layout."""
+WATCH_EVERY_S: Final = 0.25
+PROBE_S: Final = 1.0
+"""A node that takes longer for a request that needs neither its disk nor its peers counts as frozen."""
+LATE: Final = 0.5
+"""A node that uses more than this share of a request's time, only to find no quorum, is tried last."""
 
 
 class _Node(Operations):
@@ -46,16 +52,27 @@ class _Node(Operations):
         self._opening = 0
         self._news = trio.Event()
         self._closed = False
+        self._watched: dict[Client, int] = {}
 
     async def request(
-        self, body: Body, timeout_s: float = TIMEOUT_S, connect_s: float = math.inf
+        self,
+        body: Body,
+        timeout_s: float = TIMEOUT_S,
+        connect_s: float = math.inf,
+        has_alternative: bool = False,
     ) -> Response:
         for client in self._open:  # the first one: requests and answers that travel together cost less
             if client.waiting < BUSY and not client.over:
-                return await client.exchange(body, timeout_s)
+                return await client.exchange(body, timeout_s, has_alternative)
         deadline = trio.current_time() + timeout_s
         client = await self._client(min(timeout_s, connect_s))
-        return await client.request(body, max(deadline - trio.current_time(), 0.001))
+        return await client.request(body, max(deadline - trio.current_time(), 0.001), has_alternative)
+
+    def is_stalled(self) -> bool:
+        """Whether requests have waited since the previous call, without any response on their connection."""
+        before = self._watched
+        self._watched = {client: client.responses for client in self._open if client.waiting}
+        return not self._watched.items().isdisjoint(before.items())
 
     async def close(self) -> None:
         self._closed = True
@@ -135,7 +152,7 @@ class Cluster(Operations):
                 left_s /= 2  # leave time for the others
             try:
                 connect_s = CONNECT_S if candidates else math.inf
-                response = await self.at(address).request(body, left_s, connect_s)
+                response = await self.at(address).request(body, left_s, connect_s, bool(candidates))
             except StoreError as error:
                 if not isinstance(error, BadRequest):
                     self.routing.failed(address, trio.current_time())
@@ -144,7 +161,11 @@ class Cluster(Operations):
                         return refused
                     raise
             else:
-                self.routing.served(address)
+                no_quorum = type(response) is Failed and response.code in ("unavailable", "timeout")
+                if no_quorum and trio.current_time() - now > LATE * left_s:
+                    self.routing.failed(address, trio.current_time())
+                else:
+                    self.routing.served(address)
                 self.routing.answered(body, response)
                 if type(response) is not Failed:
                     return response
@@ -169,6 +190,33 @@ class Cluster(Operations):
             with suppress(StoreError):
                 await self.locate_now(LOCATE_S)
             await trio.sleep(LOCATE_PAUSE_S)
+
+    async def keep_watching(self) -> None:
+        """Probes nodes whose responses have stopped, so that new requests avoid a frozen node long before
+        the first one times out, and none has to find out whether it is back. Never returns."""
+        while True:
+            await trio.sleep(WATCH_EVERY_S)
+            self.routing.frozen &= {*self.routing.nodes.values(), *self.routing.seeds}
+            async with trio.open_nursery() as nursery:
+                for address, node in self._pool.items():
+                    if node.is_stalled() or address in self.routing.frozen:
+                        nursery.start_soon(self._probe, address, PROBE_S)
+
+    async def skip_frozen_seeds(self, timeout_s: float) -> None:
+        """For a client without background tasks: probes the seeds until one responds, because a write that
+        has been sent to a frozen node cannot be sent to another one."""
+        for address in self.routing.seeds[:-1]:
+            await self._probe(address, min(PROBE_S, timeout_s))
+            if address not in self.routing.frozen:
+                return
+
+    async def _probe(self, address: Address, timeout_s: float) -> None:
+        try:
+            await self.at(address).request(Locate(), timeout_s)
+        except StoreError:
+            self.routing.frozen.add(address)
+        else:
+            self.routing.frozen.discard(address)
 
     async def close(self) -> None:
         """Requests in progress end with `Lost`."""
@@ -207,6 +255,7 @@ async def open_cluster(
         await opened.locate_now(timeout_s)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(opened.keep_located)
+            nursery.start_soon(opened.keep_watching)
             yield opened
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:  # from the nursery; callers expect the exception of the block itself

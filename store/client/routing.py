@@ -78,6 +78,8 @@ class Routing:
         self.placement: Placement | None = None
         self.nodes: dict[str, Address] = {}
         self._penalties: dict[Address, tuple[float, float]] = {}
+        self.frozen: set[Address] = set()
+        """The nodes that have stopped responding. They are tried last until they respond again."""
         self._turn = 0
         self._orders: dict[tuple[bool, Groups], list[Address]] = {}
         """The candidates for reads or changes, for each preference list."""
@@ -125,6 +127,8 @@ class Routing:
                 self._orders[reads, groups] = found
         if self._penalties:
             found = sorted(found, key=lambda address: self._penalties.get(address, (0.0,))[0] > now)
+        if self.frozen:
+            found = sorted(found, key=self.frozen.__contains__)
         return found[:ATTEMPTS_MAX]
 
     def _coordinators(self, owners: tuple[str, ...]) -> list[str]:
@@ -141,7 +145,7 @@ class Routing:
             self._penalties.pop(node, None)
 
     def failed(self, node: Address, now: float) -> None:
-        """`node` could not be reached, or did not answer."""
+        """`node` could not be reached, or did not serve a request in time."""
         _, length_s = self._penalties.get(node, (0.0, PENALTY_S / 2))
         length_s = min(2 * length_s, PENALTY_MAX_S)
         self._penalties[node] = (now + length_s, length_s)

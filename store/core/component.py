@@ -82,6 +82,8 @@ class NodeContext(ABC):
         self.options = options
         self.now = 0
         self.wall = 0
+        self.heard_at = 0
+        """The monotonic time of the latest message from any peer, or of the start."""
         self.placement: Placement = NO_LAYOUT
         """The newest layout that is durable here."""
         self.counters: Counter[str] = Counter()

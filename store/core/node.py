@@ -36,6 +36,7 @@ from stormcellar.store.core.messages import (
     Accept,
     Admin,
     BallotRefused,
+    Body,
     Failed,
     Get,
     Layout,
@@ -122,6 +123,7 @@ class Node(NodeContext):
         self._layout_state = LayoutState(self, first)
         self._transfer = Transfer(self, replica, self._layout_state)
         self._swim = Swim(self, self._layout_state.observe_epoch)
+        self._reachability = Reachability(self, self._swim)
 
         # Repair.
         self._scrub = scrub = Scrub(self, replica)
@@ -136,7 +138,7 @@ class Node(NodeContext):
             self._transactions,
             Locks(self, replica),
             self._swim,
-            Reachability(self, self._swim),
+            self._reachability,
             self._layout_state,
             self.features,
             self.hints,
@@ -179,6 +181,7 @@ class Node(NodeContext):
             if type(event) is not FromPeer:
                 self._inputs[type(event)](event)
             elif not (event.busy and is_read_of_large(event.message, self.journal)):
+                self.heard_at = now
                 handlers[type(event.message)](event.peer, event.message)
             while inbox:
                 message = inbox.popleft()
@@ -201,6 +204,7 @@ class Node(NodeContext):
             "inquiries_answered": self.counters["inquiries_answered"],
             "unsynced_records": len(self.journal.writes),
             "disk_full": self._disk_full,
+            "cut_off": self._reachability.is_cut_off(),
         }
         for component in self._components:
             own |= component.status()
@@ -286,6 +290,8 @@ class Node(NodeContext):
         planned = self._coordinator.plan(c, body)
         if type(planned) is Failed:
             return planned
+        if event.request.has_alternative and self._reachability.is_cut_off() and _needs_majority(body):
+            return Failed(c.request_id, "unavailable", "this node is cut off from the others")
         if type(body) is Transact:
             planned = self.features.when_known(c, KNOW_LOCKS, planned)
         if type(body) is Get and body.stale_ms:
@@ -329,3 +335,8 @@ class Node(NodeContext):
 
     def run(self, procedure: Generator[Any, Any, T], timeout_nanos: int, then: Callable[[T], None]) -> None:
         self._tasks.run(procedure, self.now + timeout_nanos, then)
+
+
+def _needs_majority(body: Body) -> bool:
+    level = getattr(body, "level", "linearizable")
+    return level in ("linearizable", "quorum", "all") and not getattr(body, "stale_ms", 0)

@@ -100,6 +100,7 @@ BYTES: Final = "application/octet-stream"
 PROMETHEUS: Final = "text/plain; version=0.0.4; charset=utf-8"
 SCAN_LIMIT: Final = 100
 HEALTH_S: Final = 2.0
+CUT_OFF: Final = "it is cut off from the other nodes, or too many of them are down"
 CONTEXT: Final = "x-context"
 AGE: Final = "x-age-ms"
 
@@ -166,7 +167,8 @@ class Routes:
             raise Refusal(405, f"{name} takes {allowed}", (("Allow", allowed),))
         match name:
             case "/healthz":
-                why = not_serving_reason(await self._store.status(HEALTH_S))
+                status = await self._store.status(HEALTH_S)
+                why = not_serving_reason(status) or (CUT_OFF if status.get("cut_off") else "")
                 return json_reply(503 if why else 200, {"serves": not why, "why": why})
             case "/status":
                 return json_reply(200, await self._status())

@@ -1,7 +1,8 @@
 """The owners that a node can reach, and the key ranges for which they form a quorum.
 
 An owner that is not alive may have crashed or be cut off; from here both look the same, and both are reported
-as a partition. This is for people only: requests find out for themselves which replicas answer.
+as a partition. Requests find out for themselves which replicas answer, unless their client has another
+node to turn to and this one is cut off.
 """
 
 from __future__ import annotations
@@ -18,6 +19,8 @@ from stormcellar.store.core.ownership.ring import Ring
 
 SIDE_MAX: Final = 50
 """The most names in one event."""
+SILENT_PERIODS: Final = 2
+"""A node pings a peer in each period of gossip, so it is alone if it hears nothing for this many."""
 
 
 class RangeCoverage(NamedTuple):
@@ -56,6 +59,7 @@ class Reachability(Component):
         self._checked: tuple[Placement, int] | None = None
 
     def start(self) -> None:
+        self._node.heard_at = self._node.now
         if self._period_nanos:
             self._each_period()
 
@@ -69,6 +73,16 @@ class Reachability(Component):
 
     def range_coverage(self) -> RangeCoverage:
         return range_coverage(self._node.placement, frozenset(self.side()))
+
+    def is_cut_off(self) -> bool:
+        """Whether this node reaches no quorum for any key. Silence shows that much sooner than gossip, where
+        a lone node finds nobody to confirm its suspicions."""
+        node = self._node
+        if not (self._period_nanos and node.epoch):
+            return False
+        if node.now - node.heard_at > SILENT_PERIODS * self._period_nanos:
+            return not range_coverage(node.placement, frozenset({node.name})).with_quorum
+        return self.partitioned_since is not None and not self.range_coverage().with_quorum
 
     def status(self) -> dict[str, Any]:
         """Times are ms of this node's wall clock."""

@@ -192,12 +192,14 @@ Body = KeyBody | Transact | Status | MultiGet | Scan | Locate | Inspect | Admin
 
 class Request(Message, frozen=True, tag=15):
     """`id` is the client's own number for it, unique on its connection; `timeout_ms` limits the time that
-    the coordinator may take. `traceparent`: the trace that it belongs to, as in HTTP; empty: none."""
+    the coordinator may take. `traceparent`: the trace that it belongs to, as in HTTP; empty: none.
+    `has_alternative`: the client can try another node, so one that is cut off should refuse at once."""
 
     id: Natural
     timeout_ms: Annotated[int, Meta(ge=1, le=TIMEOUT_MS_MAX)]
     body: Body
     traceparent: Annotated[str, Meta(max_length=64)] = ""
+    has_alternative: bool = False
 
 
 RETURN_S: Final = 0.05

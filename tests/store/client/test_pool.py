@@ -190,6 +190,49 @@ def test_dead_node_is_avoided() -> None:
     with_cluster(test)
 
 
+def test_frozen_node_is_avoided(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pool, "WATCH_EVERY_S", 0.01)
+    monkeypatch.setattr(pool, "PROBE_S", 0.2)
+
+    async def test(nodes: dict[str, FakeNode], store: Cluster) -> None:
+        first = nodes[coordinators(store, "k")[0]]
+        first._response = lambda request: SILENCE
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(store.put, "k", b"v", "linearizable", 60)
+            assert await comes_true(lambda: coordinators(store, "k")[0] != first.name, 5)
+            await store.put("k", b"w")
+            nursery.cancel_scope.cancel()
+        assert store.routing.candidates("k", trio.current_time() + 3600)[0] != first.address
+        del first._response
+        assert await comes_true(lambda: coordinators(store, "k")[0] == first.name, 5)
+
+    with_cluster(test)
+
+
+def test_frozen_seed_is_skipped() -> None:
+    async def test(nodes: dict[str, FakeNode], store: Cluster) -> None:
+        nodes["n1"]._response = lambda request: SILENCE
+        short_lived = Cluster([nodes["n1"].address, nodes["n2"].address], "demo")
+        await short_lived.skip_frozen_seeds(0.05)
+        await short_lived.put("k", b"v")
+        await short_lived.close()
+        assert asked(nodes) == ["n2"]
+
+    with_cluster(test)
+
+
+def test_only_last_node_has_no_alternative() -> None:
+    async def test(nodes: dict[str, FakeNode], store: Cluster) -> None:
+        for node in nodes.values():
+            node.answer = lambda request: (refusing("unavailable") if request.has_alternative else served)(
+                request
+            )
+        await store.put("k", b"v")
+        assert sorted(asked(nodes)) == list(NAMES)
+
+    with_cluster(test)
+
+
 def test_last_refusal_is_raised() -> None:
     async def test(nodes: dict[str, FakeNode], store: Cluster) -> None:
         for node in nodes.values():
