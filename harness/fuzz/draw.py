@@ -139,12 +139,17 @@ def _fitting(plan: Plan, names: Collection[str]) -> dict[str, Any]:
     operations_max = STORE_OPERATIONS_MAX if "quorums" in plan.offers else OPERATIONS_MAX
     possible = [fault for fault in plan.faults if fault != LEAVE or len(plan.nodes) > plan.replication]
     faults = tuple(sorted(possible[: int(plan.time_limit_s / FAULT_S)]))
+    # A damaged replica and an absent one leave a key without a majority, and its transactions lock others.
+    destroys = any(
+        catalog.FAULTS[spec.name].loses_copies for spec in plan.fault_specs if spec.name in catalog.FAULTS
+    )
     fitting = {
         "replication": min(plan.replication, len(plan.nodes)),
         "concurrency": plan.concurrency if SLOW.isdisjoint(plan.world + plan.set) else min(CONCURRENCIES),
         "rate": max(1.0, min(plan.rate, operations_max // plan.time_limit_s)),
         "fault_interval_s": max(plan.fault_interval_s, len(faults) * plan.time_limit_s / INJECTIONS_MAX),
         "faults": faults,
+        "repair": "all" if destroys else plan.repair,
         "set": tuple([text for name, text in settings.items() if name not in USUAL or not USUAL[name](plan)]),
     }
     return {name: value for name, value in fitting.items() if name in names}

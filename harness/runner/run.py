@@ -112,6 +112,8 @@ def execute(
 
     def on_event(op: Op) -> None:
         if op.final == QUIET:
+            if traces is not None:
+                traces.end(op.time)
             recorded.quiet.append(op)
             append_lines(run_dir.quiet, op)
             return

@@ -6,6 +6,7 @@ knows them without asking anybody, and the history need not contain them.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from contextvars import ContextVar
 from hashlib import sha256
@@ -84,6 +85,7 @@ class TraceRecorder:
         self.origin_ns = 0
         """The time at which the clock of the spans' callers was 0."""
         self._start_ns = 0
+        self._end_ns = math.inf
         self._last_id = 0
         self._ended: dict[str, list[SpanRecord]] = {}
         self._waiting = 0
@@ -95,6 +97,10 @@ class TraceRecorder:
         """The run's operations begin at `start_ns`, when the clock of the spans' callers shows `now_ns`."""
         self._start_ns = start_ns
         self.origin_ns = start_ns - now_ns
+
+    def end(self, time_ns: int) -> None:
+        """Leaves out the spans that begin at this time of the history, or later."""
+        self._end_ns = min(self._end_ns, self._start_ns + time_ns)
 
     def span(
         self, service: str, name: str, kind: Kind, parent: str, at_ns: int, attributes: dict[str, str]
@@ -119,6 +125,8 @@ class TraceRecorder:
     def add(self, service: str, record: SpanRecord) -> None:
         """Adds a span that has ended."""
         self._open.pop(record.span_id, None)
+        if record.start_ns >= self._end_ns:
+            return
         self._ended.setdefault(service, []).append(record)
         self._waiting += 1
         if self._waiting >= LINE_SPANS:

@@ -126,7 +126,7 @@ def test_object_without_server(cluster):
 
 def test_search_shrinks_and_remembers():
     options = {"cluster": "sim", "model": "counter", "faults": "pause", "time_limit": 3, "runs": 5}
-    found = run(RacySums, **options)
+    found = run(RacySums, seed=1, **options)
     assert found.status == "invalid"
     assert sum(op.type == "invoke" for op in found.smallest.history) <= 5
     again = run(RacySums, **options)

@@ -86,3 +86,8 @@ def test_forgetting_faults_are_not_chosen(monkeypatch: pytest.MonkeyPatch) -> No
     cluster = catalog.cluster_for(Plan())
     chosen = {fault for seed in range(200) for fault in _faults(cluster, seed) if fault.startswith("files")}
     assert chosen == {"files:flip"}
+
+
+def test_rot_needs_all_nodes_back():
+    given = {"faults": ("kill", "rot"), "workload": "register", "level": "linearizable"}
+    assert {drawn(given, seed)[0].repair for seed in range(8)} == {"all"}
