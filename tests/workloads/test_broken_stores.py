@@ -149,9 +149,14 @@ def found(
     faults: str = "partition,kill",
     make: Any = Node,
 ) -> dict[str, Verdict]:
+    cached: dict[Any, Any] = {}
+
     class Broken(SimCluster):
         async def connect(self, node: str) -> Any:
-            return lying(await super().connect(node), node)
+            session: Any = lying(await super().connect(node), node)
+            if lying is ReadsWhatItReadBefore:  # the node's cache outlives a client's connection
+                session.told = cached
+            return session
 
     plan = Plan(
         workload=workload,

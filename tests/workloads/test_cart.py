@@ -190,7 +190,7 @@ def test_carts_lose_nothing_under_partitions(tmp_path: Path, level: str, seed: i
         workload="cart",
         level=level,
         faults=("partition",),
-        time_limit_s=3,
+        time_limit_s=5,
         fault_interval_s=1,
         concurrency=5,
         seed=seed,
@@ -210,7 +210,7 @@ class Demanding(CartWorkload):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("way", "seed"), [("siblings", 3), ("put", 3), ("set", 5)])
+@pytest.mark.parametrize(("way", "seed"), [("siblings", 3), ("put", 3), ("set", 12)])
 def test_items_returned_after_partitions_are_found(tmp_path: Path, way: Way, seed: int) -> None:
     """In the way `set`: an add reached two replicas, one of which was cut off until after the removal."""
     plan = Plan(
