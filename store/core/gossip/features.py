@@ -112,18 +112,20 @@ class Features(Component):
         while self._unknown():
             if not self._outdated.issuperset(self._unknown()):
                 others = [name for name in self.confirmed() if name != self._node.name]
-                yield from run_all([self._ask_once(name) for name in others])
+                yield from run_all([self._ask_once(name, about_others=True) for name in others])
             yield Sleep(UPDATED_NANOS)
         self._asks_others = False
 
-    def _ask_once(self, peer: str) -> Procedure[None]:
+    def _ask_once(self, peer: str, about_others: bool = False) -> Procedure[None]:
+        """`about_others`: also note the owners that `peer` has heard of. A healthy cluster never needs
+        that."""
         question = Compare(self._node.next_rid(), self._node.epoch, (0,), registers=True)
         answer = yield from ask(peer, question, ANSWER_NANOS)
         is_outdated = answer is not None and not answer.streams
         (self._outdated.add if is_outdated else self._outdated.discard)(peer)
         if answer is not None and answer.registers:
             self._confirm([*FEATURES][answer.one_lock_less + answer.streams], [peer])
-            self._confirm(KNOW_STREAMS, answer.confirmed)
+            self._confirm(KNOW_STREAMS, answer.confirmed if about_others else ())
 
     def when_known(
         self, c: RequestContext, feature: str, procedure: Procedure[Response]

@@ -127,7 +127,6 @@ def run_stale(
     return clients
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("few_slots")
 @pytest.mark.parametrize(
     ("run", "alone"),
@@ -263,7 +262,6 @@ def test_register_that_the_peer_lacks_is_aligned() -> None:
     assert found.value == b"2"
 
 
-@pytest.mark.slow
 def test_busy_key_leaves_others_alone() -> None:
     """All registers can be read again once the changes end, however large and many they were."""
     cluster = steady()
@@ -507,7 +505,7 @@ def _believes_locked_values(monkeypatch: pytest.MonkeyPatch) -> None:
     [
         (_confirms_unequal_slots, 0, {}),
         (_ignores_later_changes, 43, {"loss": 0.15}),
-        (_counts_from_the_answer, 68, {}),
+        (_counts_from_the_answer, 104, {}),
         (_believes_locked_values, 1, {"together": True}),
     ],
 )
