@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.stats import SET_TIMEOUT
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.node_errors import fault_in_words, node_of, short_path
 from stormcellar.harness.fault import RequestedFault
@@ -37,7 +38,7 @@ _NOT_THE_USERS: Final = re.compile(
 
 class Stuck(NamedTuple):
     """`since_s` is the time of the last success, or None if there was none. `after` names the fault that
-    began before the first failure. `error` is the most frequent one in the quiet phase."""
+    began before the first failure. `error` is the most frequent of the later errors."""
 
     f: str
     node: str
@@ -104,7 +105,9 @@ def _stuck(pair: Owed, events: Sequence[Op], served: Sequence[Op], entries: Sequ
     failures = [op for op in events if op.type != "invoke" and op.time > since_ns and owed_by(op, [pair])]
     first_s = failures[0].time / 1e9 if failures else 0.0
     before = [entry for entry in entries if entry.intended_s <= first_s and not entry.skipped]
-    errors = Counter(str(op.error) for op in failures[len(failures) // 2 :])
+    # The harness holds calls back while too many hang, which is not the service's error.
+    sent = [str(op.error) for op in failures if not str(op.error).endswith(SET_TIMEOUT)]
+    errors = Counter(sent[len(sent) // 2 :])
     return Stuck(
         *pair,
         None if since_ns < 0 else since_ns / 1e9,
