@@ -10,8 +10,8 @@ from searches import Outcome, search
 
 RUNS_MIN, RUNS_MAX = 17, 100
 """The length of one search. Each begins with short runs, and needs about 16 of them to try every fault."""
-FIRST_GUESS_S = 2
-"""The processor time of a run, until it has been measured."""
+FIRST_GUESS_S, FIRST_RUNS_MAX = 2, 34
+"""The processor time of a run until it has been measured, and the most runs that rely on this guess."""
 JOURNAL = RESULTS / "hunt.jsonl"
 
 
@@ -47,24 +47,37 @@ def _searches(requirements, tests):
     return [each for each in searches if each.requirements == requirements and each.test in tests]
 
 
+def next_search(tests, searches, time_s):
+    """The test, first seed and number of runs of a project's next search, or None if it has had its time.
+
+    The tests that have not failed share the time equally, including what a failed test has left over.
+    """
+    left_s = time_s - sum(each.outcome.cpu_s for each in searches)
+    outcomes = {test: [each.outcome for each in searches if each.test == test] for test in tests}
+    spent_s = {
+        test: sum(each.cpu_s for each in earlier)
+        for test, earlier in outcomes.items()
+        if not any(each.has_failed for each in earlier)
+    }
+    if left_s <= 0 or not spent_s:
+        return None
+    test = min(spent_s, key=spent_s.get)
+    earlier = outcomes[test]
+    share_s = (left_s + sum(spent_s.values())) / len(spent_s) - spent_s[test]
+    run_s = earlier[-1].cpu_s / earlier[-1].run_count if earlier else FIRST_GUESS_S
+    runs = min(max(round(share_s / run_s), RUNS_MIN), RUNS_MAX if earlier else FIRST_RUNS_MAX)
+    return test, 1 + sum(each.run_count for each in earlier), runs
+
+
 def hunt(project, options):
-    """Continues from the next seed until each test has had its share of the time, or has failed."""
+    """Continues from the next seeds until the project has had its time, or all of its tests have failed."""
     requirements = pinned(project.install)
-    for test in project.tests:
-        while not any(each.outcome.has_failed for each in _searches(requirements, [test])):
-            earlier = [each.outcome for each in _searches(requirements, [test])]
-            left_s = options.time / len(project.tests) - sum(each.cpu_s for each in earlier)
-            if left_s <= 0:
-                break
-            seed = 1 + sum(each.run_count for each in earlier)
-            run_s = earlier[-1].cpu_s / earlier[-1].run_count if earlier else FIRST_GUESS_S
-            runs = min(max(round(left_s / run_s), RUNS_MIN), RUNS_MAX)
-            outcome = search(project.install, test, seed=seed, runs=runs, shrink_s=options.shrink_time)
-            print(
-                f"{test}: {outcome.status} after {outcome.run_count} runs from seed {seed}", file=sys.stderr
-            )
-            with JOURNAL.open("a") as journal:
-                print(json.dumps(asdict(Search(requirements, test, seed, outcome))), file=journal)
+    while step := next_search(project.tests, _searches(requirements, project.tests), options.time):
+        test, seed, runs = step
+        outcome = search(project.install, test, seed=seed, runs=runs, shrink_s=options.shrink_time)
+        print(f"{test}: {outcome.status} after {outcome.run_count} runs from seed {seed}", file=sys.stderr)
+        with JOURNAL.open("a") as journal:
+            print(json.dumps(asdict(Search(requirements, test, seed, outcome))), file=journal)
 
 
 def report(projects):

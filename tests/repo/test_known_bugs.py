@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 import tomllib
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -78,3 +79,16 @@ def test_listed_tests_exist():
         for name in re.findall(r"^def (test_\w+)", file.read_text(), re.MULTILINE)
     }
     assert hunted == written - {"test_pyraft.py::test_writes_are_kept"}  # which is for real processes
+
+
+def test_hunt_passes_unused_time_on(monkeypatch):
+    monkeypatch.syspath_prepend(FOLDER)
+    hunt, searches = import_module("hunt"), import_module("searches")
+
+    def searched(test, status, runs, cpu_s):
+        return hunt.Search([], test, 1, searches.Outcome(status, {status: runs}, cpu_s, 0, [], ""))
+
+    done = [searched("a", "invalid", 5, 10), searched("b", "valid", 50, 50)]
+    assert hunt.next_search(["a", "b"], done, 100) == ("b", 51, 40)
+    assert hunt.next_search(["a", "b"], done, 60) is None
+    assert hunt.next_search(["a"], done[:1], 100) is None
