@@ -13,6 +13,7 @@ import msgspec
 from stormcellar.checkers.verdict import Cause, Status, Verdict
 from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.analysis.summary import FAILED, RunSummary
+from stormcellar.harness.analysis.tolerated import Tolerated, tolerated
 from stormcellar.harness.plan import Plan, replay_command
 from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.run import Pieces, execute
@@ -25,7 +26,7 @@ class Result(msgspec.Struct, frozen=True):
     """A line of `runs.jsonl`. `status` is that of `harness run`. `cause` is the same for failures of the same
     kind. `digest`: the SHA-256 of the history. `replay`: the command that repeats the run. `marks`: those of
     the nodes' code (`stormcellar.marks`), and whether the run has reached each. `reason` is the cause as a
-    value."""
+    value. `exceptions` are those that the verdict has tolerated."""
 
     seed: int
     status: str
@@ -36,6 +37,7 @@ class Result(msgspec.Struct, frozen=True):
     replay: str
     marks: Mapping[str, bool] = {}
     reason: Cause | None = None
+    exceptions: tuple[Tolerated, ...] = ()
 
     @property
     def is_failure(self) -> bool:
@@ -66,6 +68,7 @@ def play(plan: Plan, pieces: Pieces) -> Result:
         replay,
         marks,
         cause,
+        () if summary.status in FAILURES else tuple(tolerated(summary.verdict)),
     )
 
 

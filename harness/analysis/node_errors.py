@@ -36,6 +36,12 @@ IO_KINDS: Final = (
 )
 
 
+def is_of_connection(kind: str) -> bool:
+    """Whether an exception of this name means a failed connection. SQLite's errors concern a file."""
+    module, _, name = kind.rpartition(".")
+    return module != "sqlite3" and (name in IO_KINDS or bool(IO_NAMES.search(name)))
+
+
 @dataclass
 class Group:
     """The errors of one kind from one line. `when` describes the faults at the time of the `first`."""
@@ -47,9 +53,7 @@ class Group:
 
     @property
     def is_of_connection(self) -> bool:
-        module, _, name = self.first.kind.rpartition(".")
-        is_local = self.first.is_assertion or module == "sqlite3"  # its OperationalError concerns a file
-        return not is_local and (name in IO_KINDS or bool(IO_NAMES.search(name)))
+        return not self.first.is_assertion and is_of_connection(self.first.kind)
 
     def is_among(self, kinds: Sequence[str]) -> bool:
         return self.first.kind in kinds or self.first.kind.rpartition(".")[2] in kinds

@@ -86,6 +86,8 @@ class Search:
                 runs[result.status] += 1
                 if result.status not in (*FAILURES, "valid") and runs["valid"]:
                     result = self._repeated(campaign, [it for it in trials if it.status == "valid"][-1])
+            if result.status not in FAILURES:
+                result = replace(result, notes=(*result.notes, *campaign.notes('forbid_errors=["{}"]')))
         result = shrunk(replace(result, runs=runs), shrink_s)
         if result.status == "invalid":
             _remember(result.smallest or result, remembered)

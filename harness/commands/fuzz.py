@@ -118,11 +118,13 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
 
 
 def _print_results(campaign: Campaign, console: Console) -> None:
-    """The causes of failures, and the marks of rare paths."""
+    """The causes of failures, the exceptions of the other runs, and the marks of rare paths."""
     for first, *others in campaign.causes():
         console.print(Text.assemble((first.cause, "bold red"), f"  {1 + len(others):,} runs"), soft_wrap=True)
         console.print(Text(f"  {first.summary}"), soft_wrap=True)
         console.print(Text(f"  {first.replay}"), soft_wrap=True)
+    for note in campaign.notes("--forbid-errors {}"):
+        console.print(Text(note), soft_wrap=True)
     if marks := campaign.coverage.seeds:
         never = campaign.coverage.never()
         rest = f"; never reached: {', '.join(never)}" if never else ""

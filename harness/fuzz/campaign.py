@@ -22,6 +22,7 @@ import msgspec
 
 from stormcellar.harness import recorded_plan
 from stormcellar.harness.analysis.summary import FAILED
+from stormcellar.harness.analysis.tolerated import notes_of_search
 from stormcellar.harness.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.fuzz.draw import drawn
@@ -161,6 +162,10 @@ class Campaign:
             if result.is_failure:
                 groups.setdefault(result.cause, []).append(result)
         return sorted(groups.values(), key=len, reverse=True)
+
+    def notes(self, option: str) -> list[str]:
+        """Describes the exceptions that runs have tolerated. `option` shows how to forbid the one in `{}`."""
+        return notes_of_search([result.exceptions for _, result in sorted(self.results.items())], option)
 
 
 class InThisProcess(Executor):

@@ -4,8 +4,10 @@ import asyncio
 import os
 import random
 import sys
+import threading
 import time
 import uuid
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -71,6 +73,49 @@ def test_run_stops_at_violation():
     result = run(Failing, runs=2, time_limit=30, faults=[], shrink=False, **SIM)
     assert result.status == "invalid"
     assert result.history[-1].time < 10e9
+
+
+class Rare(Scenario):
+    def __init__(self):
+        self.numbers = count()
+
+    @operation(reads=True)
+    def ask(self):
+        if next(self.numbers) == 2:
+            self.fail()
+
+    def fail(self):
+        raise KeyError("lost")
+
+
+class RareInThread(Rare):
+    def fail(self):
+        threading.Thread(target=super().fail).start()
+
+
+class RareTimeout(Rare):
+    def fail(self):
+        threading.Thread(target=self.time_out).start()
+        self.time_out()
+
+    def time_out(self):
+        raise TimeoutError
+
+
+RARE = {"runs": 3, "faults": [], "time_limit": 2, "rate": 20, "shrink": False, **SIM}
+
+
+@pytest.mark.parametrize(("kind", "effect"), [(Rare, "the operation ask"), (RareInThread, "a thread")])
+def test_search_reports_tolerated_exceptions(kind, effect):
+    result = run(kind, **RARE)
+    assert result.valid, result.text
+    assert f"in 2 runs of the search, KeyError ended {effect}: 'lost' (" in result.notes[-2]
+    assert result.notes[-1].endswith('forbid_errors=["KeyError"]')
+    assert run(kind, forbid_errors=["KeyError"], **RARE).status == "invalid"
+
+
+def test_search_tolerates_timeouts_quietly():
+    assert not [note for note in run(RareTimeout, **RARE).notes if "of the search" in note]
 
 
 class Chatty(Scenario):
