@@ -106,7 +106,9 @@ def node_errors(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> NodeE
         ),
     }
     if not forbidden:
-        summary = f"the nodes logged {sum(group.count for group in groups):,} errors, none of them forbidden"
+        count = sum(group.count for group in groups)
+        logged = "1 error, which is not" if count == 1 else f"{count:,} errors, none of them"
+        summary = f"the nodes logged {logged} forbidden"
         return NodeErrors(Verdict(NAME, Status.VALID, summary, details), notes)
     summary = "; ".join(map(str, forbidden[:NOTES_MAX]))
     named = tuple(dict.fromkeys(group.first.kind for group in forbidden))

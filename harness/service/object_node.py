@@ -12,6 +12,7 @@ import base64
 import contextvars
 import hmac
 import inspect
+import os
 import pickle
 import signal
 import socket
@@ -142,4 +143,11 @@ def main(host: str, port: str, data: str) -> None:
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    try:
+        main(*sys.argv[1:])
+    except Exception:
+        # A normal exit would wait for the threads that a failed setup has left behind, perhaps for ever.
+        traceback.print_exc()
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(1)

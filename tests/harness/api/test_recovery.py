@@ -134,6 +134,16 @@ def test_errors_in_logs(kind, options, cause):
     assert str(run(kind, faults=[], **SHORT | options).cause) == cause
 
 
+class LeavingThread(Files):
+    def __init__(self, data):
+        threading.Thread(target=threading.Event().wait).start()
+        raise OSError("no room")
+
+
+def test_failed_setup_exits_despite_threads():
+    assert run(LeavingThread, faults=[], **SHORT).failures == ("n1 ended with status 1: OSError: no room",)
+
+
 def test_dead_thread_is_named():
     result = run(Dying, faults="kill", **SHORT)
     assert result.valid, result.text
