@@ -142,7 +142,8 @@ def _is_of_the_client(frame: FrameType | None) -> bool:
 
 
 def _is_ours(frame: FrameType | None) -> bool:
-    return frame is not None and str(frame.f_globals.get("__name__")).partition(".")[0] == OURS
+    """Goes by the package, because the module that a node runs is called `__main__`."""
+    return frame is not None and str(frame.f_globals.get("__package__")).partition(".")[0] == OURS
 
 
 def _known(error: BaseException) -> str | None:

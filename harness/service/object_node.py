@@ -47,6 +47,12 @@ class ObjectNode:
         self._performer = Performer(instance) if isinstance(instance, Scenario) else None
         self._secret = secret
         self._loop = loop
+        self._is_stopping = False
+
+    def stop(self) -> None:
+        """Stops the loop. A call that raises from now on is no bug, because its instance is being closed."""
+        self._is_stopping = True
+        self._loop.stop()
 
     def accept(self, listener: socket.socket) -> None:
         while True:
@@ -83,6 +89,8 @@ class ObjectNode:
                 return "result", FOUND[details[0]]
             if isinstance(error, AssertionError):
                 traceback.print_exc()
+            elif self._is_stopping:
+                return "error", f"the node was stopping ({type(error).__name__})"
             return "error", recorded(error)
 
     def _call(self, name: str, key: str | None, arguments: tuple[Any, ...]) -> Any:
@@ -137,7 +145,7 @@ def main(host: str, port: str, data: str) -> None:
         node = ObjectNode(instance, (home / SECRET_FILE).read_bytes(), loop, runner.run(_context_variables()))
         listener = socket.create_server((host, int(port)))
         threading.Thread(target=node.accept, args=(listener,), name="listener", daemon=True).start()
-        loop.add_signal_handler(signal.SIGTERM, loop.stop)
+        loop.add_signal_handler(signal.SIGTERM, node.stop)
         loop.run_forever()
         runner.run(exits.aclose())
 

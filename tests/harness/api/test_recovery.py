@@ -144,6 +144,19 @@ def test_failed_setup_exits_despite_threads():
     assert run(LeavingThread, faults=[], **SHORT).failures == ("n1 ended with status 1: OSError: no room",)
 
 
+class Closing(Scenario):
+    @operation(reads=True)
+    async def wait(self):
+        await asyncio.sleep(0.2)
+
+
+def test_stopping_node_raises_no_bug():
+    options = SHORT | {"model": None, "fault_interval": 0.5}
+    result = run(Closing, faults="restart:graceful", forbid_errors=["CancelledError"], **options)
+    assert result.valid, result.text
+    assert any("the node was stopping" in str(op.error) for op in result.history)
+
+
 def test_dead_thread_is_named():
     result = run(Dying, faults="kill", **SHORT)
     assert result.valid, result.text
