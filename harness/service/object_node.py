@@ -50,7 +50,8 @@ class ObjectNode:
         self._is_stopping = False
 
     def stop(self) -> None:
-        """Stops the loop. A call that raises from now on is no bug, because its instance is being closed."""
+        """Stops the loop, and refuses further calls, as a server does before it shuts down. A running call
+        that raises from now on is no bug, because its instance is being closed."""
         self._is_stopping = True
         self._loop.stop()
 
@@ -71,12 +72,12 @@ class ObjectNode:
         self, stream: BufferedRWPair, point: CancelPoint | None, kind: str, *details: Any
     ) -> tuple[str, Any]:
         try:
+            self._refuse_if_stopping()
             result = self._call(*details) if kind == "method" else self._perform(stream, *details)
             if inspect.isawaitable(result):
-                if point is not None:
-                    result = cancelling(result, Order(point, partial(_report_cancelled, stream)))
+                order = None if point is None else Order(point, partial(_report_cancelled, stream))
                 task = self._variables.copy().run(
-                    asyncio.run_coroutine_threadsafe, _awaited(result), self._loop
+                    asyncio.run_coroutine_threadsafe, self._awaited(result, order), self._loop
                 )
                 result = task.result()
             return "result", result
@@ -92,6 +93,14 @@ class ObjectNode:
             elif self._is_stopping:
                 return "error", f"the node was stopping ({type(error).__name__})"
             return "error", recorded(error)
+
+    def _refuse_if_stopping(self) -> None:
+        if self._is_stopping:
+            raise Refused("the node is stopping")
+
+    async def _awaited(self, result: Awaitable[Any], order: Order | None) -> Any:
+        self._refuse_if_stopping()  # the signal may have arrived while the call waited for the loop
+        return await (result if order is None else cancelling(result, order))
 
     def _call(self, name: str, key: str | None, arguments: tuple[Any, ...]) -> Any:
         return getattr(self._instance, name)(*(arguments if key is None else (key, *arguments)))
@@ -116,10 +125,6 @@ def send_value(stream: BufferedRWPair, kind: str, value: Any) -> None:
 def _report_cancelled(stream: BufferedRWPair, place: str) -> None:
     with suppress(OSError):  # the operation is cancelled even if its client has gone
         send(stream, ("cancelled", place))
-
-
-async def _awaited(result: Awaitable[Any]) -> Any:
-    return await result
 
 
 async def _context_variables() -> contextvars.Context:

@@ -145,16 +145,31 @@ def test_failed_setup_exits_despite_threads():
 
 
 class Closing(Scenario):
-    @operation(reads=True)
-    async def wait(self):
+    is_closed = False
+
+    async def __aenter__(self):
+        pass
+
+    async def __aexit__(self, *error):
+        self.is_closed = True
         await asyncio.sleep(0.2)
 
+    @operation(reads=True)
+    async def wait(self):
+        assert not self.is_closed
+        await asyncio.sleep(0.3)
 
-def test_stopping_node_raises_no_bug():
-    options = SHORT | {"model": None, "fault_interval": 0.5}
+    @operation(reads=True)
+    def look(self):
+        assert not self.is_closed
+
+
+def test_stopping_node_takes_no_calls():
+    options = SHORT | {"model": None, "fault_interval": 1, "time_limit": 4, "concurrency": 20}
     result = run(Closing, faults="restart:graceful", forbid_errors=["CancelledError"], **options)
     assert result.valid, result.text
-    assert any("the node was stopping" in str(op.error) for op in result.history)
+    errors = {op.error for op in result.history}
+    assert {"the node was stopping (CancelledError)", "declined: the node is stopping"} <= errors
 
 
 def test_dead_thread_is_named():
