@@ -16,7 +16,7 @@ class Jobs(Scenario):
     def submit(self, id):
         self.queue.enqueue("math.sqrt", 4, job_id=id, job_timeout=5, result_ttl=-1)
 
-    @eventually(within="30m")
+    @eventually(within="1h")  # a dead worker's lock can delay the two rounds of maintenance by 15 minutes
     def each_job_finishes_or_fails(self, history):
         ended = {
             *self.queue.finished_job_registry.get_job_ids(),
