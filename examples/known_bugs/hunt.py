@@ -76,6 +76,8 @@ def hunt(project, options):
         test, seed, runs = step
         outcome = search(project.install, test, seed=seed, runs=runs, shrink_s=options.shrink_time)
         print(f"{test}: {outcome.status} after {outcome.run_count} runs from seed {seed}", file=sys.stderr)
+        for note in outcome.notes:
+            print(f"  {note}", file=sys.stderr)
         with JOURNAL.open("a") as journal:
             print(json.dumps(asdict(Search(requirements, test, seed, outcome))), file=journal)
 

@@ -57,6 +57,7 @@ def pytest_pyfunc_call(pyfuncitem):
             "operations": sum(not op.final for op in invoked),
             "faults": [entry.fault for entry in smallest.ledger],
             "text": smallest.text,
+            "notes": [note for note in result.notes if " of the search, " in note],
             "path": str(smallest.path.absolute()),
         }
         option("--outcome").write_text(json.dumps(outcome))

@@ -1,7 +1,7 @@
 """Runs the search of one test with given releases, and returns what it found and what it cost."""
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -11,7 +11,8 @@ from releases import Problem, pytest
 @dataclass(frozen=True)
 class Outcome:
     """`runs` counts the runs by status. `cpu_s` is the processor time of the search without shrinking.
-    `operations`, `faults`, `text` and `path` describe the shrunk run, if there is one."""
+    `operations`, `faults`, `text` and `path` describe the shrunk run, if there is one. `notes` describe the
+    exceptions that the search tolerated."""
 
     status: str
     runs: dict[str, int]
@@ -20,6 +21,7 @@ class Outcome:
     faults: list[str]
     text: str
     path: str = ""
+    notes: list[str] = field(default_factory=list)
 
     @property
     def has_failed(self):
