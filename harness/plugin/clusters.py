@@ -9,11 +9,12 @@ from typing import Any
 
 import pytest
 
-from stormcellar.harness.api.options import File, Names, Placed, Time, seconds_of
+from stormcellar.harness.api.options import File, Names, Placed, Time
 from stormcellar.harness.cluster.base import ClusterError, check_nodes
 from stormcellar.harness.definition import Definition
 from stormcellar.harness.plan import PlanError
 from stormcellar.harness.scenario.declarations import class_of
+from stormcellar.harness.service.arguments import time_limit
 from stormcellar.harness.service.description import READY_S, Program, Service, Words, names_of_nodes
 from stormcellar.harness.systems.database import Database
 
@@ -43,6 +44,7 @@ class MakeCluster:
         cwd: File | None = None,
         ready_s: Time | None = None,
         supervised: Sequence[str] = (),
+        shared: Sequence[File] = (),
         simulated: bool | None = None,
         compose: File | Sequence[File] | None = None,
         containers: Mapping[str, Any] = {},
@@ -53,10 +55,11 @@ class MakeCluster:
         share: Names = (),
     ) -> Placed:
         of_compose = {"profile": profile, "project": project, "skip_override": skip_override, "share": share}
+        of_service = {"supervised": supervised, "shared": shared}
         try:
-            limit_s = seconds_of("ready_s", ready_s) if ready_s else None
+            limit_s = None if ready_s is None else time_limit("ready_s", ready_s)
             if compose is not None or containers or issubclass(class_of(argv), Database):
-                _refuse("is only for command lines and classes", supervised=supervised)
+                _refuse("is only for command lines and classes", **of_service)
             if compose is not None or containers:
                 _refuse("is not for containers", env=env, prepare=prepare, cwd=cwd, simulated=simulated)
                 system = _in_containers(argv, port)
@@ -76,7 +79,7 @@ class MakeCluster:
                 definition, names, clients = _of_database(argv, nodes, clients, cwd, limit_s)
             else:
                 more: dict[str, Any] = {"cwd": cwd or self._root, "ready_s": limit_s or READY_S}
-                more["supervised"] = supervised
+                more |= of_service
                 service = Service(argv, nodes=nodes, clients=clients, env=env, prepare=prepare, **more)
                 definition, names, clients = Definition(service), service.nodes, service.clients
             cluster = "sim" if (self._simulates if simulated is None else simulated) else "local"

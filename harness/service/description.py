@@ -16,6 +16,7 @@ import cloudpickle
 
 from stormcellar.harness.cluster.local.command_line import CommandLine, filled, words_of
 from stormcellar.harness.plan import NODES_MAX, node_names
+from stormcellar.harness.service import arguments
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
 from stormcellar.harness.service.servers import Server
 from stormcellar.harness.systems.node import Node
@@ -47,7 +48,10 @@ class Service(CommandLine):
     line has a port or another node has its address. `prepare` is a command, or a list of commands, that runs
     once before a node's first start, such as a migration: one for all nodes but the databases, or one for
     each node by name. Programs run in `cwd`, and each has `ready_s` seconds to accept connections. The nodes
-    in `supervised` are restarted whenever their program exits; for any other node, that fails the run."""
+    in `supervised` are restarted whenever their program exits; for any other node, that fails the run.
+
+    `shared` lists the files, directories and sockets of yours that simulated programs may really use,
+    relative to `cwd`."""
 
     def __init__(
         self,
@@ -58,10 +62,16 @@ class Service(CommandLine):
         env: Mapping[str, Any] = {},
         prepare: Commands | Mapping[str, Commands] = (),
         cwd: str | os.PathLike[str] | None = None,
-        ready_s: float = READY_S,
+        ready_s: float | str = READY_S,
         supervised: Sequence[str] = (),
+        shared: Sequence[str | os.PathLike[str]] = (),
     ) -> None:
         """Raises ValueError."""
+        clients = arguments.list_of_names("clients", clients)
+        supervised = arguments.list_of_names("supervised", supervised)
+        self.cwd = arguments.directory("cwd", cwd)
+        self.ready_s = arguments.time_limit("ready_s", ready_s)
+        self.shared = arguments.shared_paths(shared, self.cwd)
         nodes = 1 if nodes is None and isinstance(programs, type | Server) else nodes
         names = names_of_nodes(nodes, tuple(programs) if isinstance(programs, Mapping) else None)
         by_node = programs if isinstance(programs, Mapping) else dict.fromkeys(names, programs)
@@ -71,16 +81,14 @@ class Service(CommandLine):
             raise ValueError(f"{forgotten[0].__name__} needs its parentheses: {forgotten[0].__name__}()")
         self.classes = {name: program for name, program in by_node.items() if isinstance(program, type)}
         self.servers = {name: program for name, program in by_node.items() if isinstance(program, Server)}
-        super().__init__({name: _words(program) for name, program in by_node.items()}, env)
+        lines = {name: _words(program) for name, program in by_node.items()}
+        super().__init__(lines, arguments.variables(env))
         own = tuple(name for name in names if name not in self.servers)
         if self.servers:
             self.preparation = token_hex(8)
             self.name = shlex.join(self._by_node[(own or names)[0]])  # type: ignore[misc]
         if self.classes:
             self.name = ", ".join(dict.fromkeys(kind.__name__ for kind in self.classes.values()))  # type: ignore[misc]
-        for option, listed in (("clients", clients), ("supervised", supervised)):
-            if isinstance(listed, str):
-                raise ValueError(f"{option} is {listed!r}; it is a list of names: {[listed]}")
         if databases := [name for name in supervised if name in self.servers]:
             raise ValueError(f"supervised: {databases[0]} is a database, which must not exit by itself")
         self._supervised = tuple(supervised)
@@ -94,8 +102,6 @@ class Service(CommandLine):
         self.nodes = names
         with_port = [name for name in own if self.servers and _mentions(self._by_node[name], *OWN_PORT)]
         self.clients = tuple(clients or self.classes or with_port or self.servers or names)
-        self.cwd = Path(cwd or ".").absolute()
-        self.ready_s = ready_s
         self.run = {"nodes": ",".join(names)} | (
             {} if self.clients == names else {"clients": ",".join(self.clients)}
         )
@@ -208,8 +214,8 @@ def _words(program: Program) -> Any:
 
 def _commands(given: Any) -> list[tuple[str, ...]]:
     """Takes one command line, or a list of them. Raises ValueError."""
-    is_list = bool(given) and all(isinstance(each, list | tuple) for each in given)
-    return [words_of(words) for words in (given if is_list else [given])]
+    is_list = bool(given) and isinstance(given, list | tuple) and isinstance(given[0], list | tuple)
+    return [words_of(words, "prepare") for words in (given if is_list else [given])]
 
 
 def _mentions(texts: Collection[str], *names: str) -> bool:
@@ -229,10 +235,10 @@ def names_of_nodes(
                 f"nodes is {nodes!r}, but there is one node for each program: {', '.join(names)}"
             )
         return names
-    if isinstance(nodes, str):
+    if isinstance(nodes, str | float | bool):
         raise ValueError(f"nodes is {nodes!r}; it is a number, or a list of names")
     if not isinstance(nodes, int | None):
-        return tuple(nodes)
+        return arguments.list_of_names("nodes", nodes)
     if not 1 <= (count := 3 if nodes is None else nodes) <= NODES_MAX:
         raise ValueError(f"nodes is {nodes}; allowed: 1 to {NODES_MAX}")
     return node_names(count)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
 from functools import cached_property
+from pathlib import Path
 from secrets import token_hex
 from typing import ClassVar, NamedTuple
 
@@ -79,6 +80,10 @@ class Database:
 
     traits: Traits = Traits()
     """Optional abilities that only a few systems have."""
+
+    shared: tuple[Path, ...] = ()
+    """The absolute paths of the files, directories and sockets that simulated processes may really use. The
+    simulator keeps them away from everything else of yours."""
 
     preparation: str = ""
     """Names the data that `prepare` makes. Simulated runs with the same name copy the data of the first one,

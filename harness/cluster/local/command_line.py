@@ -57,12 +57,17 @@ class CommandLine(Database):
         return {name: filled(value, values) for name, value in self._env.items()}
 
 
-def words_of(argv: Sequence[object]) -> tuple[str, ...]:
-    """Raises ValueError."""
+def words_of(argv: Sequence[object], option: str = "argv") -> tuple[str, ...]:
+    """Raises ValueError, whose message calls the command line `option`."""
     if isinstance(argv, str):
-        raise ValueError(f"argv is {argv!r}; it is a list of words: {argv.split()}")
+        raise ValueError(f"{option} is {argv!r}; it is a list of words: {argv.split()}")
+    if isinstance(argv, bytes) or not isinstance(argv, Sequence):
+        raise ValueError(f"{option} is {argv!r}; it is a list of words, such as ['python', 'app.py']")
     if not argv:
-        raise ValueError("argv is empty; it is the command line of a node")
+        raise ValueError(f"{option} is empty; it is the command line of a node")
+    for word in argv:
+        if word is None or isinstance(word, bytes | list | tuple | Mapping):
+            raise ValueError(f"{option} has the word {word!r}; allowed: text, a number or a path")
     return tuple([str(word) for word in argv])
 
 
