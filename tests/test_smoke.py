@@ -1,10 +1,12 @@
 """The only tests of `make test` that start processes: a real node, a simulated program and the pytest plugin.
 
-They show that the installation works, and they need neither root nor system packages.
+They show that the installation works, and they need neither root nor system packages. Without a C compiler,
+the simulator must say that it needs one, and the plugin is tried on real processes.
 """
 
 from __future__ import annotations
 
+import shutil
 import signal
 import subprocess
 import sys
@@ -16,6 +18,7 @@ from tests.support.nodes import ROOT, kv, real_nodes
 
 pytestmark = [pytest.mark.real, pytest.mark.smoke]
 
+CAN_SIMULATE = shutil.which("cc") is not None
 COUNTER = """
 import sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -69,13 +72,15 @@ def test_simulated_program_runs(tmp_path):
     system = ("--system", "tests.support.programs:Registers", "--cluster", "sim", "--nodes", "1")
     words = ("--faults", "none", "--time-limit", "1", "--rate", "50", "--seed", "1", "--json")
     done = harness(tmp_path, "run", *system, *words, PYTHONPATH=str(ROOT))
-    assert result_of(done)["status"] == "valid"
+    result = result_of(done)
+    assert result["status"] == "valid" if CAN_SIMULATE else "needs a C compiler" in result["failures"][0]
 
 
 def test_plugin_tells_broken_from_correct(tmp_path):
     (tmp_path / "test_counter.py").write_text(COUNTER)
     plugins = ("--disable-plugin-autoload", "-p", "chaos", "-p", "no:cacheprovider")
-    command = (sys.executable, "-m", "pytest", *plugins, "--chaos", "--chaos-sim", "--chaos-seed", "1", "-rA")
+    chaos = ("--chaos", "--chaos-sim") if CAN_SIMULATE else ("--chaos",)
+    command = (sys.executable, "-m", "pytest", *plugins, *chaos, "--chaos-seed", "1", "-rA")
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert "PASSED test_counter.py::test_correct" in done.stdout, done.stdout + done.stderr
     assert "FAILED test_counter.py::test_adds_twice" in done.stdout

@@ -15,9 +15,11 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from stormcellar.harness.agent.command import PATH
+from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.doctor.checks import SPACE_MIB_MIN, Finding
 from stormcellar.harness.doctor.examine import CheckRow, row
 from stormcellar.harness.netns.lab import LAB_SCRIPT
+from stormcellar.harness.simulator.machine import check_libraries
 from stormcellar.harness.systems.install import requirements
 
 HERE: Final = "here"
@@ -162,6 +164,22 @@ def _machines(problem: str) -> Finding:
     return Finding(not problem, problem or "can be started", "vagrant/README.md")
 
 
+def _look_at_simulator() -> str:
+    """The reason why programs cannot be simulated, with the remedy after a semicolon, or nothing."""
+    if sys.platform != "linux":
+        return "programs are simulated on Linux only; use a Linux machine or VM"
+    try:
+        check_libraries()
+    except ClusterError as error:
+        return str(error)
+    return ""
+
+
+def _simulator(problem: str) -> Finding:
+    why, _, remedy = problem.rpartition("; ")
+    return Finding(not problem, f"{why}; only the bundled store can be simulated" if why else "works", remedy)
+
+
 def _terminal(is_one: bool) -> Finding:
     return Finding(is_one, "a terminal" if is_one else "no terminal, so there is no live view")
 
@@ -174,6 +192,9 @@ OWN_CHECKS: Final = (
     OwnCheck("disk space", _EVERYWHERE, lambda: shutil.disk_usage(".").free, _space),
     OwnCheck("memory", _EVERYWHERE, _look_at_memory, _memory),
     OwnCheck("open files", _EVERYWHERE, lambda: resource.getrlimit(resource.RLIMIT_NOFILE)[0], _files),
+    OwnCheck(
+        "simulator", frozenset({"sim"} if sys.platform == "linux" else ()), _look_at_simulator, _simulator
+    ),
     OwnCheck("root", _NETNS | {"vagrant"}, lambda: (sys.platform, os.geteuid()), _root),
     OwnCheck("namespaces", _NETNS | {"vagrant"}, _look_at_namespaces, _namespaces),
     _program("ip", "iproute2", "netns"),

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import ctypes
+import os
 import platform
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache
@@ -15,7 +17,16 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from stormcellar.harness.atomic_write import ArtifactsError, write_atomically
+from stormcellar.harness.cluster.base import ClusterError
 
+PYTHON_LIBRARY: Final = Path(__file__).with_name("inside")
+SERVER_LIBRARY: Final = Path(__file__).with_name("native") / "library"
+ISOLATION_LIBRARY: Final = Path(__file__).with_name("isolation")
+INSTALL: Final = (
+    "install a compiler and the headers of the GNU C library (`apt install gcc libc6-dev`), or use real "
+    "processes with `--cluster local`, or pytest without `--chaos-sim`"
+)
+ERRORS_SHOWN: Final = 3
 ADDR_NO_RANDOMIZE: Final = 0x0040000
 OPTIONS: Final = ("-O1", "-shared", "-fPIC", "-fno-delete-null-pointer-checks")
 """The last is needed because the C library's headers rule out null pointers that its functions accept."""
@@ -23,33 +34,69 @@ OPTIONS: Final = ("-O1", "-shared", "-fPIC", "-fno-delete-null-pointer-checks")
 
 @cache
 def compiled(*sources: Path) -> bytes:
-    """The shared library that these C files of one folder make, or nothing without a working compiler.
+    """The shared library that these C files of one folder make. Raises `ClusterError`.
 
     It is kept beside Python's own compiled files if that folder is writable, because compiling takes longer
     than a short run."""
     if not (compiler := shutil.which("cc")):
-        return b""
+        raise ClusterError(f"the simulator needs a C compiler, and there is no `cc` on PATH; {INSTALL}")
     folder = sources[0].parent
     inputs = [file.read_bytes() for file in (*sources, *sorted(folder.glob("*.h")))]
     machine = OPTIONS, platform.machine(), platform.libc_ver(), Path(compiler).resolve()
     kept = folder / "__pycache__" / f"library.{sha256(repr((inputs, machine)).encode()).hexdigest()[:16]}.so"
     with suppress(OSError):
         return kept.read_bytes()
-    if library := _compile(sources):
-        with suppress(ArtifactsError):
-            write_atomically(kept, library)
+    library = _compile(compiler, sources)
+    with suppress(OSError, ArtifactsError):
+        kept.parent.mkdir(exist_ok=True)
+        write_atomically(kept, library)
     return library
 
 
-def _compile(sources: Sequence[Path]) -> bytes:
+def _compile(compiler: str, sources: Sequence[Path]) -> bytes:
     with TemporaryDirectory(prefix="stormcellar-") as directory:
         library = Path(directory, "library.so")
+        words = [compiler, *OPTIONS, "-o", str(library), *map(str, sources), "-ldl", "-pthread"]
         try:
-            words = ["cc", *OPTIONS, "-o", str(library), *map(str, sources), "-ldl", "-pthread"]
-            subprocess.run(words, check=True, capture_output=True)
-        except (OSError, subprocess.CalledProcessError):
-            return b""
-        return library.read_bytes()
+            subprocess.run(words, check=True, capture_output=True, text=True, errors="replace")
+            return library.read_bytes()
+        except OSError as error:
+            why = str(error)
+        except subprocess.CalledProcessError as error:
+            lines = (error.stderr + error.stdout).splitlines()
+            telling = [line for line in lines if "error" in line] or lines
+            why = " / ".join(telling[:ERRORS_SHOWN]) or f"exit status {error.returncode}"
+    raise ClusterError(f"{compiler} cannot build the simulator's C library ({why}); {INSTALL}")
+
+
+def preloading(library: Path, directory: Path) -> dict[str, str]:
+    """The environment that loads `PYTHON_LIBRARY` or `SERVER_LIBRARY`, and `ISOLATION_LIBRARY` behind it.
+    They are put into `directory`. Raises `ClusterError`."""
+    if {" ", ":"} & set(str(directory)):
+        raise not_loaded(f"LD_PRELOAD allows neither a space nor a colon in {directory}")
+    paths = {folder: directory / f"{folder.name}.so" for folder in (library, ISOLATION_LIBRARY)}
+    for folder, path in paths.items():
+        if not path.exists():  # processes that run have it in their memory, and must not see it change
+            path.write_bytes(compiled(*sorted(folder.glob("*.c"))))
+            path.chmod(0o644)
+    return {"LD_PRELOAD": " ".join(map(str, paths.values()))}
+
+
+def not_loaded(why: str) -> ClusterError:
+    return ClusterError(
+        f"the simulator's C library cannot be loaded ({why}); it is in the temporary directory, so set "
+        "TMPDIR to a directory with a plain name from which programs may run"
+    )
+
+
+def check_libraries() -> None:
+    """Raises `ClusterError` unless this machine can build the libraries, and load them."""
+    with TemporaryDirectory(prefix="stormcellar-") as directory:
+        preloading(SERVER_LIBRARY, Path(directory))
+        env = os.environ | preloading(PYTHON_LIBRARY, Path(directory))
+        words = [sys.executable, "-I", "-S", "-c", ""]
+        if why := subprocess.run(words, env=env, capture_output=True, text=True, check=False).stderr:
+            raise not_loaded(why.splitlines()[0])
 
 
 @contextmanager

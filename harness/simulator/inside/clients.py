@@ -18,6 +18,7 @@ from stormcellar.checkers.history import Op
 from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import ClusterError, Evidence, Session
 from stormcellar.harness.runner.client_threads import ClientThreads
+from stormcellar.harness.simulator.inside.files import set_clients_working
 from stormcellar.harness.simulator.inside.sharing import inherited
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.node import Node
@@ -131,6 +132,7 @@ class Clients:
 
 def _unpickled(arguments: bytes) -> Any:
     """This imports the test's modules, which may fail here although it has worked in the harness."""
+    set_clients_working(False)
     try:
         return pickle.loads(arguments)
     except Exception as error:
@@ -139,3 +141,5 @@ def _unpickled(arguments: bytes) -> Any:
             f"the simulated clients cannot load the test: {type(error).__name__}: {error}; "
             "nodes/clients.log has the traceback"
         ) from None
+    finally:
+        set_clients_working(True)

@@ -26,6 +26,7 @@ from typing import NamedTuple
 from stormcellar.harness.simulator.inside.kernel import real_monotonic_ns
 
 PAGE_BYTES = 4_096
+DESCRIPTORS = "/proc/self/fd/"
 NAMES, ALL = "names", "all"
 
 
@@ -88,6 +89,11 @@ def _held(kept: str, paths: Iterable[str]) -> dict[int, bytes]:
 
 
 def _read(path: str) -> bytes:
+    """Uses the program's own descriptor if it can, because closing another one would release the program's
+    locks on the file (fcntl(2)), on which SQLite relies."""
+    if path.startswith(DESCRIPTORS):
+        with suppress(OSError):  # it is open only for writing
+            return os.pread(int(path.removeprefix(DESCRIPTORS)), os.stat(path).st_size, 0)
     with open(path, "rb", buffering=0) as file:
         return file.readall()
 
@@ -102,6 +108,11 @@ def commit(kept: str, snapshot: Iterable[str]) -> None:
         for older in sorted(os.listdir(folder), key=int)[:-1]:
             with suppress(FileNotFoundError):
                 os.unlink(f"{folder}/{older}")
+
+
+def keep_contents(home: str, kept: str, file: str) -> None:
+    """Counts the contents of a file as synced, but not its name."""
+    commit(kept, take_snapshot(home, kept, file, with_names=False))
 
 
 def keep_all(home: Path, kept: Path) -> None:

@@ -1,14 +1,14 @@
 """The disk of a simulated process: syncs, which take time, and a disk without room.
 
-`preload.c` reports the syncs of C libraries such as SQLite, writes with `O_SYNC`, and `msync`. Without it,
-only the syncs of the module `os` are noticed. `durable.py` stores what they have made durable.
+`preload.c` reports the syncs of C libraries such as SQLite, writes with `O_SYNC`, and `msync`. `durable.py`
+stores what they have made durable. The library in `isolation/` gives the process private copies of the files
+outside of its directory.
 """
 
 from __future__ import annotations
 
 import ctypes
 import os
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
@@ -16,7 +16,7 @@ from typing import Any
 
 from stormcellar.harness import moved
 from stormcellar.harness.simulator.inside import c_sockets, durable
-from stormcellar.harness.simulator.inside.boundary import refuse
+from stormcellar.harness.simulator.inside.boundary import refuse, refuse_escape
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 
@@ -63,12 +63,17 @@ class Disk:
         with _bookkeeping():
             durable.commit(self.kept, snapshot)
 
+    def count_as_synced(self, path: bytes) -> None:
+        """Called for a new private copy, whose contents were on the disk before the run."""
+        if self.kept:
+            with _bookkeeping():
+                durable.keep_contents(self.home, self.kept, os.fsdecode(path))
+
     def set_state(self, is_full: bool, slowness: float) -> None:
         """Handles the simulator's event `disk`."""
-        if library := preloaded():
-            if is_full and not self.is_full:
-                ctypes.c_int.in_dll(library, "sim_disk_has_a_rest").value = True
-            ctypes.c_int.in_dll(library, "sim_disk_is_full").value = is_full
+        if is_full and not self.is_full:
+            ctypes.c_int.in_dll(preloaded(), "sim_disk_has_a_rest").value = True
+        ctypes.c_int.in_dll(preloaded(), "sim_disk_is_full").value = is_full
         self.is_full, self.slowness = is_full, slowness
 
 
@@ -79,14 +84,17 @@ _callbacks: list[Any] = []
 @contextmanager
 def _bookkeeping() -> Iterator[None]:
     """Exempts the simulator's own files from a full disk and from the countdown of a kill."""
-    library = preloaded()
-    if library:
-        library.sim_exempt(1)
+    preloaded().sim_exempt(1)
     try:
         yield
     finally:
-        if library:
-            library.sim_exempt(0)
+        preloaded().sim_exempt(0)
+
+
+def set_clients_working(are_working: bool) -> None:
+    """While the clients work, a private copy would pass for the service's file, so using one stops the run.
+    While they import the test, it is harmless: many applications create their tables when imported."""
+    ctypes.c_int.in_dll(preloaded(), "sim_is_client").value = are_working
 
 
 def begin(order: dict[str, Any]) -> None:
@@ -97,33 +105,27 @@ def begin(order: dict[str, Any]) -> None:
     os.fsync = os.fdatasync = disk.sync  # type: ignore[assignment]
     os.sync = lambda: disk.sync_in_c(None, True)
     library = preloaded()
-    if library is None:
-        if disk.kept:
-            sys.addaudithook(_refuse_unseen_syncs)
-        return
     reseed(order["seed"])
     if order["argv"] != "clients":  # their directory is the user's own
         home = os.fsencode(os.path.realpath(disk.home))
         (ctypes.c_char * PATH_MAX).in_dll(library, "sim_home").value = home
     kernel.c_wall = ctypes.c_longlong.in_dll(library, "sim_wall_ns")
     _call(library, "sim_on_sync", ctypes.CFUNCTYPE(None, ctypes.c_char_p, ctypes.c_int)(disk.sync_in_c))
+    _call(library, "sim_on_copy", ctypes.CFUNCTYPE(None, ctypes.c_char_p)(disk.count_as_synced))
+    _call(library, "sim_on_escape", ctypes.CFUNCTYPE(None, ctypes.c_int, ctypes.c_char_p)(refuse_escape))
     _call(library, "sim_on_socket", c_sockets.entry)
     _call(
         library,
         "sim_on_sleep",
         ctypes.CFUNCTYPE(None, ctypes.c_longlong)(lambda ns: scheduler.sleep(ns / 1e9)),
     )
+    if library.sim_isolate(os.fsencode(order["isolation"])):
+        refuse("has too many shared paths", "so name the directories that contain them instead")
 
 
 def reseed(seed: int) -> None:
     """Seeds the randomness of libraries in C."""
-    if library := preloaded():
-        ctypes.c_ulonglong.in_dll(library, "sim_seed").value = seed | 1
-
-
-def _refuse_unseen_syncs(event: str, values: tuple[Any, ...]) -> None:
-    if (event == "open" and values[2] & os.O_DSYNC) or (event == "mmap.__new__" and values[0] != -1):
-        refuse("syncs a file by O_SYNC or mmap on a machine without a C compiler")
+    ctypes.c_ulonglong.in_dll(preloaded(), "sim_seed").value = seed | 1
 
 
 def _call(library: Any, pointer: str, function: Any) -> None:
@@ -134,6 +136,18 @@ def _call(library: Any, pointer: str, function: Any) -> None:
 
 @cache
 def preloaded() -> Any:
-    """The library that was built from `preload.c`, or None if it is not loaded."""
-    library = ctypes.CDLL(None)
-    return library if hasattr(library, "sim_on_sync") else None
+    """The C libraries of this process, including the preloaded ones."""
+    return ctypes.CDLL(None)
+
+
+def why_not_preloaded() -> str:
+    """Empty if the libraries are there. The loader ignores one that it cannot load, and tells why only if it
+    is asked for that library."""
+    if hasattr(preloaded(), "sim_on_sync") and hasattr(preloaded(), "sim_isolate"):
+        return ""
+    try:
+        for path in os.environ.get("LD_PRELOAD", "").split():
+            ctypes.CDLL(path)
+    except OSError as error:
+        return str(error)
+    return "the interpreter ignores LD_PRELOAD"

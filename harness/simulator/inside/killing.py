@@ -46,8 +46,7 @@ def disarm() -> None:
     if scheduler.on_resume is not None:
         scheduler.trace, scheduler.on_resume = preemption.trace, None
         sys.settrace(None)
-    if library := preloaded():
-        ctypes.c_int.in_dll(library, "sim_calls_left").value = 0
+    ctypes.c_int.in_dll(preloaded(), "sim_calls_left").value = 0
 
 
 def install() -> None:
@@ -56,9 +55,8 @@ def install() -> None:
 
 def _begin(lines: int, calls: int) -> None:
     """The simulator's event: the process ends after some lines of Python, or some calls that change files."""
-    library = preloaded()
-    if calls and library is not None:
-        ctypes.c_int.in_dll(library, "sim_calls_left").value = calls
+    if calls:
+        ctypes.c_int.in_dll(preloaded(), "sim_calls_left").value = calls
     else:
         countdown = Countdown(lines)
         scheduler.trace, scheduler.on_resume = countdown.trace, countdown.arm

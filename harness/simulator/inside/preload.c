@@ -34,6 +34,8 @@ volatile int sim_calls_left; /* until the process ends; 0: it does not */
 char sim_home[PATH_MAX]; /* the node's directory, whose files get simulated modification times */
 void (*volatile sim_on_sync)(const char *path, int can_wait);
 void (*volatile sim_on_sleep)(long long ns);
+void (*volatile sim_on_copy)(const char *path);
+void (*volatile sim_on_escape)(int escape, const char *path);
 
 #define REAL(name) \
     static __typeof__(name) *real; \
@@ -109,6 +111,18 @@ static ssize_t taken(int file, size_t size, off64_t at)
     size_t rest = sim_disk_has_a_rest ? chosen(size) : 0;
     sim_disk_has_a_rest = 0;
     return rest ? (ssize_t)rest : -1;
+}
+
+/* For the library in isolation/ -------------------------------------------------------------------------- */
+
+void sim_stop(int escape, const char *path)
+{
+    if (sim_on_escape) sim_on_escape(escape, path);
+}
+
+void sim_count_as_synced(const char *path)
+{
+    if (sim_on_copy) sim_on_copy(path);
 }
 
 /* Syncs -------------------------------------------------------------------------------------------------- */
@@ -331,7 +345,11 @@ int clock_gettime(clockid_t clock, struct timespec *at)
     return 0;
 }
 
+#if __GLIBC_PREREQ(2, 31)
 int gettimeofday(struct timeval *restrict at, void *restrict zone)
+#else
+int gettimeofday(struct timeval *restrict at, struct timezone *restrict zone)
+#endif
 {
     struct timespec now;
     int result = clock_gettime(CLOCK_REALTIME, &now);

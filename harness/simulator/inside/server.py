@@ -45,7 +45,7 @@ CLIENTS = "clients"
 
 def serve(control: socket) -> None:
     """Answers requests until the simulator closes the connection: for a new process, the status of one that
-    has ended, or the import of modules."""
+    has ended, a check of the C libraries, or the import of modules."""
     link = Link(control)
     while True:
         try:
@@ -64,6 +64,8 @@ def serve(control: socket) -> None:
             theirs.close()
             for fd in fds:
                 os.close(fd)
+        elif kind == "check":
+            link.send(files.why_not_preloaded())
         elif kind == "status":
             link.send(os.waitstatus_to_exitcode(real_waitpid(value, 0)[1]))
         else:

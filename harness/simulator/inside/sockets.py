@@ -13,7 +13,7 @@ from itertools import count
 from typing import Any
 
 from stormcellar.harness.simulator.inside import options
-from stormcellar.harness.simulator.inside.boundary import refuse
+from stormcellar.harness.simulator.inside.boundary import REAL_SOCKET, refuse, refuse_escape
 from stormcellar.harness.simulator.inside.endpoints import (
     Endpoint,
     connections,
@@ -197,6 +197,7 @@ class Socket:
                 os.mknod(path, stat.S_IFSOCK | 0o777)
             except FileExistsError:
                 raise error(errno.EADDRINUSE) from None
+            os.utime(path, (0, 0))  # the mark of the simulation's own sockets (`isolation/sockets.c`)
         self._end.own = os.fsencode(path) if path.startswith("\0") else _decoded(address)
         self._end.port = path
 
@@ -276,7 +277,9 @@ class Socket:
         if self.family == socket.AF_UNIX:
             host, port, end.peer = kernel.address, _path_of(address), address
             if not port.startswith("\0"):
-                os.stat(port)  # raises if there is no such file
+                status = os.stat(port)  # raises if there is no such file
+                if stat.S_ISSOCK(status.st_mode) and status.st_mtime:
+                    refuse_escape(REAL_SOCKET, port)
         else:
             end.peer, own = self._target(address)
             host, port = kernel.address_of(end.peer[0]), end.peer[1]

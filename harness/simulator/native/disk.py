@@ -34,13 +34,18 @@ class Disk:
     def begin_sync(self, thread: int, path: str, *_: int) -> int:
         """Returns the time at which the sync returns. An empty `path` means all files."""
         self._snapshots[thread] = []
-        if self._kept and (not path or f"{path}/".startswith(f"{self._home}/")):
+        # A directory outside of the node's own may have private copies in it.
+        if self._kept and (not path or path.startswith(f"{self._home}/") or os.path.isdir(path)):
             with_names = self._has_new_name(path)
             self._snapshots[thread] = durable.take_snapshot(self._home, self._kept, path or None, with_names)
         return int(self._page.now + SYNC_NS * self._slowness)
 
     def end_sync(self, thread: int, *_: object) -> None:
         durable.commit(self._kept, self._snapshots.pop(thread))
+
+    def count_as_synced(self, thread: int, path: str, *_: int) -> None:
+        if self._kept:
+            durable.keep_contents(self._home, self._kept, path)
 
     def _has_new_name(self, path: str) -> bool:
         """Whether the sync makes names durable, too. As on ext4, it need not if it syncs an old file, which

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import mmap
+import os
 import shutil
+import stat
 import struct
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.simulator.inside.boundary import WAY_OUT
-from stormcellar.harness.simulator.machine import compiled
+from stormcellar.harness.simulator.machine import SERVER_LIBRARY, preloading
 from stormcellar.harness.simulator.native.server import Server, refusal
 
-LIBRARY: Final = Path(__file__).with_name("library")
+LIBRARY: Final = SERVER_LIBRARY
 ELF_64: Final = b"\x7fELF\x02\x01"
 PT_INTERP: Final = 3
 GO_MARK: Final = b"\xff Go buildinf:"
@@ -25,7 +26,6 @@ class Launcher:
 
     def __init__(self, scratch: Path) -> None:
         self._scratch = scratch
-        self._library = scratch / "server.so"
         self._servers: dict[int, Server] = {}
 
     def check(self, program: str, path: str | None, cwd: str) -> None:
@@ -35,19 +35,12 @@ class Launcher:
             raise ClusterError(f"cannot run {program}: there is no such program")
         if act := _why_uncontrollable(Path(found)):
             raise refusal(program, act)
-        if not self._library.exists():
-            if not (library := compiled(*sorted(LIBRARY.glob("*.c")))):
-                raise ClusterError(
-                    f"{program} is no Python program, so simulating it needs a C compiler and "
-                    f"the GNU C library (`apt install gcc libc6-dev`); {WAY_OUT}"
-                )
-            self._library.write_bytes(library)
-            self._library.chmod(0o644)
-            self._scratch.chmod(0o711)  # the server may become another user
+        preloading(LIBRARY, self._scratch)
+        self._scratch.chmod(0o711)  # the server may become another user
 
     def start(self, order: Mapping[str, Any], fds: Sequence[int] = ()) -> tuple[int, Any]:
         """Returns the process id, and the link to the server, which waits for its first turn."""
-        server = Server(order, self._library, self._scratch)
+        server = Server(order, preloading(LIBRARY, self._scratch), self._scratch)
         self._servers[server.process.pid] = server
         return server.process.pid, server
 
@@ -64,10 +57,15 @@ class Launcher:
 
 
 def _why_uncontrollable(program: Path) -> str:
-    """Completes the sentence "The program ..." if it makes its system calls without the C library."""
+    """Completes the sentence "The program ..." if the library would not see its system calls."""
     with program.open("rb") as file:
-        if file.read(len(ELF_64)) != ELF_64:
-            return ""
+        if (head := file.read(len(ELF_64))) != ELF_64:
+            return "is built for another kind of processor" if head.startswith(ELF_64[:4]) else ""
+        status = program.stat()
+        if (status.st_mode & stat.S_ISUID and status.st_uid != os.getuid()) or (
+            status.st_mode & stat.S_ISGID and status.st_gid != os.getgid()
+        ):
+            return "runs with the rights of another user, and so ignores LD_PRELOAD"
         with mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as data:
             first, size, count = struct.unpack_from("<Q14xHH", data, 32)
             if PT_INTERP not in [struct.unpack_from("<I", data, first + i * size)[0] for i in range(count)]:

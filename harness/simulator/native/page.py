@@ -28,6 +28,8 @@ class Request(IntEnum):
     SYNC = 4
     SYNCED = 5
     REFUSE = 6
+    ESCAPE = 7
+    COPIED = 8
 
 
 def _numbers(names: str) -> list[tuple[str, type[Number]]]:

@@ -16,7 +16,7 @@ from tempfile import mkdtemp
 from typing import Any, Final
 
 from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.simulator.inside.boundary import WAY_OUT
+from stormcellar.harness.simulator.inside.boundary import ESCAPES, WAY_OUT
 from stormcellar.harness.simulator.machine import fixed_addresses
 from stormcellar.harness.simulator.native.connections import Connections
 from stormcellar.harness.simulator.native.disk import Disk
@@ -32,10 +32,10 @@ DOOM_TURNS: Final = 8
 class Server:
     """Has the methods of `inside.link.Link`: `send` begins a turn, and `receive` returns its result.
 
-    `order` is that of `ProgramHost.begin`. `scratch` is a directory that any user can enter. Raises
-    `ClusterError`."""
+    `order` is that of `ProgramHost.begin`, and `preload` is the environment that loads the libraries.
+    `scratch` is a directory that any user can enter. Raises `ClusterError`."""
 
-    def __init__(self, order: Mapping[str, Any], library: Path, scratch: Path) -> None:
+    def __init__(self, order: Mapping[str, Any], preload: Mapping[str, str], scratch: Path) -> None:
         self._order = order
         self._file = os.memfd_create("stormcellar")
         os.ftruncate(self._file, ctypes.sizeof(Page))
@@ -49,7 +49,7 @@ class Server:
         self._result: Any = None
         requests: dict[Request, Callable[..., int | None]] = {}
         self._threads = Threads(page, requests)
-        self.process = self._spawn(library)
+        self.process = self._spawn(preload)
         self._threads.begin(self.process.pid)
         self._connections = connections = Connections(self._folder.name, page, self._threads, self._act)
         self.home: str = order["home"]
@@ -60,6 +60,8 @@ class Server:
             Request.OPTION: connections.set_option,
             Request.SYNC: disk.begin_sync,
             Request.SYNCED: disk.end_sync,
+            Request.COPIED: disk.count_as_synced,
+            Request.ESCAPE: self._stop_escape,
         }
         self._events: dict[str, Callable[..., None]] = {
             "accepted": connections.accepted,
@@ -75,7 +77,7 @@ class Server:
             "stacks": lambda: None,  # only Python programs can show theirs
         }
 
-    def _spawn(self, library: Path) -> subprocess.Popen[bytes]:
+    def _spawn(self, preload: Mapping[str, str]) -> subprocess.Popen[bytes]:
         order = self._order
         with open(order["log"], "ab") as log, fixed_addresses():
             try:
@@ -85,7 +87,7 @@ class Server:
                     stdout=log,
                     stderr=log,
                     cwd=order["cwd"],
-                    env={**order["env"], "LD_PRELOAD": str(library)},
+                    env={**order["env"], **preload, "STORMCELLAR_ISOLATION": order["isolation"]},
                     start_new_session=True,
                 )
             except OSError as error:
@@ -123,6 +125,14 @@ class Server:
 
     def _act(self, *action: Any) -> None:
         self._actions.append(action)
+
+    def _stop_escape(self, thread: int, path: str, kind: int, *_: int) -> None:
+        act, remedy = ESCAPES[kind]
+        try:  # the first word of its command line may be a wrapper, such as setpriv
+            name = Path(f"/proc/{self._page.threads[thread].pid}/comm").read_text().strip()
+        except OSError:
+            name = Path(self._order["argv"][0]).name
+        raise ClusterError(f"{name} {act.format(path)}, {remedy.format(path)}")
 
     def _doom(self, lines: int, calls: int) -> None:
         """Kills the server after a few more turns of its threads, for example in the middle of a commit."""

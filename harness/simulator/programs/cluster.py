@@ -24,22 +24,24 @@ from stormcellar.harness.cluster.base import (
     antithesis_output,
     listed,
 )
-from stormcellar.harness.cluster.deaths import Deaths
+from stormcellar.harness.cluster.deaths import Deaths, never_accepted
 from stormcellar.harness.cluster.interference import ConnectionFaults, Interference
 from stormcellar.harness.cluster.workers import needs_runtime_directory, starts_workers
 from stormcellar.harness.janitor import Janitor
 from stormcellar.harness.simulator.inside import program as programs
-from stormcellar.harness.simulator.machine import compiled
+from stormcellar.harness.simulator.machine import PYTHON_LIBRARY, preloading
 from stormcellar.harness.simulator.native.launcher import Launcher
 from stormcellar.harness.simulator.programs import templates
 from stormcellar.harness.simulator.programs.clients import READY_S, ClientsHost, NoAnswer
 from stormcellar.harness.simulator.programs.host import Program, ProgramHost, last_line
+from stormcellar.harness.simulator.programs.isolation import Isolation
 from stormcellar.harness.simulator.programs.libraries import Libraries
 from stormcellar.harness.simulator.programs.one_core import on_one_core
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.programs.warm_starts import RunServers
 from stormcellar.harness.simulator.programs.wires import Station, Wires
 from stormcellar.harness.simulator.programs.workers import SimulatedWorkers
+from stormcellar.harness.simulator.world.clock import EPOCH_NS, WallClock
 from stormcellar.harness.simulator.world.conditions import USUAL, Conditions
 from stormcellar.harness.simulator.world.host_faults import SERVE_LIMIT_S, HostFaults, probed
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions, Packet
@@ -64,7 +66,6 @@ GRACE_S: Final = 1.0
 """The time after its timeout in which an operation may still complete by itself."""
 STOP_LIMIT_S: Final = 10.0
 """The time within which a node must exit after SIGTERM."""
-EARLIER_MS: Final = 3_600_000
 DOOM_NS: Final = 50 * MS
 CALLS_EXPONENT: Final = 4
 """A doomed process is killed after at most 2 to this power of system calls that change files."""
@@ -109,6 +110,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         self._dooms = self.world.random("kills")
         self._tears = self.world.random("tears")
         self._deaths = Deaths()
+        self._first_start_s: dict[str, float] = {}
         self._out_of_room: set[str] = set()
         """The nodes that have exited while their disk was full."""
         self._servers = RunServers((), self._preload)
@@ -116,6 +118,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         self._hosts: dict[str, ProgramHost] = {}
         self._traces: MessageTraces | None = None
         self._janitor: Janitor | None = None
+        self._isolation: Isolation | None = None
         # `secret` is random otherwise.
         self.database.__dict__["secret"] = f"{self.world.random('secret').getrandbits(128):032x}"
 
@@ -131,8 +134,12 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         logs = run_dir.absolute() / "nodes"  # noqa: ASYNC240 -- reads no disk
         self._open(logs, logs / "data")
         self._janitor = Janitor(self._scratch, self._synced, *self._running_database.disposable())
+        self._preload()  # without the libraries, nothing may start
+        prepared = None
         if self.database.preparation:
-            templates.copy((self.database.preparation, self.nodes), self._make_template, logs / "data")
+            key = self.database.preparation, self.nodes
+            prepared = templates.copy(key, self._make_template, logs / "data")
+        self._isolate(logs / "data", prepared)
         await self._begin_clients()
         if self.database.preparation:
             for host in self._hosts.values():
@@ -158,6 +165,18 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         self._running_database = RunningDatabase(self.database, described)
         self._make_hosts(described, addresses)
 
+    def _isolate(self, homes: Path, prepared: templates.Prepared | None = None) -> None:
+        """Gives the hosts their rules for files. With prepared data, their clocks continue from the first
+        full second after the preparation."""
+        own = homes, self._logs, self._scratch, self._cwd, self.database.shared
+        self._isolation = Isolation(self.nodes, *own, prepared.place if prepared else None)
+        self._clients.isolation = self._isolation.of_clients()
+        for name, host in self._hosts.items():
+            host.isolation = self._isolation.of_node(name)
+        if prepared:
+            for host in (*self._hosts.values(), self._clients):
+                host.clock = WallClock(EPOCH_NS + (prepared.duration_ns // SECOND + 1) * SECOND)
+
     async def _begin_clients(self) -> None:
         described = self._running_database.nodes
         try:
@@ -172,16 +191,15 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         self._clients.open(Program("", server, CLIENTS, env, os.getcwd(), log))
         await self._clients.ask("begin", self.database, described, self.client_nodes)
 
-    def _make_template(self, homes: Path) -> None:
+    def _make_template(self, homes: Path) -> int:
         """Prepares the nodes in a simulation of its own, so that the run which happens to come first has the
-        same history as it would have later. That simulation takes place an hour before the runs."""
+        same history as it would have later. Returns the virtual time that it took."""
         early = ProgramCluster(
             copy(self.database), self.nodes, 0, self._ready_s, self._cwd, clients=self.client_nodes
         )
         early.objects = self.objects
         early._open(self._logs, homes, self._scratch)
-        for host in early._hosts.values():
-            host.clock.bump(-EARLIER_MS)
+        early._isolate(homes)
 
         async def prepare() -> None:
             await early._begin_clients()
@@ -193,11 +211,14 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         finally:
             early._kill_all()
             early._servers.close()
+        return early.world.now
 
     async def _start_first(self, nodes: tuple[str, ...]) -> None:
         """Starts nodes at the beginning of the run. Raises `ClusterError` unless they all serve."""
+        began = self.world.now
         await self.start(nodes)
         waiting = [name for name in nodes if not await self._answers(name, self._ready_s)]
+        self._first_start_s = dict.fromkeys(nodes, (self.world.now - began) / SECOND) | self._first_start_s
         if self._deaths:
             raise ClusterError(next(iter(self._deaths.values())))
         if waiting:
@@ -242,6 +263,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
     def unexpected_deaths(self) -> list[str]:
         return self._deaths.unexpected()
 
+    async def unused_servers(self) -> list[str]:
+        return [name for name in self.database.queried if not self._hosts[name].station.is_queried]
+
     def stayed_down(self) -> dict[str, str]:
         return self._deaths.stayed_down()
 
@@ -250,9 +274,8 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         lacks = []
         if not all(server.has_fixed_addresses for server in self._servers.used.values()):
             lacks.append("personality(2) is forbidden here, so the order of objects in sets may differ")
-        if not all(server.is_preloaded for server in self._servers.used.values()):
-            lacks.append("there is no C compiler, so syncs and clocks of libraries in C are real")
-        return [*self._deaths.notes, *lacks]
+        of_files = self._isolation.notes(Power in self.abilities) if self._isolation else []
+        return [*self._deaths.notes, *lacks, *of_files]
 
     async def show_stacks(self) -> None:
         for host in self._hosts.values():
@@ -318,18 +341,15 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         return [CLIENTS_MODULE, *WORKLOAD_MODULES, *libraries.names]
 
     def _preload(self) -> dict[str, str]:
-        """The environment that loads `preload.c`. Without a C compiler, some faults do not reach SQLite."""
-        if not (library := preload_library()):
-            return {}
-        path = Path(f"{self._scratch}/preload.so")
-        if not path.exists():  # processes that run have it in their memory, and must not see it change
-            path.write_bytes(library)
-        return {"LD_PRELOAD": str(path)}
+        return preloading(PYTHON_LIBRARY, self._scratch)
 
     async def _prepare(self, node: Node) -> None:
         """Runs the commands that make the node's first data, one after the other."""
         host = self._hosts[node.name]
-        for number, command in enumerate(self._running_database.describe(self.database.prepare, node)):
+        commands = self._running_database.describe(self.database.prepare, node)
+        if commands:
+            host.keep_files()  # so that their syncs have a place
+        for number, command in enumerate(commands):
             program = self._program(node, f"prepare-{number}", command)
             process = host.begin(program)
             process.is_stopping = True
@@ -351,7 +371,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         for group in self._running_database.starting_order(down):
             for name in group:
                 self._hosts[name].start()
-            serving += [name for name in group if await self._answers(name, SERVE_LIMIT_S)]
+            for name in group:  # one that starts slowly does so every time
+                limit_s = max(SERVE_LIMIT_S, 2 * self._first_start_s.get(name, 0))
+                serving += [name] if await self._answers(name, limit_s) else []
         self._deaths.recovered(host.name for host in self._running(nodes))
         return probed("answer again", [name for name in down if name in serving], down)
 
@@ -455,18 +477,26 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         is_worker = not self.database.listens(described)
         while self._hosts[node].state() == "up":
             is_recovering = self.world.now < until and self._launcher.is_syncing(described.home)
-            if is_worker or (not is_recovering and await self._clients.ask("serves", node)):
+            if is_worker:
                 return True
+            if not is_recovering and await self._clients.ask("serves", node):
+                return await self._takes_connections(described)
             if self.world.now >= until:
                 return False
             await self.sleep(POLL_S)
         return False
 
+    async def _takes_connections(self, node: Node) -> bool:
+        """Waits until the program has accepted the connection of a probe, because gunicorn, for example,
+        listens long before its workers have loaded the application. Returns whether the node still runs."""
+        host, until = self._hosts[node.name], self.world.now + int(self._ready_s * SECOND)
+        while host.state() == "up" and node.port not in host.station.accepting:
+            if self.world.now >= until:
+                self._deaths.notes.append(never_accepted(node.name, self._ready_s))
+                break
+            await self.sleep(POLL_S)
+        return host.state() == "up"
+
 
 def _arrive(event: FromPeer) -> None:
     cast(Packet, event.message).arrive()
-
-
-def preload_library() -> bytes:
-    """The library for Python programs; empty without a C compiler."""
-    return compiled(*sorted(Path(programs.__file__).parent.glob("*.c")))

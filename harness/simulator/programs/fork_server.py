@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 import stormcellar
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.simulator.inside.link import Link
-from stormcellar.harness.simulator.machine import fixed_addresses
+from stormcellar.harness.simulator.machine import fixed_addresses, not_loaded
 
 SOURCES: Final = Path(stormcellar.__file__).parent.parent
 START: Final = (
@@ -43,12 +43,12 @@ def link_at(fd: int) -> Link:
 
 
 class ForkServer:
-    """`python`: the interpreter of the programs. `has_fixed_addresses`: False where the system does not allow
-    it, so that programs may iterate over sets of objects in another order each time."""
+    """`python`: the interpreter of the programs. `env` must preload the C libraries. `has_fixed_addresses`:
+    False where the system does not allow it, so that programs may iterate over sets of objects in another
+    order each time."""
 
     def __init__(self, python: str = sys.executable, env: Mapping[str, str] = {}) -> None:
         ours, theirs = socket.socketpair()
-        self.is_preloaded = "LD_PRELOAD" in env
         try:
             with fixed_addresses() as self.has_fixed_addresses:
                 self._process = subprocess.Popen(
@@ -62,17 +62,23 @@ class ForkServer:
         theirs.close()
         self._socket = ours
         self._link = Link(ours)
+        self._is_checked = False
         self._loaded: set[str] = set()
         self._pending: list[tuple[list[str], Mapping[str, str]]] = []
 
     def start(self, order: Mapping[str, Any], fds: Sequence[int] = ()) -> tuple[int, Link]:
         """The process id, and the connection to the process, which waits for its first turn. `fds` are the
         real descriptors that it inherits."""
-        while self._pending:
-            self._link.send(("import", self._pending.pop(0)))
-            self._link.receive()
-        self._link.send(("start", dict(order)), fds)
         try:
+            if not self._is_checked:
+                self._link.send(("check", None))
+                if why := self._link.receive():
+                    raise not_loaded(why)
+                self._is_checked = True
+            while self._pending:
+                self._link.send(("import", self._pending.pop(0)))
+                self._link.receive()
+            self._link.send(("start", dict(order)), fds)
             pid = self._link.receive()
         except (EOFError, ConnectionError):
             raise ClusterError("the interpreter of the simulated programs has ended") from None

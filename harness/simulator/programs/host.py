@@ -58,6 +58,8 @@ class ProgramHost:
         self.station = station
         self.lag_ms = 0.0
         """The most by which its processes wake up late."""
+        self.isolation = ""
+        """The rules that keep its processes away from the user's files (`isolation.py`)."""
         self.processes: dict[str, Process] = {}
         self._world = world
         self._wires = wires
@@ -82,6 +84,7 @@ class ProgramHost:
             self._boot = self._world.now - self._boots.randrange(BOOT_MIN_NS, BOOT_MAX_NS)
             self.station.lingering.clear()
         self.station.is_on = True
+        self.station.accepting.clear()
         for program in self._programs():
             self.begin(program)
 
@@ -101,6 +104,7 @@ class ProgramHost:
             "boot": self._boot,
             "home": self._home,
             "kept": self._kept,
+            "isolation": self.isolation,
             "lag_ms": self.lag_ms,
             **self.new_process(),
         }
@@ -143,6 +147,7 @@ class ProgramHost:
                     station.listeners[port], station.unaccepted[port] = process, 0
             case "taken":
                 station.unaccepted[values[0]] -= 1
+                station.accepting.add(values[0])
             case "room":
                 wires.room(process, at, *values)
             case "patience":

@@ -1,8 +1,11 @@
 """The nodes' files after their preparation, which later runs copy instead of repeating `initdb` and
 migrations.
 
-Only the latest template is kept, because the runs of one test follow each other. The workers of a search are
+Only the latest template is kept, and only until its test ends (`warm_starts.py`). The workers of a search are
 forked, so they inherit it.
+
+`prepare` may store the path of its directory, in a file or in a database. A run must not follow that path
+into the template, so the finished template is moved away, and the old path leads each run to its own copy.
 """
 
 from __future__ import annotations
@@ -17,11 +20,22 @@ from typing import NamedTuple
 
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.janitor import Janitor
+from stormcellar.harness.simulator.inside.durable import listing
+
+
+class Prepared(NamedTuple):
+    """`place` is where `prepare` saw the nodes' directories, and `duration_ns` is its virtual time."""
+
+    place: Path
+    duration_ns: int
 
 
 class Template(NamedTuple):
     key: Hashable
+    prepared: Prepared
     directory: Path
+    links: dict[Path, Path]
+    """The symbolic links that lead into `prepared.place`, with their targets. Both are relative to it."""
     janitor: Janitor
     owner: int
     """The process that made the template."""
@@ -30,23 +44,44 @@ class Template(NamedTuple):
 _latest: list[Template] = []
 
 
-def copy(key: Hashable, make: Callable[[Path], None], target: Path) -> None:
+def copy(key: Hashable, make: Callable[[Path], int], target: Path) -> Prepared:
     """Fills `target` from the template for `key`. If there is none, `make` first fills the directory that it
-    gets. Raises `ClusterError`."""
+    gets, and returns the virtual time that this took. Raises `ClusterError`."""
     if not _latest or _latest[0].key != key:
-        _forget()
-        directory = Path(mkdtemp(prefix="stormcellar-"))
-        _latest.append(Template(None, directory, Janitor(directory), os.getpid()))
-        make(directory)
-        _latest[0] = _latest[0]._replace(key=key)
+        forget()
+        _latest.append(_made(key, make))
+    template = _latest[0]
     target.mkdir(parents=True, exist_ok=True)
-    words = ["cp", "-a", f"{_latest[0].directory}/.", str(target)]  # which keeps the files' owners, too
+    words = ["cp", "-a", f"{template.directory}/.", str(target)]  # which keeps the files' owners, too
     if (done := subprocess.run(words, capture_output=True, text=True, check=False)).returncode:
         raise ClusterError(f"the prepared data cannot be copied: {done.stderr.strip()}")
+    for link, goal in template.links.items():
+        (target / link).unlink()
+        (target / link).symlink_to(target / goal)
+    return template.prepared
+
+
+def _made(key: Hashable, make: Callable[[Path], int]) -> Template:
+    place = Path(mkdtemp(prefix="stormcellar-")).resolve()
+    directory = place.with_name(f"{place.name}-template")
+    janitor = Janitor(place, directory)
+    try:
+        prepared = Prepared(place, make(place))
+        links = {
+            Path(entry.path): Path(entry.target).relative_to(place)
+            for entry in listing(str(place))
+            if entry.target and Path(entry.target).is_relative_to(place)
+        }
+        place.rename(directory)
+    except BaseException:
+        janitor.clean_up()
+        raise
+    return Template(key, prepared, directory, links, janitor, os.getpid())
 
 
 @atexit.register
-def _forget() -> None:
+def forget() -> None:
+    """Makes the next run prepare its data again."""
     while _latest:
         if (template := _latest.pop()).owner == os.getpid():
             template.janitor.clean_up()

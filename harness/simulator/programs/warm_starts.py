@@ -14,6 +14,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Final
 
+from stormcellar.harness.simulator.programs import templates
 from stormcellar.harness.simulator.programs.fork_server import ForkServer
 from stormcellar.harness.simulator.programs.one_core import bring_along
 
@@ -77,16 +78,19 @@ def _own_pool() -> Pool | None:
 
 @contextmanager
 def warm_starts() -> Iterator[None]:
-    """Lets the runs within the block share their fork servers. They must all be runs of one test."""
+    """Lets the runs within the block share their fork servers and their prepared data. They must all be runs
+    of one test, because `prepare` may read the environment and files, which the next test may change."""
     if _own_pool() is not None:
         yield
         return
+    templates.forget()
     token = _pool.set(pool := Pool())
     try:
         yield
     finally:
         _pool.reset(token)
         pool.shrink(0)
+        templates.forget()
 
 
 def warm_starts_for_ever() -> None:

@@ -57,6 +57,10 @@ class Station:
     """The argument of `listen`, by port."""
     unaccepted: Counter[Any] = field(default_factory=Counter)
     """The connections that wait for `accept`, by port."""
+    accepting: set[Any] = field(default_factory=set)
+    """The ports at which a program has called `accept` since the host's last start."""
+    is_queried: bool = False
+    """Whether another node has ever sent it a request."""
     lingering: dict[int, int] = field(default_factory=dict)
     """The time until which each port is in the state TIME_WAIT."""
 
@@ -153,6 +157,8 @@ class Wires:
             return
         if end.is_server and end.talk.is_leaving:
             self._leave(end.other)
+        if not (end.is_server or end.station.is_client or end.other.station is end.station):
+            end.other.station.is_queried = True
         side: Side = "response" if end.is_server else "request"
         match None if end.is_forgotten else self.interference.meet(end.talk, side, at / SECOND):
             case None:

@@ -16,8 +16,9 @@ PPM_MAX: Final = 1_000_000
 
 
 class WallClock:
-    def __init__(self) -> None:
-        self._base = EPOCH_NS
+    def __init__(self, epoch_ns: int = EPOCH_NS) -> None:
+        """`epoch_ns`: the true time at the start of the simulation."""
+        self._base = self._epoch = epoch_ns
         self._ppm = 0
         self._drifts_since = 0
         self._delta = 0
@@ -32,7 +33,7 @@ class WallClock:
 
     def offset_ms(self, now: int) -> float:
         """The offset from the true time; positive if the clock is ahead."""
-        return (self.read(now) - EPOCH_NS - now) / MS
+        return (self.read(now) - self._epoch - now) / MS
 
     def bump(self, offset_ms: int) -> None:
         self._base += offset_ms * MS
@@ -59,7 +60,7 @@ class WallClock:
         return not (self._ppm or self._period or self.offset_ms(now))
 
     def reset(self) -> None:
-        self._base = EPOCH_NS
+        self._base = self._epoch
         self._ppm = self._period = 0
 
     def _drifted(self, now: int) -> int:

@@ -7,9 +7,11 @@ import sys
 from copy import copy
 from pathlib import Path
 
-from stormcellar.harness.simulator.programs.cluster import DELAYS, preload_library
+from stormcellar.harness.simulator.machine import PYTHON_LIBRARY, preloading
+from stormcellar.harness.simulator.programs.cluster import DELAYS
 from stormcellar.harness.simulator.programs.fork_server import ForkServer
 from stormcellar.harness.simulator.programs.host import Program, ProgramHost
+from stormcellar.harness.simulator.programs.isolation import Isolation
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.programs.wires import Station, Wires
 from stormcellar.harness.simulator.world.network import Network
@@ -19,17 +21,19 @@ HOSTS = {"n1": "10.0.0.1", "n2": "10.0.0.2"}
 
 
 class Machine:
-    """One simulated host, whose directory is `home`. Its programs write to `folder / "log"`."""
+    """One simulated host, whose directory is `home`. Its programs write to `folder / "log"`. They run in
+    `home`, or in `project`, whose files they change only in private copies."""
 
-    def __init__(self, folder: Path, seed: int = 1, python: str = sys.executable) -> None:
+    def __init__(
+        self, folder: Path, seed: int = 1, python: str = sys.executable, project: Path | None = None
+    ) -> None:
+        self.project = project
         self.world = World(seed)
         self._stations = {address: Station(name, address) for name, address in HOSTS.items()}
         network = Network(self.world, DELAYS, dict.fromkeys(HOSTS, lambda event: event.message.arrive()))
         self._wires = Wires(self.world, network, self._stations)
         self._hosts: list[ProgramHost] = []
-        library = folder / "preload.so"
-        library.write_bytes(preload_library())
-        self.server = ForkServer(python, {"LD_PRELOAD": str(library)})
+        self.server = ForkServer(python, preloading(PYTHON_LIBRARY, folder))
         self._become("n1", folder)
 
     def _become(self, name: str, folder: Path) -> None:
@@ -37,6 +41,7 @@ class Machine:
         self.home.mkdir(parents=True, exist_ok=True)
         station, places = self._stations[HOSTS[name]], (str(self.home), str(folder / "kept"))
         self.host = ProgramHost(self.world, self._wires, HOSTS, lambda *_: None, station, tuple, *places)
+        self.host.isolation = Isolation(["home"], folder, folder, folder, self.project).of_node("home")
         self.host.keep_files()
         self._hosts.append(self.host)
 
@@ -58,8 +63,8 @@ class Machine:
         file = self.folder / "snippet.py"
         file.write_text(code)
         self.host.start()
-        log = self.folder / "log"
-        return self.host.begin(Program("", self.server, [str(file)], os.environ | env, str(self.home), log))
+        cwd, log = str(self.project or self.home), self.folder / "log"
+        return self.host.begin(Program("", self.server, [str(file)], os.environ | env, cwd, log))
 
     def run(self, code: str, seconds: float = 60, **env: str) -> str:
         """What the lines write until they end, or until the virtual time is over. Errors are a part of it."""

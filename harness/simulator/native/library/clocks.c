@@ -35,7 +35,11 @@ int clock_gettime(clockid_t clock, struct timespec *at)
     return 0;
 }
 
+#if __GLIBC_PREREQ(2, 31)
 int gettimeofday(struct timeval *restrict at, void *restrict zone)
+#else
+int gettimeofday(struct timeval *restrict at, struct timezone *restrict zone)
+#endif
 {
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);

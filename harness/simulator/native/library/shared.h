@@ -40,7 +40,7 @@
     })
 #define SYSTEM_CALL(name, ...) REAL(syscall)(SYS_##name, ##__VA_ARGS__)
 
-enum request { PARK, EXIT, LISTEN, OPTION, SYNC, SYNCED, REFUSE };
+enum request { PARK, EXIT, LISTEN, OPTION, SYNC, SYNCED, REFUSE, ESCAPE, COPIED };
 
 struct thread {
     union { sem_t turn; int64_t room[8]; };

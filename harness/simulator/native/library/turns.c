@@ -94,13 +94,31 @@ int64_t ask(enum request request, const char *text, int64_t first, int64_t secon
     return page->values[0];
 }
 
+static __attribute__((noreturn)) void stop(enum request request, const char *text)
+{
+    snprintf(page->text, sizeof page->text, "%s", text);
+    page->request = request;
+    REAL(sem_post)(&page->harness);
+    for (;;) REAL(pause)();
+}
+
 /* Stops the run. `act` completes the sentence "The server ...". */
 void refuse(const char *act)
 {
-    snprintf(page->text, sizeof page->text, "%s", act);
-    page->request = REFUSE;
-    REAL(sem_post)(&page->harness);
-    for (;;) REAL(pause)();
+    stop(REFUSE, act);
+}
+
+/* This function and the next are for the library in isolation/. */
+void sim_stop(int escape, const char *path)
+{
+    takes_turns();
+    page->values[0] = escape;
+    stop(ESCAPE, path);
+}
+
+void sim_count_as_synced(const char *path)
+{
+    if (takes_turns()) ask(COPIED, path, 0, 0, 0);
 }
 
 /* What will happen when the pending signals outside of `mask` are let through. */

@@ -1,6 +1,5 @@
 """A default search finds each planted bug of examples/shop, and accepts the correct shop."""
 
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -26,8 +25,7 @@ def searched(monkeypatch, bug, **options):
 
     from test_shop import test_shop
 
-    with suppress(AssertionError):
-        test_shop(chaos_run)
+    test_shop(chaos_run)
     return results[0]
 
 
