@@ -20,11 +20,12 @@ from stormcellar.harness.cluster.store_calls import operations_at
 from stormcellar.harness.cluster.store_library import LEASE_S
 from stormcellar.harness.defined_workload import defined_workload
 from stormcellar.harness.definition import NAMES_ONLY, Definition
-from stormcellar.harness.fault import FaultSpec, HostNeed, RequestedFault
+from stormcellar.harness.fault import MAX_SKEW_S, FaultSpec, HostNeed, RequestedFault
 from stormcellar.harness.generators.recorded import read_invocations
 from stormcellar.harness.own_workload import check_operations, own_workload
 from stormcellar.harness.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.runner.run import Pieces
+from stormcellar.harness.scenario.declarations import declarations, is_scenario
 from stormcellar.harness.service.description import Service
 from stormcellar.harness.simulator.python_programs import is_python
 from stormcellar.harness.simulator.world.conditions import parse_conditions
@@ -104,7 +105,7 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     workload, _ = asked_for(plan, definition)
     if workload.functions is not None:
         cluster = cluster_for(plan, definition, workload)
-    nemesis = faults_for(plan.fault_specs, plan.nodes, cluster)
+    nemesis = faults_for(plan.fault_specs, plan.nodes, cluster, plan.max_skew_s)
     if workload.functions is None and Cancellation in abilities(plan.fault_specs):
         raise PlanError(
             "--faults: cancel is for the async methods of a Scenario or of an object inside a node, and for "
@@ -119,7 +120,17 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
             f"--stop-on-violation: {plan.workload} at level {plan.level} is judged by its whole history; "
             "register and queue, kv at level linearizable, scenarios and models can be stopped"
         )
-    return Pieces(workload, nemesis, cluster, _recorded(plan, nemesis) if plan.schedule else None)
+    recorded = _recorded(plan, nemesis, workload) if plan.schedule else None
+    system = getattr(cluster, "database", None)
+    if not isinstance(system, Service):
+        return Pieces(workload, nemesis, cluster, recorded)
+    supervised = [name for name in system.supervised if name in plan.nodes]
+    return Pieces(workload, nemesis, cluster, recorded, supervised, _awaits_work(definition, system))
+
+
+def _awaits_work(definition: Definition, service: Service) -> bool:
+    scenario: Any = definition.workload or service.client_class
+    return is_scenario(scenario) and any(it.kind == "eventually" for it in declarations(scenario).values())
 
 
 def _check_majority(plan: Plan, nemesis: Nemesis) -> None:
@@ -132,17 +143,26 @@ def _check_majority(plan: Plan, nemesis: Nemesis) -> None:
         raise PlanError("--repair majority needs members that stay; leave out the fault membership")
 
 
-def _recorded(plan: Plan, nemesis: Nemesis) -> list[Op]:
-    """Raises `PlanError` for a file without operations, or with a fault that the plan does not ask for."""
+def _recorded(plan: Plan, nemesis: Nemesis, workload: Workload) -> list[Op]:
+    """Raises `PlanError` for a file without operations, or with an operation or a fault that the run does
+    not have."""
     try:
         operations = read_invocations(Path(plan.schedule), plan.concurrency)
     except (OSError, ValueError) as error:
         why = getattr(error, "strerror", None) or error
         raise PlanError(f"--schedule: {plan.schedule} cannot be read: {why}") from None
+    if all(op.process == NEMESIS for op in operations):
+        raise PlanError(
+            f"--schedule: {plan.schedule} has no operations, so it would test nothing; "
+            "copy it again from the shrunk run"
+        )
     known = frozenset[str]().union(*(fault.operations for fault in nemesis.requested))
     for op in operations:
         if op.process == NEMESIS and op.f not in known:
             raise PlanError(f"--schedule: {plan.schedule} has the fault {op.f}, which --faults must name")
+        is_operation = op.process != NEMESIS and op.key is not None
+        if is_operation and workload.declared_operations and op.f not in workload.declared_operations:
+            raise PlanError(f"--schedule: {plan.schedule} has the operation {op.f}, which the scenario lacks")
     return operations
 
 
@@ -224,10 +244,15 @@ def _judged_level(plan: Plan, faults: Iterable[type[Fault]]) -> str:
     return WEAK if changes and is_minority and not level.sloppy else plan.level
 
 
-def faults_for(specs: Sequence[FaultSpec], nodes: Sequence[str], cluster: Cluster | None = None) -> Nemesis:
+def faults_for(
+    specs: Sequence[FaultSpec],
+    nodes: Sequence[str],
+    cluster: Cluster | None = None,
+    max_skew_s: float = MAX_SKEW_S,
+) -> Nemesis:
     """Raises `PlanError` for an unknown fault, or one that the cluster, if given, does not support."""
     try:
-        nemesis = Nemesis(make_faults(specs, nodes))
+        nemesis = Nemesis(make_faults(specs, nodes, max_skew_s))
         if cluster is None:
             return nemesis
         for fault in nemesis.faults:

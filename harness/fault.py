@@ -11,6 +11,9 @@ from collections.abc import Mapping
 from enum import Enum, auto
 from typing import Any, Final, NamedTuple, Self
 
+MAX_SKEW_S: Final = 2**18 / 1000
+"""The largest random jump of a clock, unless the plan has another: a little over four minutes."""
+
 
 class FaultSpec(NamedTuple):
     """One item of `--faults`: `NAME[:KIND[=AMOUNT][@TARGET]]`. A fault without kinds has its target as

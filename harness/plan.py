@@ -20,7 +20,7 @@ import msgspec
 
 from stormcellar.checkers.model_names import ALLOWED, demand_model
 from stormcellar.checkers.stats import MIN_OK
-from stormcellar.harness.fault import FaultSpec
+from stormcellar.harness.fault import MAX_SKEW_S, FaultSpec
 from stormcellar.harness.settings import PlanError as PlanError
 from stormcellar.harness.settings import Setting, demand, flag, number, settings_of, share, whole
 from stormcellar.store.core.data import levels
@@ -298,11 +298,22 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         float, number("operations per second, for all clients together", "operations per second", 1_000_000)
     ] = 200.0
     op_timeout_s: Annotated[
-        float, number("how long a client waits for a response", "seconds", 3600, low=0.001)
+        float,
+        dataclasses.replace(
+            number("how long a client waits for a response", "seconds", 3600, low=0.001),
+            default="1s; 10s for a service",
+        ),
     ] = 1.0
     fault_interval_s: Annotated[
         float, number("the average time between two injections of each fault", "seconds", DAY_S)
     ] = 10.0
+    max_skew_s: Annotated[
+        float,
+        dataclasses.replace(
+            number("the largest jump of a clock, for faults without an amount", "seconds", 365 * DAY_S, 0.01),
+            default="about 4m; 500ms for a service",
+        ),
+    ] = MAX_SKEW_S
     repair: Annotated[
         str,
         Setting(
@@ -327,7 +338,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     allow_errors: Annotated[
         tuple[str, ...],
         Setting(
-            "do not count these errors in the nodes' logs as violations, such as AssertionError, or all",
+            "do not count these errors as violations, such as AssertionError in a log, 500 for HTTP, or all",
             "KINDS",
             parse_faults,
             lambda kinds: ",".join(kinds) or "none",

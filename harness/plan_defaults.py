@@ -11,10 +11,12 @@ from msgspec.structs import replace
 
 from stormcellar.harness import catalog
 from stormcellar.harness import plan as plans
+from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.defined_workload import describe_workload
 from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.plan import Plan, PlanError
 from stormcellar.harness.plan_file import read_settings
+from stormcellar.harness.scenario.declarations import is_scenario
 from stormcellar.harness.systems import lookup
 from stormcellar.harness.systems.running_database import name_of
 
@@ -22,6 +24,10 @@ SHORT_RUN: Final[Mapping[str, Any]] = {"faults": ("kill", "pause"), "time_limit_
 LIGHT_LOAD: Final[Mapping[str, Any]] = {"rate": 100.0, "concurrency": 5}
 """The defaults of a run that a program defines, which suit a test of a service. A system's own defaults
 replace the load, but not the faults and the duration."""
+OF_SERVICES: Final[Mapping[str, Any]] = {"op_timeout_s": 10.0, "max_skew_s": 0.5}
+"""The defaults for a user's service. Our timeout is longer than the 5 s of httpx and redis-py, so that the
+client's own comes first. Its clocks are as wrong as those of a badly synchronized host, which a lock with a
+TTL of some seconds survives."""
 FAULT_INTERVAL_MAX_S: Final = 3.33
 
 
@@ -91,7 +97,10 @@ def _system(given: Mapping[str, Any], definition: Definition) -> tuple[dict[str,
     """The facts that the plan records of the system, and the system's own defaults of settings."""
     name = given.get("system", Plan().system)
     system = definition.create_system(name, given.get("set", ()))
-    return lookup.facts(system), read_settings(f"the options of {name}", lookup.default_options(system))
+    own = read_settings(f"the options of {name}", lookup.default_options(system))
+    has_clients = definition.operations is not None or is_scenario(definition.workload)
+    is_service = isinstance(system, CommandLine) or (has_clients and definition.system is not None)
+    return lookup.facts(system), {**OF_SERVICES, **own} if is_service else own
 
 
 def _can_make_faults(plan: Plan) -> bool:

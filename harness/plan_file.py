@@ -76,6 +76,8 @@ def read_plan_file(path: str) -> PlanFile:
         demo = str(found["demo"]).partition("/")[0]
         raise PlanError(f"{path} is part of a demo, which is repeated by: harness demo {demo}")
     settings = read_settings(path, {field: found[field] for field in found if field not in RECORDED})
+    if "versions" in found:  # the run of a release without this setting had the large jumps
+        settings.setdefault("max_skew_s", Plan().max_skew_s)
     beside = (file if file.is_dir() else file.parent) / SCHEDULE
     if "versions" in found and Path(settings.get("schedule", "")).name == SCHEDULE and beside.is_file():
         settings["schedule"] = str(beside)  # the directory of a shrunk run may have been moved

@@ -11,6 +11,7 @@
                              traces.jsonl       traces of the operations, with --traces (harness/traces/)
                              stalls.jsonl       stalls of the harness, if any (harness/runner/stalls.py)
                              processors.jsonl   shortages of processor time (harness/runner/processors.py)
+                             unused.jsonl       the databases that the application never queried, if any
                              nodes/             logs and data of the nodes
                              lab/               the log and the consoles of virtual machines made for the run
     runs/latest              a symbolic link to the newest run
@@ -67,6 +68,7 @@ class RunDir:
         stalls_before = path / "stood_still.jsonl"  # the name in runs of earlier releases
         self.stalls = stalls_before if stalls_before.exists() else path / "stalls.jsonl"
         self.shortages = path / "processors.jsonl"
+        self.unused = path / "unused.jsonl"
         self.nodes = path / "nodes"
 
     def write_plan(self, plan: Plan) -> None:

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.base import Cluster, Evidence
-from stormcellar.harness.fault import TAKES_AWAY, Effect, FaultSpec, HostNeed, RequestedFault
+from stormcellar.harness.fault import MAX_SKEW_S, TAKES_AWAY, Effect, FaultSpec, HostNeed, RequestedFault
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import choice, fork
 from stormcellar.nemesis.amounts import Amount, parse_amount
@@ -79,6 +79,8 @@ class Fault(ABC):
         """The roles that it may strike."""
         self.asked = ""
         """Its item of `--faults`, if others ask for the same fault."""
+        self.max_skew_s = MAX_SKEW_S
+        """The limit for clock faults without an amount."""
 
     def _parse(self, spec: FaultSpec) -> dict[str, tuple[str, ...]]:
         """The allowed targets by kind. Also sets the amounts that `spec` asks for."""

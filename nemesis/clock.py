@@ -13,18 +13,19 @@ import msgspec
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Clock, Drift, Evidence, Strobe
-from stormcellar.harness.fault import Effect, HostNeed
+from stormcellar.harness.fault import MAX_SKEW_S, Effect, HostNeed
 from stormcellar.harness.generators.seeded import fork, uniform_int
 from stormcellar.nemesis.amounts import Amount, Measure, asked_or
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import Target
 
 EXPONENT_MIN: Final = 2
-EXPONENT_MAX: Final = 18
 PERIOD_EXPONENT_MAX: Final = 10
 RATE_EXPONENT_MAX: Final = 14
 RATE_PPM_MAX: Final = 100_000
 """The limit of a kernel's clock."""
+DRIFT_S: Final = 60
+"""A clock with a random rate needs at least this long to be wrong by the largest skew."""
 YEAR_MS: Final = 365 * 86_400_000
 JUMP: Final = Measure("JUMP_MS", -YEAR_MS, YEAR_MS)
 
@@ -40,8 +41,9 @@ class _ClockFault(Fault):
     undone_by = frozenset({"clock-reset", "strobe-end", "drift-end"})
     skews_clocks = True
 
-    def _each(self, target: Target, seed: int, draw: Callable[[int], int]) -> dict[str, int]:
-        return {node: int(asked_or(draw(fork(seed, node)), self._asked)) for node in target.nodes}
+    def _each(self, target: Target, seed: int, draw: Callable[[int, float], int]) -> dict[str, int]:
+        drawn = {node: draw(fork(seed, node), self.max_skew_s) for node in target.nodes}
+        return {node: int(asked_or(amount, self._asked)) for node, amount in drawn.items()}
 
 
 class Offsets(msgspec.Struct, frozen=True):
@@ -115,11 +117,11 @@ class DriftFault(_ClockFault):
         return nemesis_op(f, Rates(target.target, rates))
 
 
-def draw_offset_ms(seed: int) -> int:
-    """Between 2**2 and 2**18 ms (4 ms to 4.4 min) in either direction; every power of two is equally
-    likely."""
-    low = 1 << EXPONENT_MIN + uniform_int(fork(seed, "exponent"), EXPONENT_MAX - EXPONENT_MIN)
-    magnitude = low + uniform_int(fork(seed, "magnitude"), low)
+def draw_offset_ms(seed: int, max_skew_s: float = MAX_SKEW_S) -> int:
+    """Between 4 ms and `max_skew_s` in either direction; every power of two is equally likely."""
+    most_ms = round(max_skew_s * 1000)
+    low = 1 << EXPONENT_MIN + uniform_int(fork(seed, "exponent"), (most_ms - 1).bit_length() - EXPONENT_MIN)
+    magnitude = min(low + uniform_int(fork(seed, "magnitude"), low), most_ms)
     return -magnitude if uniform_int(fork(seed, "sign"), 2) else magnitude
 
 
@@ -129,7 +131,8 @@ def draw_period_ms(seed: int) -> int:
     return low + uniform_int(fork(seed, "magnitude"), low)
 
 
-def draw_rate_ppm(seed: int) -> int:
-    """Between 10 and 81,920 ppm in either direction; every doubling is equally likely."""
-    magnitude = 10 << uniform_int(fork(seed, "exponent"), RATE_EXPONENT_MAX)
+def draw_rate_ppm(seed: int, max_skew_s: float = MAX_SKEW_S) -> int:
+    """Between 10 and at most 81,920 ppm in either direction; every doubling is equally likely."""
+    doublings = min(int(max_skew_s / DRIFT_S * 1e6 / 10).bit_length(), RATE_EXPONENT_MAX)
+    magnitude = 10 << uniform_int(fork(seed, "exponent"), doublings)
     return -magnitude if uniform_int(fork(seed, "sign"), 2) else magnitude

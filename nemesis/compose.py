@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Cluster, ClusterError
-from stormcellar.harness.fault import ASKED, AWAY, FaultSpec, asked_by
+from stormcellar.harness.fault import ASKED, AWAY, MAX_SKEW_S, FaultSpec, asked_by
 from stormcellar.harness.fault_ledger import ledger, was_skipped
 from stormcellar.harness.generators import any_of, continued, map_ops, on_update, sequence, time_limit
 from stormcellar.harness.generators.context import Context
@@ -70,7 +70,9 @@ AMOUNTS: Final[dict[str, Amount]] = {
 """The amounts that a user can set, by the text before `=`."""
 
 
-def make_faults(specs: Iterable[FaultSpec], nodes: Sequence[str]) -> tuple[Fault, ...]:
+def make_faults(
+    specs: Iterable[FaultSpec], nodes: Sequence[str], max_skew_s: float = MAX_SKEW_S
+) -> tuple[Fault, ...]:
     """In the order of their healing. Raises ValueError for a fault or a choice that does not exist."""
     faults: dict[str, dict[FaultSpec, Fault]] = {name: {} for name in FAULTS}
     for spec in specs:
@@ -82,6 +84,7 @@ def make_faults(specs: Iterable[FaultSpec], nodes: Sequence[str]) -> tuple[Fault
     for same in faults.values():
         for spec, fault in same.items():
             fault.asked = str(spec) if len(same) > 1 else ""
+            fault.max_skew_s = max_skew_s
     return tuple([fault for same in faults.values() for fault in same.values()])
 
 

@@ -20,16 +20,19 @@ from stormcellar.harness import fault_ledger, moved
 from stormcellar.harness.analysis import liveness
 from stormcellar.harness.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.analysis.expected_availability import should_serve
+from stormcellar.harness.analysis.http_errors import http_errors
 from stormcellar.harness.analysis.node_errors import node_errors
 from stormcellar.harness.analysis.promises import checkers_of
 from stormcellar.harness.analysis.recovery import coordinator, crashes, fault_free_periods
+from stormcellar.harness.analysis.slowness import overload, slow_recovery
 from stormcellar.harness.analysis.stuck import waiting_places, with_quiet_phase
 from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.fault import RequestedFault
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.plan import SIMULATED, Plan
+from stormcellar.harness.run_dir import RunDir, read_lines
 from stormcellar.harness.runner.observer import Observer
 from stormcellar.harness.runner.processors import describe_shortages, united
+from stormcellar.harness.runner.quiet_phase import has_own_clients, served_by
 from stormcellar.harness.runner.run import RecordedRun
 from stormcellar.harness.runner.stalls import Stall, describe_stalls
 from stormcellar.harness.workload import Workload
@@ -60,10 +63,20 @@ def analyze(
     in_logs = node_errors(plan, run_dir, entries)
     if (of_logs := in_logs.verdict) is not None:
         checkers.append(FunctionChecker(of_logs.checker, lambda _: of_logs))
-    recovery = Recovery(fault_free_periods(entries, requested), coordinator(plan), recorded.stayed_down)
+    if (of_responses := http_errors(plan, history, in_logs.unexplained)) is not None:
+        checkers.append(FunctionChecker(of_responses.checker, lambda _: of_responses))
+    periods = fault_free_periods(entries, requested)
+    recovery = Recovery(periods, coordinator(plan), recorded.stayed_down)
+    overloaded = slow = ""
+    if has_own_clients(plan):
+        everything = [*recorded.history, *recorded.quiet]
+        overloaded = overload(plan, everything, entries)
+        slow = "" if overloaded else slow_recovery(everything, served_by(plan, workload), periods, entries)
+    remarks = [remark for remark in (overloaded, slow) if remark]
 
     def judge_recovery(events: list[Op]) -> Verdict:
-        return with_quiet_phase(recovery.check(events), plan, workload, requested, recorded, entries)
+        found = with_quiet_phase(recovery.check(events), plan, workload, requested, recorded, entries)
+        return replace(found, details={**found.details, "remarks": remarks}) if remarks else found
 
     checkers += [
         FunctionChecker(recovery.name, judge_recovery),
@@ -75,9 +88,13 @@ def analyze(
             workload.knows_reads,
             bool(plan.schedule),
         ),
-        FunctionChecker(Stats.name, partial(_stats, plan, recorded)),
+        FunctionChecker(Stats.name, partial(_stats, plan, recorded, overloaded)),
         FunctionChecker("faults", lambda _: fault_ledger.judge(entries, requested)),
     ]
+    unused = _unused_servers(plan, run_dir)
+    if unused and plan.cluster not in SIMULATED:
+        vacuous = Verdict("databases", Status.VACUOUS, unused, {}, explains_others=True)
+        checkers.append(FunctionChecker(vacuous.checker, lambda _: vacuous))
     takes_messages = "quorums" in plan.offers
     advice = "raise Refused" if not takes_messages else "its session answers Failed, or raises NotSent"
     errors = client_errors(history, entries, advice, plan.forbid_errors)
@@ -87,7 +104,7 @@ def analyze(
         checkers = observer.watched(checkers)
     verdict = check_all(checkers, history, "run")
     notes = [*_demo_note(plan), *notes, *recorded.notes, *errors.notes, *describe_stalls(recorded.stalls)]
-    notes += in_logs.notes
+    notes += [*in_logs.notes, *remarks, *filter(None, [unused])]
     if any(part.details.get("stuck") for part in verdict.parts):
         notes += waiting_places(plan, run_dir)
     if verdict.status is Status.INVALID:
@@ -141,10 +158,23 @@ def _availability(
     return replace(verdict, status=Status.UNKNOWN, summary=summary, explains_others=True)
 
 
-def _stats(plan: Plan, recorded: RecordedRun, history: list[Op]) -> Verdict:
-    """A long shortage of processor time is the first reason why few operations succeeded."""
+def _unused_servers(plan: Plan, run_dir: RunDir) -> str:
+    """A sentence if there are any. A simulated application cannot reach any other server."""
+    if not (names := read_lines(run_dir.unused, str)):
+        return ""
+    unused = f"{' and '.join(names)} never received a query from the application"
+    if plan.cluster in SIMULATED:
+        return f"{unused}, so faults there tested nothing"
+    return (
+        f"{unused}, which probably uses another server, such as your own, and may have changed its data; "
+        f"check that it gets {{{names[0]}_url}}, and that no settings file or .env overrides that"
+    )
+
+
+def _stats(plan: Plan, recorded: RecordedRun, overloaded: str, history: list[Op]) -> Verdict:
+    """A long shortage of processor time, or an overload, is the first reason why few operations succeeded."""
     verdict = Stats(plan.min_ok).check(history)
-    shortage = _shortage(plan, recorded, (recorded.interrupted_s or plan.time_limit_s) / 2)
+    shortage = _shortage(plan, recorded, (recorded.interrupted_s or plan.time_limit_s) / 2) or overloaded
     if verdict.status is not Status.VACUOUS or not shortage:
         return verdict
     return replace(verdict, summary=f"{shortage}; {verdict.summary}")

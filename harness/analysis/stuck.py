@@ -20,9 +20,10 @@ from stormcellar.harness.fault import RequestedFault
 from stormcellar.harness.fault_ledger import FaultEntry
 from stormcellar.harness.plan import Plan
 from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.runner.backlog import DRAIN_MAX_NS, largest_backlog
 from stormcellar.harness.runner.node_logs import logs_of, name_of_log
 from stormcellar.harness.runner.processors import describe_shortages, united
-from stormcellar.harness.runner.quiet_phase import ANY, Owed, owed_after, owed_by, served_by
+from stormcellar.harness.runner.quiet_phase import ANY, Owed, has_own_clients, owed_after, owed_by, served_by
 from stormcellar.harness.runner.run import RecordedRun
 from stormcellar.harness.stacks.sitecustomize import PREFIX
 from stormcellar.harness.workload import Workload
@@ -99,6 +100,13 @@ def with_quiet_phase(
         summary = f"{listed}; it was not sent again at the end of the quiet phase, so it may have recovered"
         return Verdict(recovery.checker, Status.UNKNOWN, summary, details)
     summary = f"the system did not work again within {limit_s:g} s without faults: {listed}"
+    backlog = largest_backlog(recorded.history, is_served) if has_own_clients(plan) else None
+    if backlog and backlog.drain_ns > DRAIN_MAX_NS:
+        summary += (
+            f"; but {backlog.node} is overloaded: it needs about {backlog.work_ns / 1e9:.0f} s for the "
+            f"{backlog.requests:,} requests that timed out, so lower the rate or the concurrency"
+        )
+        return Verdict(recovery.checker, Status.UNKNOWN, summary, details, explains_others=True)
     short = [each for each in recorded.shortages if each.end_s * 1e9 > start_ns]
     lost = united([*short, *(each for each in recorded.stalls if each.end_s * 1e9 > start_ns)])
     if sum(end_s - begin_s for begin_s, end_s in lost) >= SHORT_SHARE * limit_s:

@@ -185,6 +185,12 @@ class Restarted(Protocol):
 
 
 @runtime_checkable
+class CountsQueries(Protocol):
+    async def unused_servers(self) -> list[str]:
+        """The databases that the other nodes should have queried since `prepare`, but never did."""
+
+
+@runtime_checkable
 class ShowsStacks(Protocol):
     async def show_stacks(self) -> None:
         """Makes each running Python program write into its log where its threads and tasks are waiting."""

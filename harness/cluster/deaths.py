@@ -46,3 +46,11 @@ class Deaths(dict[str, str]):
     def stayed_down(self) -> dict[str, str]:
         """Those that a fault had ended before."""
         return {node: why for node, why in self.items() if node in self._after_fault - self.excused}
+
+
+def never_accepted(node: str, ready_s: float) -> str:
+    """The note for a node whose port is open, but whose program has not called `accept`."""
+    return (
+        f"{node} listens, but had not accepted a connection after {ready_s:g} s, so the run went on "
+        "without waiting; raise ready_s if it needs longer to start"
+    )

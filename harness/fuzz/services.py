@@ -11,6 +11,7 @@ import inspect
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final, NamedTuple
 
+from stormcellar.harness.catalog import FAULTS
 from stormcellar.harness.definition import Definition
 from stormcellar.harness.fault import FaultSpec
 from stormcellar.harness.generators.seeded import choice, fork
@@ -129,7 +130,11 @@ def _stage(
         return stages[number]
     turn, is_mixed = divmod(number - len(stages), 2)
     if is_mixed:
-        return Stage(
-            tuple(mix()[:MIXED_MAX]), choice(fork(seed, "rate"), RATES), choice(fork(seed, "lag"), LAGS)
-        )
+        faults = tuple(map(_within_max_skew, mix()[:MIXED_MAX]))
+        return Stage(faults, choice(fork(seed, "rate"), RATES), choice(fork(seed, "lag"), LAGS))
     return stages[turn % len(stages)]
+
+
+def _within_max_skew(fault: str) -> str:
+    """Drops the amount of a clock fault, which may be a year, so that the plan's `max_skew_s` applies."""
+    return fault.partition("=")[0] if FAULTS[FaultSpec.parse(fault).name].skews_clocks else fault

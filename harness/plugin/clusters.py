@@ -42,6 +42,7 @@ class MakeCluster:
         env: Mapping[str, Any] = {},
         prepare: Words | Mapping[str, Words] = (),
         cwd: File | None = None,
+        ready: str | None = None,
         ready_s: Time | None = None,
         supervised: Sequence[str] = (),
         shared: Sequence[File] = (),
@@ -55,7 +56,7 @@ class MakeCluster:
         share: Names = (),
     ) -> Placed:
         of_compose = {"profile": profile, "project": project, "skip_override": skip_override, "share": share}
-        of_service = {"supervised": supervised, "shared": shared}
+        of_service = {"supervised": supervised, "shared": shared, "ready": ready}
         try:
             limit_s = None if ready_s is None else time_limit("ready_s", ready_s)
             if compose is not None or containers or issubclass(class_of(argv), Database):

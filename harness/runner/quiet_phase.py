@@ -22,6 +22,7 @@ from stormcellar.harness.generators.context import Context, Thread
 from stormcellar.harness.generators.generator import Answer, Generator, Pending, Steady, Wrapper
 from stormcellar.harness.generators.soonest import earlier
 from stormcellar.harness.plan import Plan
+from stormcellar.harness.runner.backlog import was_abandoned
 from stormcellar.harness.workload import Workload
 
 ANY: Final = "any operation"
@@ -39,12 +40,17 @@ _UNSERVED: Final = re.compile(
 _CLIENT_ERROR: Final = re.compile(rf"{REFUSAL_PREFIX}.*\b4(?!08|29)\d\d\b")
 
 
+def has_own_clients(plan: Plan) -> bool:
+    """Whether the user has written the clients."""
+    return bool(plan.objects) or ":" in plan.system
+
+
 def served_by(plan: Plan, workload: Workload) -> Callable[[Op], bool]:
     """Returns a function that tells whether a completion is the answer of a working system.
 
     A conflict is such an answer, and so is a refusal such as "sold out" from a user's own client. The clients
     that we bundle also refuse when the database has no leader, so only their conflicts count."""
-    is_own = bool(plan.objects) or ":" in plan.system
+    is_own = has_own_clients(plan)
 
     def is_served(op: Op) -> bool:
         error = str(op.error)
@@ -122,11 +128,16 @@ class _Resumed(Steady, frozen=True):
 
 class UntilServed(Wrapper, frozen=True):
     """Sends the child's operations until nothing is `owed`, or until what is owed has failed once more after
-    `limit_ns`. A client that settles nothing pauses for longer and longer, so that waiting costs little."""
+    `limit_ns`. A client that settles nothing pauses for longer and longer, so that waiting costs little.
+    After a timeout it pauses at least until a slow node can have served one request of every client."""
 
     owed: frozenset[Owed]
     is_served: Callable[[Op], bool]
     limit_ns: int
+    timeout_ns: int = 0
+    """The longest that an operation may take, and so keep its client from trying again after the limit."""
+    usual_ns: Mapping[str, int] = {}
+    """The time for one request, by kind of operation."""
     start_ns: int | None = None
     """The time of the first operation."""
     tried: frozenset[Owed] = frozenset()
@@ -139,7 +150,7 @@ class UntilServed(Wrapper, frozen=True):
     def op(self, ctx: Context) -> Answer:
         waited_ns = 0 if self.start_ns is None else ctx.time - self.start_ns
         has_waited = self.count >= PATIENCE or waited_ns >= PATIENCE_NS or self.late > 0
-        is_over = self.late >= PATIENCE or waited_ns >= self.limit_ns + PATIENCE_NS
+        is_over = self.late >= PATIENCE or waited_ns >= self.limit_ns + max(PATIENCE_NS, 2 * self.timeout_ns)
         if not self.owed or (has_waited and not self.tried) or is_over:
             return None
         free = tuple([thread for thread in ctx.free if self.due.get(thread, 0) <= ctx.time])
@@ -164,5 +175,6 @@ class UntilServed(Wrapper, frozen=True):
             return replace(this, tried=tried, count=self.count + 1, late=self.late + is_late)
         if pairs and self.is_served(event):
             return replace(this, owed=self.owed - pairs, tried=self.tried - pairs)
-        pause_ns = 0 if is_late else min(waited_ns // 20, PAUSE_MAX_NS, self.limit_ns - waited_ns)
+        queue_ns = len(ctx.threads) * self.usual_ns.get(event.f, 0) if was_abandoned(event) else 0
+        pause_ns = max(0, min(max(min(waited_ns // 20, PAUSE_MAX_NS), queue_ns), self.limit_ns - waited_ns))
         return replace(this, due={**self.due, ctx.thread_of(event.process) or 0: event.time + pause_ns})

@@ -20,18 +20,22 @@ from stormcellar.checkers.history import NEMESIS, QUIET, Op
 from stormcellar.harness.cluster.base import (
     Cluster,
     ClusterError,
+    CountsQueries,
     Measured,
     Noting,
     Restarted,
     Settling,
     ShowsStacks,
     Starting,
+    Timed,
     client_nodes,
 )
 from stormcellar.harness.fault import RequestedFault
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.plan import SIMULATED, Plan
 from stormcellar.harness.run_dir import RunDir, append_lines
+from stormcellar.harness.runner.backlog import DRAIN_MAX_NS
+from stormcellar.harness.runner.crash_loops import STABLE_S, crash_loop, exits_in
 from stormcellar.harness.runner.interpreter import interpret
 from stormcellar.harness.runner.interpreter_sim import simulate
 from stormcellar.harness.runner.node_logs import note_sizes
@@ -43,7 +47,7 @@ from stormcellar.harness.runner.processors import (
     blame_load,
     own_usage,
 )
-from stormcellar.harness.runner.quiet_phase import owed_after, owed_by, served_by
+from stormcellar.harness.runner.quiet_phase import has_own_clients, owed_after, owed_by, served_by
 from stormcellar.harness.runner.recorder import Recorder, RecorderError
 from stormcellar.harness.runner.schedule import Faults, early_end, replayed, schedule
 from stormcellar.harness.runner.scheduler import Scheduler
@@ -63,12 +67,16 @@ STOP_POLL_S: Final = 0.1
 
 
 class Pieces(NamedTuple):
-    """The objects that a plan names. `recorded`: operations and faults to play in place of drawn ones."""
+    """The objects that a plan names. `recorded`: operations and faults to play in place of drawn ones.
+    `supervised`: the nodes whose programs are restarted when they exit. `awaits_work`: whether the workload
+    has an `eventually` rule."""
 
     workload: Workload
     nemesis: Faults
     cluster: Cluster
     recorded: Sequence[Op] | None = None
+    supervised: Sequence[str] = ()
+    awaits_work: bool = False
 
     @property
     def requested(self) -> tuple[RequestedFault, ...]:
@@ -138,6 +146,9 @@ def execute(
             _carry_out(run, pieces.cluster)
     except* (ClusterError, RecorderError) as errors:
         recorded.failures.append(str(_first(errors)))
+        for node in () if recorder.history else pieces.supervised:  # this may be why it did not start
+            if len(exits := exits_in(run_dir.nodes / f"{node}.log")) > 1:
+                recorded.failures.append(exits[-1].describe(node))
     finally:
         traced_run.reset(before)
         if traces is not None:
@@ -214,6 +225,7 @@ class _Run:
                 on_progress=on_progress,
             )
             world.complete(self._look_inside(cluster))
+            world.complete(self._check_service(cluster, 0.0))
         finally:
             self._conclude(cluster)
             world.complete(cluster.teardown())
@@ -298,13 +310,15 @@ class _Run:
                     hard_deadline_s=self.plan.time_limit_s
                     + GRACE_S
                     + self.pieces.workload.final_s
-                    + self.plan.recovery_limit_s,
+                    + self.plan.recovery_limit_s
+                    + (2 * DRAIN_MAX_NS / 1e9 if has_own_clients(self.plan) else 0),
                     should_stop=should_stop,
                     early_end=self._early_end,
                     tick=tick,
                 )
                 beside.cancel_scope.cancel()
             await self._look_inside(cluster)
+            await self._check_service(cluster, STABLE_S - elapsed_s())
             if isinstance(cluster, Settling) and not cluster.unexpected_deaths():
                 await cluster.settle()
         finally:
@@ -323,6 +337,20 @@ class _Run:
             tried = {pair for op in quiet for pair in owed_by(op, owed)}
             if tried - {pair for op in quiet if is_served(op) for pair in owed_by(op, owed)}:
                 await cluster.show_stacks()
+
+    async def _check_service(self, cluster: Cluster, booting_s: float) -> None:
+        """Finds the parts of a service that took no part in the run. A program that has not exited yet may
+        still be starting for `booting_s`."""
+        if self.stop.requested or cluster.unexpected_deaths():
+            return
+        if isinstance(cluster, CountsQueries) and (unused := await cluster.unused_servers()):
+            append_lines(self.run_dir.unused, *unused)
+        for node in self.pieces.supervised:
+            assert isinstance(cluster, Timed)
+            if last := await crash_loop(self.run_dir.nodes / f"{node}.log", cluster, booting_s):
+                # A job that is meant to finish, such as `rq worker --burst`, if a rule awaits its work.
+                is_job = last.status == 0 and self.pieces.awaits_work
+                (self.recorded.notes if is_job else self.recorded.failures).append(last.describe(node))
 
     def _conclude(self, cluster: Cluster) -> None:
         """Records what the cluster knows at the end."""

@@ -1,6 +1,7 @@
 """The generator of a whole run: clients and faults side by side, then the undoing of all faults, then the
-final operations of the clients, and last the quiet phase (`quiet_phase.py`). `harness/majority.py` describes
-a run that ends with a majority."""
+final operations of the clients, and last the quiet phase (`quiet_phase.py`). Before each of the last two, a
+slow service may work off its backlog (`backlog.py`). `harness/majority.py` describes a run that ends with a
+majority."""
 
 from __future__ import annotations
 
@@ -32,7 +33,14 @@ from stormcellar.harness.generators.transform import AtLevels
 from stormcellar.harness.generators.warm_up import WarmUp
 from stormcellar.harness.majority import ANSWER_S, SERVE_S, nodes_away, owed_without
 from stormcellar.harness.plan import SIMULATED, Plan
-from stormcellar.harness.runner.quiet_phase import Bookmark, UntilServed, owed_after, served_by
+from stormcellar.harness.runner.backlog import DRAIN_MAX_NS, largest_backlog, timed, usual_latencies
+from stormcellar.harness.runner.quiet_phase import (
+    Bookmark,
+    UntilServed,
+    has_own_clients,
+    owed_after,
+    served_by,
+)
 from stormcellar.harness.workload import Workload
 
 RUSH_S: Final = 0.02
@@ -90,7 +98,8 @@ def schedule(
     begin_storm = partial(_storm, plan, faults=faults, seed=fault_seed, in_bursts=in_bursts)
     warms_up = plan.objects and plan.faults and plan.cluster not in SIMULATED
     storm = WarmUp(requests, begin_storm, WARM_UP_NS) if warms_up else begin_storm(requests)
-    end = nemesis(faults.healing()), clients(Later(lambda: workload.final_generator(history)))
+    final = clients(Later(lambda: workload.final_generator(history)))
+    end = nemesis(faults.healing()), _drained(plan, workload, history, final)
     quiet = _quiet(plan, workload, faults, history, bookmark)
     if not (away := nodes_away(plan)):
         return phases(storm, *end, quiet)
@@ -112,7 +121,9 @@ def replayed(
         final = clients(Later(lambda: workload.final_generator(history)))
     bookmark = Bookmark(_operations(plan, workload, fork(plan.seed, "quiet")))
     quiet = _quiet(plan, workload, faults, history, bookmark)
-    return phases(Recorded(played), nemesis(faults.healing()), final, quiet)
+    return phases(
+        Recorded(played), nemesis(faults.healing()), _drained(plan, workload, history, final), quiet
+    )
 
 
 def _operations(plan: Plan, workload: Workload, seed: int) -> Generator:
@@ -131,10 +142,24 @@ def _quiet(
         is_served = served_by(plan, workload)
         operations = stagger(1 / plan.rate, bookmark.resume(history), fork(plan.seed, "quiet rate"))
         owed = owed_after(history, is_served, faults.requested)
-        waiting = UntilServed(operations, owed, is_served, round(plan.recovery_limit_s * 1e9))
-        return time_limit(plan.recovery_limit_s + QUIET_GRACE_S, waiting)
+        usual_ns = dict(usual_latencies(timed(history))) if has_own_clients(plan) else {}
+        limit_ns, timeout_ns = round(plan.recovery_limit_s * 1e9), round(plan.op_timeout_s * 1e9)
+        waiting = UntilServed(operations, owed, is_served, limit_ns, timeout_ns, usual_ns)
+        return time_limit(plan.recovery_limit_s + max(QUIET_GRACE_S, 2 * plan.op_timeout_s), waiting)
 
-    return clients(Later(begin)) if plan.recovery_limit_s and not plan.demo else sequence()
+    if not plan.recovery_limit_s or plan.demo:
+        return sequence()
+    return _drained(plan, workload, history, clients(Later(begin)))
+
+
+def _drained(plan: Plan, workload: Workload, history: Sequence[Op], then: Generator) -> Generator:
+    """Begins `then` once a slow service has had the time for the requests that its clients gave up on."""
+
+    def pause() -> Generator | None:
+        backlog = largest_backlog(history, served_by(plan, workload))
+        return backlog and sleep(min(backlog.drain_ns, DRAIN_MAX_NS) / 1e9)
+
+    return sequence(Later(pause), then) if has_own_clients(plan) else then
 
 
 def early_end(workload: Workload, faults: Faults, history: Sequence[Op], final: bool) -> Generator:

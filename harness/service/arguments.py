@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import math
 import os
+import re
 from argparse import ArgumentTypeError
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -45,6 +46,12 @@ def directory(option: str, given: Any) -> Path:
     if not isinstance(given, str | os.PathLike | None) or not Path(given or ".").is_dir():
         raise ValueError(f"{option} is {given!r}, which is not a directory")
     return Path(given or ".").absolute()
+
+
+def health_path(given: Any) -> str | None:
+    if given is not None and not (isinstance(given, str) and re.fullmatch(r"/[!-~]*", given)):
+        raise ValueError(f"ready is {given!r}; allowed: the path of a URL, such as '/health'")
+    return given
 
 
 def variables(given: Any) -> Mapping[str, Any]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import http.client
 import inspect
 import os
 import shlex
@@ -19,6 +20,7 @@ from stormcellar.harness.plan import NODES_MAX, node_names
 from stormcellar.harness.service import arguments
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
 from stormcellar.harness.service.servers import Server
+from stormcellar.harness.systems.database import NotReady
 from stormcellar.harness.systems.node import Node
 
 Words = Sequence[str | os.PathLike[str]]
@@ -27,6 +29,8 @@ Program = Words | type | Server
 """What runs on a node: a command line, an instance of a class, or a database."""
 
 READY_S: Final = 20.0
+HEALTH_S: Final = 2.5
+"""The timeout of one request for the path `ready`."""
 OBJECT_NODE: Final = (sys.executable, "-P", "-m", "stormcellar.harness.service.object_node")
 SUPERVISOR: Final = (sys.executable, "-P", str(Path(__file__).with_name("supervisor.py")))
 OWN_PORT: Final = ("port", "address")
@@ -47,8 +51,11 @@ class Service(CommandLine):
     `clients` are the nodes that clients use. Any other node is a worker without a port, unless its command
     line has a port or another node has its address. `prepare` is a command, or a list of commands, that runs
     once before a node's first start, such as a migration: one for all nodes but the databases, or one for
-    each node by name. Programs run in `cwd`, and each has `ready_s` seconds to accept connections. The nodes
-    in `supervised` are restarted whenever their program exits; for any other node, that fails the run.
+    each node by name. Programs run in `cwd`. The nodes in `supervised` are restarted whenever their program
+    exits, unless it does so at every start; for any other node, an exit fails the run.
+
+    A node is ready once its program accepts connections, for which it has `ready_s` seconds. With a path such
+    as `ready="/health"`, the nodes that clients use must also answer a GET of it with a status below 400.
 
     `shared` lists the files, directories and sockets of yours that simulated programs may really use,
     relative to `cwd`."""
@@ -62,6 +69,7 @@ class Service(CommandLine):
         env: Mapping[str, Any] = {},
         prepare: Commands | Mapping[str, Commands] = (),
         cwd: str | os.PathLike[str] | None = None,
+        ready: str | None = None,
         ready_s: float | str = READY_S,
         supervised: Sequence[str] = (),
         shared: Sequence[str | os.PathLike[str]] = (),
@@ -71,6 +79,7 @@ class Service(CommandLine):
         supervised = arguments.list_of_names("supervised", supervised)
         self.cwd = arguments.directory("cwd", cwd)
         self.ready_s = arguments.time_limit("ready_s", ready_s)
+        self.ready = arguments.health_path(ready)
         self.shared = arguments.shared_paths(shared, self.cwd)
         nodes = 1 if nodes is None and isinstance(programs, type | Server) else nodes
         names = names_of_nodes(nodes, tuple(programs) if isinstance(programs, Mapping) else None)
@@ -91,7 +100,7 @@ class Service(CommandLine):
             self.name = ", ".join(dict.fromkeys(kind.__name__ for kind in self.classes.values()))  # type: ignore[misc]
         if databases := [name for name in supervised if name in self.servers]:
             raise ValueError(f"supervised: {databases[0]} is a database, which must not exit by itself")
-        self._supervised = tuple(supervised)
+        self.supervised = supervised
         steps = prepare if isinstance(prepare, Mapping) else dict.fromkeys(own if prepare else (), prepare)
         for option, given in (("clients", clients), ("prepare", steps), ("supervised", supervised)):
             if unknown := [name for name in given if name not in names]:
@@ -102,6 +111,9 @@ class Service(CommandLine):
         self.nodes = names
         with_port = [name for name in own if self.servers and _mentions(self._by_node[name], *OWN_PORT)]
         self.clients = tuple(clients or self.classes or with_port or self.servers or names)
+        self.queried = tuple(name for name in self.servers if name not in self.clients)
+        if ready and (others := [name for name in self.clients if name in self.classes | self.servers]):
+            raise ValueError(f"ready is for nodes that speak HTTP, and {others[0]} is a class or a database")
         self.run = {"nodes": ",".join(names)} | (
             {} if self.clients == names else {"clients": ",".join(self.clients)}
         )
@@ -137,11 +149,31 @@ class Service(CommandLine):
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Sequence[str]]:
         if node.name in self.servers:
             return {"service": self.servers[node.name].command(node)}
-        before = SUPERVISOR if node.name in self._supervised else ()
+        before = SUPERVISOR if node.name in self.supervised else ()
         return {name: [*before, *words] for name, words in super().commands(node, nodes).items()}
 
     def has_started(self, node: Node) -> bool:
         return node.name not in self.servers or self.servers[node.name].has_started(node)
+
+    def healthy(self, node: Node) -> bool:
+        """Raises `NotReady`."""
+        if self.ready is None:
+            return True
+        connection = http.client.HTTPConnection(node.host, node.port, timeout=HEALTH_S)
+        try:
+            connection.request("GET", self.ready)
+            response = connection.getresponse()
+            response.read()
+        except (OSError, http.client.HTTPException) as error:
+            raise NotReady(f"GET {self.ready} failed with {error!r}") from None
+        finally:
+            connection.close()
+        if response.status >= 400:
+            raise NotReady(f"GET {self.ready} returned {response.status} {response.reason}")
+        return True
+
+    def queries(self, node: Node, log: Path) -> int | None:
+        return self.servers[node.name].queries(node, log)
 
     def disposable(self, node: Node) -> Sequence[str]:
         return [node.data] if node.name in self.servers else []

@@ -34,11 +34,16 @@ POSTGRES_DEFAULTS: Final[Mapping[str, Setting]] = {
     "min_wal_size": "2MB",
     "dynamic_shared_memory_type": "mmap",  # in the data directory, so that nothing stays in /dev/shm
     "jit": False,
+    "log_connections": True,  # shows whether the application uses this server at all
     "tcp_keepalives_idle": 2,
     "tcp_keepalives_interval": 1,
     "tcp_keepalives_count": 5,
     **({"recovery_init_sync_method": "syncfs"} if sys.platform == "linux" else {}),
 }
+POSTGRES_LOGGING: Final = frozenset(
+    {"log_connections", "log_destination", "logging_collector", "log_min_messages", "lc_messages"}
+)
+"""The settings with which logins may be missing from the log."""
 REDIS_DEFAULTS: Final[Mapping[str, Setting]] = {"appendonly": True, "appendfsync": "always"}
 
 
@@ -65,6 +70,10 @@ class Server(ABC):
     @abstractmethod
     def has_started(self, node: Node) -> bool:
         """Whether it has finished its recovery. Raises OSError."""
+
+    def queries(self, node: Node, log: Path) -> int | None:
+        """As `Database.queries`."""
+        return None
 
     def values(self, node: Node) -> dict[str, str]:
         """Its placeholders, without the node's name in front."""
@@ -145,6 +154,12 @@ class Postgres(Server):
         login = f"user\0{self.user}\0database\0{self.database}\0\0".encode()
         return _first_byte(node, struct.pack("!IHH", 8 + len(login), 3, 0) + login) == b"R"
 
+    def queries(self, node: Node, log: Path) -> int | None:
+        """Counts logins, which `has_started` never completes."""
+        if not POSTGRES_LOGGING.isdisjoint(self.settings):
+            return None
+        return log.read_bytes().count(b"connection authorized: ")
+
     def _run(self, program: str, *arguments: str) -> tuple[str, ...]:
         return (*(AS_NOBODY if os.geteuid() == 0 else ()), str(self._folder / program), *arguments)
 
@@ -185,6 +200,17 @@ class Redis(Server):
 
     def has_started(self, node: Node) -> bool:
         return _first_byte(node, b"PING\r\n") == b"+"
+
+    def queries(self, node: Node, log: Path) -> int | None:
+        """Counts all commands but the two that the harness sends."""
+        with socket.create_connection((node.host, node.port), PROBE_S) as connection:
+            connection.sendall(b"INFO commandstats\r\n")
+            with connection.makefile("rb") as response:
+                size = re.fullmatch(rb"\$(\d+)\r\n", response.readline())
+                if size is None:
+                    return None
+                counts = re.findall(rb"cmdstat_(\S+?):calls=(\d+)", response.read(int(size[1])))
+        return sum(int(calls) for command, calls in counts if command not in (b"ping", b"info"))
 
 
 def _text(value: Setting, true: str, false: str) -> str:

@@ -1,6 +1,7 @@
 """Runs a command, and starts it again whenever it exits, as systemd or Docker would: `python FILE COMMAND`.
 
-SIGTERM is passed on to the command, and ends the restarts.
+SIGTERM is passed on to the command, and ends the restarts. `harness/runner/crash_loops.py` reads the lines
+about exits.
 """
 
 import signal
@@ -24,13 +25,15 @@ def main(command: list[str]) -> int:
 
     signal.signal(signal.SIGTERM, stop)
     while not is_stopping:
+        began_s = time.monotonic()
         child = subprocess.Popen(command)
         if is_stopping:  # the signal came before the child was known
             child.terminate()
         status = child.wait()
         if is_stopping:
             return status if status >= 0 else 128 - status
-        print(f"stormcellar: the program exited with status {status}, and is restarted", file=sys.stderr)
+        exited = f"exited with status {status} after {time.monotonic() - began_s:.1f} s"
+        print(f"stormcellar: the program {exited}, and is restarted", file=sys.stderr, flush=True)
         time.sleep(DELAY_S)
     return 0
 

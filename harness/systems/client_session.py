@@ -16,10 +16,10 @@ import trio
 
 from stormcellar.checkers.stats import EXCEPTION_PREFIX
 from stormcellar.harness.calls import Call, Results
-from stormcellar.harness.cluster.base import Lost, NotSent
+from stormcellar.harness.cluster.base import NotSent
 from stormcellar.harness.runner.client_exceptions import never_connected, recorded
 from stormcellar.harness.systems.clients import Client
-from stormcellar.harness.systems.late_calls import LateCalls
+from stormcellar.harness.systems.late_calls import LateCalls, gave_up
 from stormcellar.trace_context import traceparent
 
 CLOSE_S: Final = 1.0
@@ -129,7 +129,7 @@ class ClientSession:
         try:
             answered = await self._thread.run(timeout_s, method, *arguments)
         except trio.TooSlowError:
-            raise Lost(f"no answer from {self._client.node.name} within {timeout_s:.3g} s") from None
+            raise gave_up(self._client.node.name, timeout_s) from None
         except Exception as error:
             if never_connected(error):
                 raise NotSent(f"{self._client.node.name} refuses connections") from None

@@ -38,6 +38,10 @@ class WrongSetting(Exception):
     fails at once with the message, which should name the remedy."""
 
 
+class NotReady(Exception):
+    """Raised in `healthy` to say why the node does not serve yet."""
+
+
 class Database:
     """Describes how to start and use a database. Subclass it, set `client`, and define `commands`; in
     containers you do not even need `commands`. Everything else has a default.
@@ -85,6 +89,9 @@ class Database:
     """The absolute paths of the files, directories and sockets that simulated processes may really use. The
     simulator keeps them away from everything else of yours."""
 
+    queried: Collection[str] = ()
+    """The nodes to which other nodes are expected to send queries. See `queries`."""
+
     preparation: str = ""
     """Names the data that `prepare` makes. Simulated runs with the same name copy the data of the first one,
     instead of preparing them again."""
@@ -126,6 +133,11 @@ class Database:
         """Whether a node that accepts connections has also finished its recovery. Unlike `healthy`, it is
         asked about nodes without clients, too."""
         return True
+
+    def queries(self, node: Node, log: Path) -> int | None:
+        """For a node in `queried`: a count that grows when a program other than the harness queries it, and
+        that may begin again at 0 after a restart. None or an OSError means that it is unknown."""
+        return None
 
     def disposable(self, node: Node) -> Sequence[str]:
         """The directories of a node that are too large to keep in the run directory. The clusters `local` and

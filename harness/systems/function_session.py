@@ -20,7 +20,7 @@ from stormcellar.harness.runner.client_exceptions import never_connected, place
 from stormcellar.harness.systems.cancellation import Cancellations, cancelling, current
 from stormcellar.harness.systems.client_session import ClientThread
 from stormcellar.harness.systems.event_loops import EventLoops
-from stormcellar.harness.systems.late_calls import LateCalls
+from stormcellar.harness.systems.late_calls import LateCalls, gave_up
 from stormcellar.harness.systems.node import Node
 
 Function = Callable[..., Any]
@@ -68,7 +68,7 @@ class FunctionSession:
         except Refused:
             raise
         except trio.TooSlowError:
-            raise Lost(f"no answer from {self._node.name} within {timeout_s:.3g} s") from None
+            raise gave_up(self._node.name, timeout_s) from None
         except Exception as error:
             if never_connected(error):
                 raise NotSent(f"{self._node.name} refuses connections") from None

@@ -8,11 +8,17 @@ from typing import Any, Final
 
 import trio
 
-from stormcellar.checkers.stats import SET_TIMEOUT
-from stormcellar.harness.cluster.base import NotSent
+from stormcellar.checkers.stats import RAISE_OP_TIMEOUT, SET_TIMEOUT
+from stormcellar.harness.cluster.base import Lost, NotSent
 
 LATE_MAX: Final = 50
 PAUSE_S: Final = 1.0
+
+
+def gave_up(node: str, timeout_s: float) -> Lost:
+    """The error of a call that the harness has abandoned, which must not look like the client's timeout."""
+    limit = f"{timeout_s:.3g} s, the harness's op_timeout"
+    return Lost(f"no answer from {node} within {limit}; to wait longer, {RAISE_OP_TIMEOUT}")
 
 
 class LateCalls:

@@ -19,7 +19,7 @@ from stormcellar.harness.cluster.membership import ROLES, roles_of
 from stormcellar.harness.runner.client_exceptions import recorded
 from stormcellar.harness.systems.cancellation import Cancellations
 from stormcellar.harness.systems.client_session import ClientSession, ClientThread
-from stormcellar.harness.systems.database import Database, WrongSetting
+from stormcellar.harness.systems.database import Database, NotReady, WrongSetting
 from stormcellar.harness.systems.event_loops import EventLoops
 from stormcellar.harness.systems.function_session import FunctionSession
 from stormcellar.harness.systems.late_calls import LateCalls
@@ -159,7 +159,10 @@ class RunningDatabase:
                 return f"does not accept connections at {node.host}:{node.port}"
             if not self.database.has_started(node):
                 return "is still starting"
-            return "healthy: False" if has_clients and self.database.healthy(node) is False else ""
+            try:
+                return "healthy: False" if has_clients and self.database.healthy(node) is False else ""
+            except NotReady as reason:
+                return str(reason)
 
         try:
             self._lacks[node.name], self._errors[node.name] = await self._call(HEALTHY_S, healthy), None

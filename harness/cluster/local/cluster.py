@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import shlex
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Collection, Mapping, Sequence
@@ -43,13 +44,14 @@ from stormcellar.harness.cluster.base import (
     antithesis_output,
     listed,
 )
-from stormcellar.harness.cluster.deaths import Deaths
+from stormcellar.harness.cluster.deaths import Deaths, never_accepted
 from stormcellar.harness.cluster.interference import CLIENTS, ConnectionFaults, Interference
 from stormcellar.harness.cluster.latency import evidence, links
 from stormcellar.harness.cluster.local.child_process import NodePrograms, Program, comes_true
 from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.cluster.local.loopback import Place, fixed_ports, own_ports
 from stormcellar.harness.cluster.local.process_cluster import ProcessCluster
+from stormcellar.harness.cluster.local.queries import UnusedServers
 from stormcellar.harness.cluster.local.relay import HeldBack, Relay, Ways
 from stormcellar.harness.cluster.local.socket_owner import Address, holder
 from stormcellar.harness.cluster.membership import StoreMembership, spare_names
@@ -65,6 +67,8 @@ READY_S: Final = 60.0
 """For all nodes to accept connections, and again until they serve."""
 SERVE_LIMIT_S: Final = 3.0
 """For a node to serve after a later start. This may fail, as it may be cut off from all others."""
+ACCEPT_SHARE: Final = 0.95
+"""The part of a node's time to start for its first `accept`. That wait must not make the start fail."""
 CUT_PROBE_S: Final = 0.5
 """For the first message that a partition holds back."""
 APART_PROBE_S: Final = 2.0
@@ -111,6 +115,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         """A directory to be removed at the end."""
         self._janitor: Janitor | None = None
         self._runtime: dict[str, tuple[str, Janitor]] = {}
+        self._serve_limit_s = SERVE_LIMIT_S
+        self._unused = UnusedServers(database, (), self._logs)
 
     @property
     def role_names(self) -> tuple[str, ...]:
@@ -137,9 +143,14 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             )
         except (OSError, LookupError) as error:  # or there is no such user
             raise ClusterError(f"the cluster {self.name} cannot be prepared: {error}") from None
+        self._unused = UnusedServers(self.database, [it.own for it in self._places.values()], self._logs)
+        await self._unused.begin(self._processes)
         await self._start(self.nodes)
+        began = trio.current_time()
         if waiting := await self.until_serving(self.nodes, self._ready_s):
             raise self._running_database.late(waiting, self._ready_s)
+        if isinstance(self.database, CommandLine):  # a service that warms up slowly does so at every start
+            self._serve_limit_s = max(SERVE_LIMIT_S, 2 * (trio.current_time() - began))
         await self._running_database.once()
 
     async def connect(self, node: str) -> Caller | Session:
@@ -170,7 +181,26 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         order = self._running_database.starting_order(nodes)
         down = [name for group in order for name in await self._start(group)]
         self._deaths.recovered(down)
-        return await self._serving_again(down, began, SERVE_LIMIT_S)
+        return await self._serving_again(down, began, self._serve_limit_s)
+
+    async def kill(self, nodes: tuple[str, ...]) -> Evidence:
+        await self._count_queries(nodes)
+        return await super().kill(nodes)
+
+    async def stop(self, nodes: tuple[str, ...]) -> Evidence:
+        await self._count_queries(nodes)
+        return await super().stop(nodes)
+
+    async def pause(self, nodes: tuple[str, ...]) -> Evidence:
+        await self._count_queries(nodes)
+        return await super().pause(nodes)
+
+    async def unused_servers(self) -> list[str]:
+        await self._count_queries(self.nodes)
+        return self._unused.names
+
+    async def _count_queries(self, nodes: Collection[str]) -> None:
+        await self._unused.look([name for name in nodes if self._state(name) == "up"])
 
     async def show_stacks(self) -> None:
         programs = [program for node in self._processes.values() for program in node.programs]
@@ -364,15 +394,32 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         routes = self._places[process.node].routes
         if not self.database.listens(self._places[process.node].node):
             return
+        deadline = trio.current_time() + ACCEPT_SHARE * self._ready_s
         while process.status() is None:
             for _, address in routes if process.node not in self.client_nodes else routes[:1]:
                 with suppress(OSError):
-                    await (await trio.open_tcp_stream(*address)).aclose()
+                    async with await trio.open_tcp_stream(*address) as probe:
+                        if isinstance(self.database, CommandLine):
+                            await self._until_accepted(process, probe, deadline)
                     own = self._places[process.node].node._replace(host=address[0], port=address[1])
                     if await trio.to_thread.run_sync(self.database.has_started, own):
                         return
             await trio.sleep(self.poll_s)
         raise ClusterError(process.exit_reason())
+
+    async def _until_accepted(self, process: NodePrograms, probe: trio.SocketStream, deadline: float) -> None:
+        """Waits until the program has taken the connection, because gunicorn, for example, listens long
+        before its workers have loaded the application. The probe sends no data, so this works with any
+        protocol. Raises OSError if the port is closed meanwhile."""
+        ends = probe.socket.getpeername(), probe.socket.getsockname()
+        probe.socket.shutdown(socket.SHUT_WR)
+        while trio.current_time() < deadline:
+            with trio.move_on_after(self.poll_s):
+                await probe.socket.recv(1)  # most servers close it, or send a greeting
+                return
+            if (holds := holder(*ends)) and any(map(holds, process.all_pids())):
+                return
+        self._deaths.notes.append(never_accepted(process.node, self._ready_s))
 
     def _lacking(self, node: str) -> str:
         host, port = self._places[node].routes[0][1]

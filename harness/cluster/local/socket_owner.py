@@ -26,7 +26,7 @@ def holder(source: Address, target: Address) -> Callable[[int], bool] | None:
     """Whether a process, given by its number, holds the end `source` of the connection to `target`. None if
     that end has been closed."""
     if sys.platform != "linux":
-        return lambda pid: _holds_port(pid, source)
+        return lambda pid: _holds_connection(pid, source, target)
     name = f"socket:[{_inode(source, target)}]"
     return None if name == "socket:[0]" else lambda pid: _holds_file(pid, name)
 
@@ -59,8 +59,9 @@ def _link(path: str) -> str:
         return ""
 
 
-def _holds_port(pid: int, source: Address) -> bool:
+def _holds_connection(pid: int, source: Address, target: Address) -> bool:
     try:
-        return any(connection.laddr == source for connection in psutil.Process(pid).net_connections("tcp4"))
+        connections = psutil.Process(pid).net_connections("tcp4")
+        return any((each.laddr, each.raddr) == (source, target) for each in connections)
     except psutil.Error:  # it has ended
         return False

@@ -1,0 +1,63 @@
+"""Finds supervised programs that exit at every start, by the lines that `harness/service/supervisor.py`
+writes into their logs.
+
+A worker may exit because of a fault, so its exits during the run prove nothing. But all faults are undone at
+the end, so a worker that has exited is then watched until it either stays up or has exited a few more times.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from stormcellar.harness.cluster.base import Timed
+
+EXITS_MAX: Final = 4
+STABLE_S: Final = 3.0
+"""A program runs again if it has not exited for this time, plus as long as it ran before. This includes the
+supervisor's delay of a second."""
+LIFETIME_MAX_S: Final = 10.0
+POLL_S: Final = 0.25
+LINES: Final = 5
+_EXIT: Final = re.compile(r"stormcellar: the program exited with status (-?\d+) after ([\d.]+) s, .*\n")
+
+
+class Exit(NamedTuple):
+    """`output` is what the program had written since the exit before."""
+
+    status: int
+    after_s: float
+    output: str
+
+    def describe(self, node: str) -> str:
+        lines = [line.strip() for line in self.output.splitlines() if line.strip(" ^~")][-LINES:]
+        said = f"its log ends with: {' / '.join(lines)}" if lines else "it writes nothing"
+        return (
+            f"the supervised node {node} exits at every start, with status {self.status} after "
+            f"{self.after_s:.1f} s; {said}"
+        )
+
+
+def exits_in(log: Path) -> list[Exit]:
+    parts = []
+    with suppress(OSError):
+        parts = _EXIT.split(log.read_text(errors="replace"))
+    return [Exit(int(parts[at + 1]), float(parts[at + 2]), parts[at]) for at in range(0, len(parts) - 1, 3)]
+
+
+async def crash_loop(log: Path, clock: Timed, first_s: float) -> Exit | None:
+    """Returns the last exit if the program does not stay up. If it has never exited, it is only watched for
+    `first_s`."""
+    exits = exits_in(log)
+    at_first = seen = len(exits)
+    since_s = clock.now_s()
+    while clock.now_s() - since_s < (STABLE_S + min(exits[-1].after_s, LIFETIME_MAX_S) if exits else first_s):
+        await clock.sleep(POLL_S)
+        exits = exits_in(log)
+        if len(exits) >= at_first + EXITS_MAX:
+            return exits[-1]
+        if len(exits) > seen:
+            seen, since_s = len(exits), clock.now_s()
+    return None

@@ -1,0 +1,94 @@
+"""A run, and the end of a restart, wait until the service answers."""
+
+import sys
+from urllib.request import urlopen
+
+import pytest
+
+from stormcellar import Scenario, Service, operation, run
+
+pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
+on_both = pytest.mark.parametrize("cluster", ["sim", pytest.param("local", marks=pytest.mark.slow)])
+
+SERVER = """
+import sys, time
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+class Page(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(503 if time.monotonic() < warm_at else 200)
+        self.end_headers()
+
+server = HTTPServer((sys.argv[1], int(sys.argv[2])), Page)
+time.sleep(float(sys.argv[3]))
+warm_at = time.monotonic() + float(sys.argv[4])
+server.serve_forever()
+"""
+MUTE = """
+import socket, sys
+listener, kept = socket.create_server((sys.argv[1], int(sys.argv[2]))), []
+while sys.argv[3] == "accepts":
+    kept.append(listener.accept()[0])
+    assert not kept[-1].recv(1), "the probe has sent data"
+import time; time.sleep(600)
+"""
+
+
+def server(boot_s: float, warm_up_s: float) -> list:
+    return [sys.executable, "-c", SERVER, "{host}", "{port}", boot_s, warm_up_s]
+
+
+class Pages(Scenario):
+    @operation(reads=True)
+    def show(self, node):
+        urlopen(node.url).close()
+
+
+class Idle(Scenario):
+    @operation(reads=True)
+    def look(self): ...
+
+
+def first_outcome(result, after_ns: int = 0) -> tuple[str, float]:
+    """How the first operation since then ended, and its duration in seconds."""
+    began = next(op for op in result.history if op.type == "invoke" and op.time >= after_ns)
+    ended = next(op for op in result.history[began.index + 1 :] if op.process == began.process)
+    return ended.type, (ended.time - began.time) / 1e9
+
+
+@on_both
+def test_open_port_is_not_ready(cluster):
+    service = Service(server(boot_s=2, warm_up_s=0), nodes=1)
+    result = run(service, Pages, cluster=cluster, seed=1, faults=[], time_limit=0.2, op_timeout=1)
+    assert first_outcome(result)[0] == "ok"
+
+
+@on_both
+def test_run_waits_for_health(cluster):
+    service = Service(server(boot_s=0, warm_up_s=1), nodes=1, ready="/health")
+    assert first_outcome(run(service, Pages, cluster=cluster, seed=1, faults=[], time_limit=0.2))[0] == "ok"
+
+
+@pytest.mark.parametrize(("boot_s", "warm_up_s"), [(12, 0), (0, 12)])
+def test_restart_ends_when_ready(boot_s, warm_up_s):
+    service = Service(server(boot_s, warm_up_s), nodes=1, ready="/health")
+    result = run(service, Pages, cluster="sim", seed=1, faults=["kill"], time_limit=1, rate=2, concurrency=1)
+    asked, started = [op.time for op in result.history if op.f == "start"][:2]
+    assert started - asked >= 12e9
+
+
+@on_both
+def test_unhealthy_service_names_status(cluster):
+    service = Service(server(boot_s=0, warm_up_s=600), nodes=1, ready="/health", ready_s="3s")
+    result = run(service, Pages, cluster=cluster, seed=1, faults=[])
+    assert result.status == "failed"
+    assert "GET /health returned 503" in result.failures[0]
+
+
+@on_both
+@pytest.mark.parametrize("behavior", ["accepts", "only listens"])
+def test_other_protocols_still_start(cluster, behavior):
+    service = Service([sys.executable, "-c", MUTE, "{host}", "{port}", behavior], nodes=1, ready_s=3)
+    result = run(service, Idle, cluster=cluster, seed=1, faults=[], time_limit=0.1)
+    assert result.valid, result.text
+    assert any("had not accepted a connection" in note for note in result.notes) == (behavior != "accepts")
