@@ -32,6 +32,29 @@ Type = Literal["invoke", "ok", "fail", "info"]
 _REFUSED_BY_VALUE: Final = re.compile(r"\W*(?:mismatch|precondition-failed|did-not-succeed|cas-failed)\b")
 
 
+ASSERTION_PREFIX: Final = "assertion failed: "
+"""The start of the error of an operation in which an assertion failed."""
+
+
+class Incident(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Something that happened within an operation of a scenario, and that may count against the service: a
+    failed assertion, an exception in a final read, or a response with HTTP 500.
+
+    `place` is the file and line. `lines` are the text for a report, and `named` has the keys of the
+    operations that it mentions."""
+
+    kind: Literal["assertion", "exception", "http-500"]
+    message: str
+    place: str = ""
+    lines: tuple[str, ...] = ()
+    named: tuple[str, ...] = ()
+
+    @property
+    def error(self) -> str:
+        """The error of an operation that this failed assertion has ended."""
+        return f"{ASSERTION_PREFIX}{' '.join(self.message.split())[:200]} ({self.place})"
+
+
 class Op(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     """An event of a history: the invocation of an operation, or its completion.
 
@@ -59,6 +82,16 @@ class Op(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     final: Any = False
     level: str = ""
     position: Any = None
+    incidents: tuple[Incident, ...] = ()
+
+    def incident(self, kind: str) -> Incident | None:
+        """The first incident of this kind."""
+        return next((each for each in self.incidents if each.kind == kind), None)
+
+    @property
+    def assertion(self) -> Incident | None:
+        """The failed assertion that has ended the operation, if any."""
+        return self.incident("assertion") if self.incidents else None
 
 
 class SpelledKeys(dict[str, Any]):
@@ -96,6 +129,10 @@ class Operation(NamedTuple):
     def node(self) -> str | None:
         """The node that was asked."""
         return self.invoke.node
+
+    @property
+    def assertion(self) -> Incident | None:
+        return None if self.completion is None else self.completion.assertion
 
     @property
     def outcome(self) -> Type:

@@ -125,7 +125,7 @@ class ReadBack:
             key = keys.setdefault(operation.key, _KeyTimes())
             if operation.outcome == "fail" and operation.f in CONDITIONAL and is_answered(operation):
                 key.read.append(operation.invoke.time)
-            if operation.outcome != "ok" or operation.completion is None:
+            if operation.completion is None or not (operation.outcome == "ok" or operation.assertion):
                 continue
             if self._reads(operation):
                 (of_all if self.reads_everything(operation.invoke) else key.read).append(

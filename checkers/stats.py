@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 from msgspec import Struct
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import NEMESIS, Op, Operation, is_mismatch, pair
+from stormcellar.checkers.history import ASSERTION_PREFIX, NEMESIS, Op, Operation, is_mismatch, pair
 from stormcellar.checkers.verdict import Status, Verdict
 
 CAS: Final = "cas"
@@ -31,7 +31,8 @@ DECLINED_PREFIX: Final = "declined: "
 out"."""
 
 ANSWERS: Final = re.compile(
-    rf"{DECLINED_PREFIX}|\W*(?:mismatch|precondition-failed|did-not-succeed|cas-failed|held|locked|empty|exists|not-found)\b"
+    rf"{DECLINED_PREFIX}|{ASSERTION_PREFIX}"
+    r"|\W*(?:mismatch|precondition-failed|did-not-succeed|cas-failed|held|locked|empty|exists|not-found)\b"
     r"|.*(?:\bconflict|\baborted\b|deadlock|serializ|another transaction|already exists)",
     re.IGNORECASE | re.DOTALL,
 )
@@ -181,6 +182,7 @@ def shortages(history: Sequence[Op], foreign: bool = False, min_ok: float = MIN_
             continue
         answered = sum(is_answered(operation, foreign) for operation in operations)
         shows = outcomes["ok"] or (f == CAS and _found_another(history, foreign))
+        shows = shows or any(operation.assertion for operation in operations)
         if not shows or answered < min_ok * len(operations):
             failed = [operation for operation in operations if not is_answered(operation, foreign)]
             error = _telling(failed or operations, faults)
@@ -191,7 +193,7 @@ def shortages(history: Sequence[Op], foreign: bool = False, min_ok: float = MIN_
 def is_answered(operation: Operation, foreign: bool = False) -> bool:
     """Whether it succeeded, or failed as in a working system."""
     if operation.outcome != "fail":
-        return operation.outcome == "ok"
+        return operation.outcome == "ok" or operation.assertion is not None
     if operation.error is None:
         return foreign and operation.f in CONDITIONAL
     return ANSWERS.match(str(operation.error)) is not None

@@ -1,7 +1,7 @@
 """The option `pytest --chaos`, for tests with fault injection. See docs/how-to/pytest.md.
 
-Every pytest in the environment loads this module, so it imports nothing of stormcellar. With `--chaos` it
-loads `harness/plugin/`; without it, tests with `chaos_cluster` or `chaos_run` are skipped.
+Every pytest in the environment loads this module, so it imports nothing of stormcellar. With `--chaos` or
+`--chaos-sim` it loads `harness/plugin/`; without them, tests with `chaos_cluster` or `chaos_run` are skipped.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ PLUGINS = tuple(
     f"stormcellar.harness.plugin.{name}" for name in ("fixtures", "terminal_summary", "plan_files")
 )
 ASKED_BY = frozenset({"chaos_cluster", "chaos_run"})
+NEED_CHAOS = tuple(f"--chaos-{name}" for name in ("seed", "runs", "time", "jobs", "dask", "traces"))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -25,7 +26,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--chaos-sim",
         action="store_true",
-        help="run their services in the simulator, where a seed gives the same run again",
+        help="run them with their services in the simulator, where a seed gives the same run again",
     )
     group.addoption(
         "--chaos-seed",
@@ -49,6 +50,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Imports the plugin as it is: pytest would first rewrite the assertions of the whole package, which
     takes seconds."""
+    config.option.chaos |= config.option.chaos_sim
     if not config.getoption("--chaos"):
         return
     finders = sys.meta_path[:]
@@ -68,6 +70,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if ASKED_BY.intersection(getattr(item, "fixturenames", ())):
             item.add_marker(skip)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    given = [
+        flag for flag in NEED_CHAOS if (value := config.getoption(flag)) is not None and value is not False
+    ]
+    if given and not config.getoption("--chaos"):
+        terminalreporter.line(
+            f"{' and '.join(given)} had no effect without --chaos or --chaos-sim", yellow=True
+        )
 
 
 def pytest_ignore_collect(collection_path: Path) -> bool | None:

@@ -12,6 +12,7 @@ import msgspec
 
 from stormcellar.checkers.verdict import Cause, Status, Verdict
 from stormcellar.harness.analysis.analyze import analyze
+from stormcellar.harness.analysis.evidence import Evidence, evidence_of
 from stormcellar.harness.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.analysis.tolerated import Tolerated, tolerated
 from stormcellar.harness.plan import Plan, replay_command
@@ -26,7 +27,8 @@ class Result(msgspec.Struct, frozen=True):
     """A line of `runs.jsonl`. `status` is that of `harness run`. `cause` is the same for failures of the same
     kind. `digest`: the SHA-256 of the history. `replay`: the command that repeats the run. `marks`: those of
     the nodes' code (`stormcellar.marks`), and whether the run has reached each. `reason` is the cause as a
-    value. `exceptions` are those that the verdict has tolerated."""
+    value. `exceptions` are those that the verdict has tolerated, and `evidence` is what the run has
+    checked."""
 
     seed: int
     status: str
@@ -38,6 +40,7 @@ class Result(msgspec.Struct, frozen=True):
     marks: Mapping[str, bool] = {}
     reason: Cause | None = None
     exceptions: tuple[Tolerated, ...] = ()
+    evidence: Evidence = Evidence()
 
     @property
     def is_failure(self) -> bool:
@@ -69,6 +72,7 @@ def play(plan: Plan, pieces: Pieces) -> Result:
         marks,
         cause,
         () if summary.status in FAILURES else tuple(tolerated(summary.verdict)),
+        evidence_of(summary, pieces.workload),
     )
 
 

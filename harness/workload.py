@@ -53,6 +53,8 @@ class Workload(ABC):
     """The time that the final operations may need, beyond the usual allowance."""
     knows_reads: bool = True
     """Whether `is_read_only` recognizes every read, or a user may have forgotten to declare one."""
+    declared_operations: tuple[str, ...] = ()
+    """The operations that a test must have carried out to count as complete, if the user has listed them."""
     how_to_read: str = ""
     """The advice for a run in which nothing was read after a crash."""
 

@@ -16,7 +16,7 @@ from stormcellar.checkers.formats.builder import Builder
 from stormcellar.checkers.formats.edn import DEPTH_MAX
 from stormcellar.checkers.formats.operation import is_note
 from stormcellar.checkers.formats.source import LINE_BYTES_MAX, PIECE_BYTES, Source, lines, refusal
-from stormcellar.checkers.history import HistoryError, Op
+from stormcellar.checkers.history import HistoryError, Incident, Op
 
 _DECODER: Final = msgspec.json.Decoder(Op)
 _FOREIGN: Final = Op()
@@ -30,6 +30,18 @@ _SHORT_BYTES: Final = 2 * DEPTH_MAX
 def encode_line(op: Op) -> bytes:
     """A line of a history file with its newline; default values are left out."""
     return _ENCODER.encode(op) + b"\n"
+
+
+def upgraded(op: Op) -> Op:
+    """Converts a failed assertion of the first format of run directories, in which it was an `ok` event with
+    the field `broken` in its value."""
+    broken = op.value.get("broken") if op.type == "ok" and type(op.value) is dict else None
+    if type(broken) is not dict or broken.keys() != {"place", "message", "lines", "named"}:
+        return op
+    failed = msgspec.convert({"kind": "assertion", **broken}, Incident)
+    value = {name: part for name, part in op.value.items() if name != "broken"} or None
+    # `info` would end the process, which has continued in these histories.
+    return msgspec.structs.replace(op, type="fail", value=value, error=failed.error, incidents=(failed,))
 
 
 def write_jsonl(history: Iterable[Op], path: Path) -> None:
@@ -72,7 +84,7 @@ def read_jsonl(
             if len(data) > _SHORT_BYTES and data.count(b"[") + data.count(b"{") > DEPTH_MAX:
                 check_depth((op.value, op.error))
             note_line(data)
-            add(op)
+            add(upgraded(op) if type(op.value) is dict else op)
         except ValueError as error:
             cut = (
                 ""

@@ -20,4 +20,4 @@ class Objects(Scenario):
 
 
 def test_one_object_for_each_key(chaos_run):
-    assert chaos_run(Objects).valid
+    chaos_run(Objects)

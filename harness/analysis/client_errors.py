@@ -36,6 +36,7 @@ NAME_SERVER: Final = (
 READS: Final = frozenset({"read", "get"})
 ENDS_NODES: Final = frozenset({"kill", "stop"})
 """Faults after which nodes do not run before the next operation of the nemesis."""
+MISTAKES: Final = ("NameError", "ImportError", "ModuleNotFoundError")
 SENTENCES_MAX: Final = 5
 SOME: Final = 10
 """One in so many operations outside of faults must end in a bug, as a few may be due to an earlier fault."""
@@ -78,7 +79,7 @@ def client_errors(
             notes.append(f"{sentence}; {RETURN_NONE}")
         elif exception.refusal:
             notes.append(f"{sentence}; if nothing happened then, {advice}")
-        elif worthless.isdisjoint(exception.operations):
+        elif worthless.isdisjoint(exception.operations) or _is_judged(exception, history):
             notes.append(sentence)
         else:
             failures.append(f"the client is broken: {sentence}")
@@ -94,6 +95,13 @@ def client_errors(
         notes += [f"none of {asked[f]:,} {f} found a value, also after writes: {RETURN_VALUE}" for f in empty]
     notes += _timeouts(history, entries)
     return ClientErrors(failures[:SENTENCES_MAX], notes, _violation(violating, asked))
+
+
+def _is_judged(exception: ClientException, history: Sequence[Op]) -> bool:
+    """Whether it ended a final read of a scenario, so that the rules report it: a `KeyError` there is more
+    often lost data than a broken client. A misspelt name cannot depend on the data."""
+    raised = {op.f for op in history if op.incidents and op.incident("exception")}
+    return exception.type not in MISTAKES and not raised.isdisjoint(exception.operations)
 
 
 def _violation(exceptions: Sequence[ClientException], asked: Counter[str]) -> Verdict | None:

@@ -17,6 +17,8 @@ _TRACEBACK: Final = re.compile(r"(.*?)(?:Exception Group )?Traceback \(most rece
 _FRAME: Final = re.compile(r'\s*File "(.+)", line (\d+)')
 _EXCEPTION: Final = re.compile(r"([A-Za-z_][\w.<>]*)(?:: (.*)|:)?$")
 _CHAINED: Final = ("During handling of the above exception", "The above exception was the direct cause")
+_WRAPPED: Final = re.compile(r"\([\w.]+\) <class '([\w.]+)'>|\((\w+\.[\w.]+)\) ")
+"""How SQLAlchemy names the driver's exception."""
 _ENDED: Final = {
     "Exception in thread": "thread",
     "Exception ignored in thread": "thread",
@@ -30,7 +32,7 @@ _C_ASSERTION: Final = re.compile(r".*?(\S+):(\d+): .*Assertion [`'](.*)' failed\
 class LoggedError(NamedTuple):
     """`kind` is the name of an exception's type or of an `always` condition, or `panic`. `offset` is its
     position in the log, in bytes. `ended` is `thread` or `task` if nothing caught it there. `source` is the
-    line of code."""
+    line of code. `cause` is the exception that this one wraps, such as the driver's below that of an ORM."""
 
     kind: str
     message: str
@@ -40,6 +42,7 @@ class LoggedError(NamedTuple):
     is_assertion: bool = False
     ended: str = ""
     source: str = ""
+    cause: str = ""
 
 
 def errors_in(log: Iterable[bytes]) -> Iterator[LoggedError]:
@@ -61,7 +64,9 @@ def errors_in(log: Iterable[bytes]) -> Iterator[LoggedError]:
 
 def _of_chain(chain: list[LoggedError]) -> LoggedError:
     chosen = next((error for error in chain if error.is_assertion), chain[-1])
-    return chosen._replace(ended=chain[0].ended, offset=chain[0].offset)
+    named = _WRAPPED.match(chosen.message)
+    cause = (named[1] or named[2]) if named else chain[-2].kind if chosen is chain[-1] and chain[:-1] else ""
+    return chosen._replace(ended=chain[0].ended, offset=chain[0].offset, cause=cause)
 
 
 def _parsed(log: Iterable[bytes]) -> Iterator[LoggedError | None]:

@@ -8,11 +8,13 @@ connection errors.
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief
 from stormcellar.harness.analysis.log_errors import LoggedError, errors_in
@@ -26,6 +28,7 @@ from stormcellar.harness.simulator.inside.sharing import targets_of_pip
 NAME: Final = "node-errors"
 ALL: Final = "all"
 NOTES_MAX: Final = 5
+BEFORE_FAULTS: Final = "before any fault"
 IO_KINDS: Final = (
     "BrokenPipeError",
     "EOFError",
@@ -33,13 +36,35 @@ IO_KINDS: Final = (
     "WriteError",
     "RemoteProtocolError",
     "AdminShutdown",
+    "CrashShutdown",
 )
+CATCH_ALL: Final = re.compile(r"(?:Operational|Interface|DBAPI|Database)Error$")
+"""The classes of PEP 249 and of ORMs that stand for a lost connection as well as for a deadlock."""
+CONDITIONS: Final = re.compile(r"psycopg2?\.errors\.|asyncpg\.exceptions\.(?!_base)")
+"""The modules in which drivers have an exception for each SQLSTATE."""
+LOST: Final = re.compile(
+    r"(?<!too many )connect|server closed|terminat|consuming input|\bSSL\b|\bEOF\b|gone away|broken pipe"
+    r"|could not (?:send|receive)|timeout (?:expired|reading|writing)|timed out|shutting down|starting up"
+    r"|recovery mode|loading the dataset",
+    re.IGNORECASE,
+)
+"""How drivers describe a failed connection if there is no SQLSTATE."""
+EXHAUSTED: Final = re.compile(r"too ?many ?(?:connections|clients)|connection slots", re.IGNORECASE)
+DEADLOCK: Final = re.compile("deadlock", re.IGNORECASE)
 
 
-def is_of_connection(kind: str) -> bool:
-    """Whether an exception of this name means a failed connection. SQLite's errors concern a file."""
-    module, _, name = kind.rpartition(".")
-    return module != "sqlite3" and (name in IO_KINDS or bool(IO_NAMES.search(name)))
+def is_of_connection(kind: str, message: str = "", cause: str = "") -> bool:
+    """Whether an exception means a failed connection. For a class that may mean anything, the exception that
+    it wraps decides, or else its message. SQLite's errors concern a file."""
+    if "sqlite3." in f"{kind} {cause}" or EXHAUSTED.search(f"{kind} {cause} {message}"):
+        return False
+    if CATCH_ALL.search(kind) and CONDITIONS.match(cause) and not CATCH_ALL.search(cause):
+        return is_of_connection(cause)
+    if CATCH_ALL.search(kind):
+        return bool(LOST.search(message)) or (not CATCH_ALL.search(cause) and is_of_connection(cause))
+    name = kind.rpartition(".")[2]
+    name = name.removesuffix("Error") if CONDITIONS.match(kind) else name
+    return name in IO_KINDS or bool(IO_NAMES.search(name))
 
 
 @dataclass
@@ -53,14 +78,24 @@ class Group:
 
     @property
     def is_of_connection(self) -> bool:
-        return not self.first.is_assertion and is_of_connection(self.first.kind)
+        error = self.first
+        return not error.is_assertion and is_of_connection(error.kind, error.message, error.cause)
+
+    @property
+    def is_deadlock(self) -> bool:
+        return not self.first.is_assertion and bool(
+            DEADLOCK.search(f"{self.first.cause} {self.first.message}")
+        )
 
     def is_among(self, kinds: Sequence[str]) -> bool:
-        return self.first.kind in kinds or self.first.kind.rpartition(".")[2] in kinds
+        """A driver's exception for an SQLSTATE counts too, also if an ORM has wrapped it."""
+        names = [self.first.kind, *[self.first.cause] * bool(CONDITIONS.match(self.first.cause))]
+        return any(name in kinds or name.rpartition(".")[2] in kinds for name in names)
 
     def __str__(self) -> str:
         error = self.first
         what = f"the condition {error.kind!r} was false" if _is_condition(error) else error.kind
+        what = f"a deadlock, {what}" if self.is_deadlock else what
         what += f": {brief(error.message[:MESSAGE_CHARS_MAX])}" if error.message else ""
         source = f": {error.source[:MESSAGE_CHARS_MAX]}" if error.is_assertion and error.source else ""
         place = f" ({short_path(error.file)}:{error.line}{source})" if error.file else ""
@@ -71,10 +106,12 @@ class Group:
 
 
 class NodeErrors(NamedTuple):
-    """`verdict` is None if there is nothing to say."""
+    """`verdict` is None if there is nothing to say. `unexplained` describes the errors before any fault that
+    `allow_errors` does not name. It is None if there are some, and it names them all."""
 
     verdict: Verdict | None
     notes: list[str]
+    unexplained: Sequence[str] | None = ()
 
 
 def node_errors(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> NodeErrors:
@@ -82,23 +119,26 @@ def node_errors(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> NodeE
     if not groups:
         return NodeErrors(None, [])
     forbidden = [group for group in groups if _is_forbidden(group, plan)]
-    others = [group for group in groups if group not in forbidden and not group.is_of_connection]
-    usual = [group for group in groups if group not in forbidden and group.is_of_connection]
+    early = [group for group in groups if group.when in ("", BEFORE_FAULTS)]
+    usual = [group for group in groups if group not in forbidden and group.is_of_connection and entries]
+    others = [group for group in groups if group not in forbidden and group not in usual]
+    others.sort(key=lambda group: not group.is_deadlock)
+    unexplained = [str(group) for group in early if not group.is_among(plan.allow_errors)]
+    causes = None if early and not unexplained else unexplained
     notes = [f"in the nodes' logs: {group}" for group in others[:NOTES_MAX]]
     notes += [f"the other {len(others) - NOTES_MAX} kinds of error are in results.json"] * (
         len(others) > NOTES_MAX
     )
     if usual:
         kinds = ", ".join(dict.fromkeys(group.first.kind for group in usual))
-        count = sum(group.count for group in usual)
-        notes.append(
-            f"the nodes logged connection errors, which are normal during faults: {count:,} of {kinds}"
-        )
+        logged = counted(sum(group.count for group in usual), "connection error")
+        notes.append(f"the nodes logged {logged}, which is normal during faults ({kinds})")
     details = {
         "errors": [
             {**group.first._asdict(), "count": group.count, "nodes": list(group.nodes), "when": group.when}
             for group in groups
         ],
+        "remarks": [f"the nodes logged {group}" for group in others if group.is_deadlock][:1],
         "uncaught": list(
             dict.fromkeys(
                 f"{each.first.kind} ended a {each.first.ended}" for each in groups if each.first.ended
@@ -109,10 +149,10 @@ def node_errors(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> NodeE
         count = sum(group.count for group in groups)
         logged = "1 error, which is not" if count == 1 else f"{count:,} errors, none of them"
         summary = f"the nodes logged {logged} forbidden"
-        return NodeErrors(Verdict(NAME, Status.VALID, summary, details), notes)
+        return NodeErrors(Verdict(NAME, Status.VALID, summary, details), notes, causes)
     summary = "; ".join(map(str, forbidden[:NOTES_MAX]))
     named = tuple(dict.fromkeys(group.first.kind for group in forbidden))
-    return NodeErrors(Verdict(NAME, Status.INVALID, summary, details, kinds=named), notes)
+    return NodeErrors(Verdict(NAME, Status.INVALID, summary, details, kinds=named), notes, causes)
 
 
 def _is_condition(error: LoggedError) -> bool:
@@ -131,7 +171,7 @@ def _is_forbidden(group: Group, plan: Plan) -> bool:
 def _groups(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> list[Group]:
     """Failed assertions come first, and then the errors that ended a thread or a task."""
     samples = read_lines(run.log_sizes, LogSizes)
-    groups: dict[tuple[str, str, int, str], Group] = {}
+    groups: dict[tuple[object, ...], Group] = {}
     for log in logs_of(run):
         name = name_of_log(run, log)
         node = node_of(name, plan)
@@ -141,7 +181,17 @@ def _groups(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> list[Grou
             for error in errors_in(lines):
                 if error.offset >= end or (node is None and not _is_condition(error)):
                     continue
-                key = error.kind, error.file, error.line, "" if error.file else error.message
+                # A driver raises all errors of the database at one line.
+                is_lost = is_of_connection(error.kind, error.message, error.cause)
+                condition = error.cause if CONDITIONS.match(error.cause) else ""
+                key = (
+                    error.kind,
+                    condition,
+                    is_lost,
+                    error.file,
+                    error.line,
+                    "" if error.file else error.message,
+                )
                 if key not in groups:
                     groups[key] = Group(
                         error, _when(error.offset, name, samples, entries) if has_times else ""
@@ -164,7 +214,7 @@ def _when(offset: int, log: str, samples: Sequence[LogSizes], entries: Sequence[
         return f"during {' and '.join(map(fault_in_words, active))}"
     if begun:
         return f"after {fault_in_words(max(begun, key=lambda entry: entry.healed_s or 0))}"
-    return "before any fault" if entries else ""
+    return BEFORE_FAULTS if entries else ""
 
 
 def fault_in_words(entry: FaultEntry) -> str:

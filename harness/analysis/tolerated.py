@@ -36,7 +36,8 @@ def tolerated(verdict: Verdict) -> Iterator[Tolerated]:
             effect = f"ended the operation {next(iter(each.operations))}"
             yield Tolerated(each.type, each.message, _place(each.file, each.line), effect)
     for error in details.get(node_errors.NAME, {}).get("errors", ()):
-        if error["ended"] and not error["is_assertion"] and not node_errors.is_of_connection(error["kind"]):
+        is_lost = node_errors.is_of_connection(error["kind"], error["message"], error["cause"])
+        if error["ended"] and not error["is_assertion"] and not is_lost:
             message, place = error["message"][:MESSAGE_CHARS_MAX], _place(error["file"], error["line"])
             yield Tolerated(error["kind"], message, place, f"ended a {error['ended']}")
 

@@ -64,10 +64,12 @@ class RunOptions(TypedDict, total=False):
     op_timeout_s: Time
     fault_interval: Time
     fault_interval_s: Time
+    max_skew: Time
+    max_skew_s: Time
     repair: str
     recovery_limit: Time
     recovery_limit_s: Time
-    allow_errors: Names
+    allow_errors: Names | Sequence[str | int]
     forbid_errors: Names
     analysis_limit: Time
     analysis_limit_s: Time
@@ -123,6 +125,8 @@ def read_arguments(
 ) -> tuple[dict[str, Any], Definition]:
     """Returns the settings by the field of `Plan`, and the objects. Raises `PlanError`."""
     rest = {name: value for name, value in options.items() if not (value is None or value == "")}
+    if isinstance(allowed := rest.get("allow_errors"), list | tuple):  # a status of HTTP may be a number
+        rest["allow_errors"] = [str(each) if type(each) is int else each for each in allowed]
     definition = Definition()
     if isinstance(system, Placed):
         if twice := sorted(rest.keys() & system.options.keys()):

@@ -6,11 +6,12 @@ from collections import Counter
 from dataclasses import dataclass, field, replace
 from io import StringIO
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Cause, Status, Verdict
 from stormcellar.errors import Failed
+from stormcellar.harness.analysis.evidence import Evidence
 from stormcellar.harness.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.options import seconds_of
@@ -26,6 +27,8 @@ from stormcellar.terminal import Console
 SHRINK_S: Final = 30.0
 TRIES: Final = 2
 STATEMENTS_MAX: Final = 80
+TELLING: Final = frozenset({"status", "verdict", "failures", "smallest", "shrink"})
+"""The attributes through which a program learns the outcome. `valid`, `cause` and `text` use them."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -35,7 +38,10 @@ class Result:
     `history` has all events, and `ledger` each fault with the evidence of its effect. `failures` are the
     reasons why the run was no proper test, such as a node that exited by itself. `path` is the run directory.
     After a search, `runs` counts its runs by status, and `smallest` is the shrunk failure. `digest` is the
-    SHA-256 of the history."""
+    SHA-256 of the history.
+
+    A result is true only if it is valid, so `assert result` is the same as `assert result.valid`. The
+    exception is `smallest`, so that `if result.smallest:` asks whether there is a shrunk run."""
 
     verdict: Verdict
     history: list[Op]
@@ -49,6 +55,22 @@ class Result:
     runs: Counter[str] = field(default_factory=Counter)
     smallest: Result | None = None
     digest: str = ""
+    _evidence: Evidence = field(default_factory=Evidence)
+    _is_smallest: bool = False
+    _of_call: tuple[str, ...] = ()
+    """Those of the notes that concern the whole call of `run`, so that they are shown with the shrunk run."""
+    _asked: set[str] = field(default_factory=set, init=False, compare=False)
+    """Those of `TELLING` that have been read, so that a test cannot ignore a failure."""
+
+    def __bool__(self) -> bool:
+        return self.valid or self._is_smallest
+
+    if not TYPE_CHECKING:  # which would allow any attribute
+
+        def __getattribute__(self, name: str) -> Any:
+            if name in TELLING:
+                self._asked.add(name)
+            return object.__getattribute__(self, name)
 
     @classmethod
     def of(cls, run: RunSummary, definition: Definition, caller: Caller) -> Result:
@@ -115,7 +137,9 @@ class Result:
         injected = Counter(entry.asked or entry.fault for entry in self.ledger)
         effective = Counter(entry.asked or entry.fault for entry in self.ledger if entry.observed)
         rests_on += [f"{name} took effect {effective[name]} of {injected[name]} times" for name in injected]
-        rests_on += [words for part in self.verdict.parts for words in part.details.get("uncaught", ())]
+        rests_on += [
+            words for part in _unseen(self).verdict.parts for words in part.details.get("uncaught", ())
+        ]
         if self.runs.total() > 1:
             statuses = ", ".join(f"{count:,} {status}" for status, count in self.runs.most_common())
             return f"{self.runs.total():,} runs ({statuses}); in this one, {'; '.join(rests_on)}"
@@ -143,14 +167,42 @@ class Result:
             say("", *statements)
         if shown.ledger:
             console.print("", ledger_table(shown.ledger), sep="\n")
-        say("", *shown.notes, f"seed {shown.seed}", f"kept in {shown.path}; see report.html")
+        say(
+            "",
+            *dict.fromkeys((*shown.notes, *self._of_call)),
+            f"seed {shown.seed}",
+            f"kept in {shown.path}; see report.html",
+        )
         assert isinstance(console.file, StringIO)
         return console.file.getvalue()
 
     def __repr__(self) -> str:
-        shown = self.smallest or self
-        why = "; ".join(shown.failures or (shown.verdict.summary, *shown.notes))
-        return f"<chaos run: {self.status}: {why}>"
+        return f"<chaos run: {reason_of(self)}>"
+
+
+def with_notes(result: Result, *notes: str) -> Result:
+    """Adds notes that concern the whole call of `run`."""
+    return replace(result, notes=(*result.notes, *notes), _of_call=(*result._of_call, *notes))
+
+
+def reason_of(result: Result) -> str:
+    """The status with its reason."""
+    result = _unseen(result)
+    shown = _unseen(result.smallest or result)
+    return f"{result.status}: {'; '.join(result.failures or shown.failures or (shown.verdict.summary,))}"
+
+
+def is_ignored(result: Result) -> bool:
+    """Whether the result is not valid, and the program has not asked for its outcome."""
+    return not result._asked and not _unseen(result).valid
+
+
+def _unseen(result: Result) -> Result:
+    """A copy, so that our own reading does not count as the program's."""
+    asked = set(result._asked)
+    made = replace(result)
+    result._asked.intersection_update(asked)
+    return made
 
 
 def _statements(path: Path) -> list[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 import os
 import shutil
@@ -14,10 +15,11 @@ from typing import Any, Final, Unpack
 import msgspec
 import trio
 
+from stormcellar.harness.analysis.evidence import evidence_of
 from stormcellar.harness.api import handover
 from stormcellar.harness.api.caller import Caller, current_caller
 from stormcellar.harness.api.options import Operations, Options, System, read_arguments, seconds_of
-from stormcellar.harness.api.result import SHRINK_S, Result
+from stormcellar.harness.api.result import SHRINK_S, Result, with_notes
 from stormcellar.harness.api.search import DEFAULT_RUNS, DEFAULT_S, Limits, Search, shrunk
 from stormcellar.harness.definition import Definition
 from stormcellar.harness.plan import SIMULATED, Plan, PlanError
@@ -29,6 +31,7 @@ from stormcellar.harness.run_plan import prepare, run_plan
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 
 OF_SEARCH: Final = ("runs", "search_time", "jobs", "dask")
+CLOCK_FAULTS: Final = ("clock", "strobe", "drift")
 
 
 def run(
@@ -41,7 +44,7 @@ def run(
     operation. The keywords are the options of `harness run`, and a few more (docs/reference/api.md):
 
         result = run(Service(["python", "shop.py", "{port}"], nodes=1), Shop, faults=["kill"])
-        assert result.valid, result.text
+        assert result, result.text
 
     In the simulator, a test of a service searches many seeds for a failure and shrinks it, unless you name a
     `seed`. `runs` and `search_time` limit that search, and ask for one in any other case.
@@ -74,10 +77,33 @@ def _run(system: System | None, operations: Operations | None, options: dict[str
     with warm_starts():
         if limits is None:
             result = shrunk(record(plan, True), shrink_s)
+            result = with_notes(result, *_never_chosen(result))
         else:
             search = Search({**given, "cluster": plan.cluster}, definition, caller, limits, record)
             result = search.run(plan, shrink_s)
-    return _compared(result, record(result.plan, False)) if repeats else result
+    result = _compared(result, record(result.plan, False)) if repeats else result
+    return with_notes(result, *_on_clocks(result))
+
+
+def _never_chosen(result: Result) -> list[str]:
+    """A schedule has only the operations that one failure needs."""
+    names = [f for f, tally in result._evidence.operations.items() if not tally.total]
+    if not (names and result.valid) or result.plan.schedule:
+        return []
+    return [f"this run never chose {' or '.join(names)}, so raise time_limit or the operation's weight"]
+
+
+def _on_clocks(result: Result) -> list[str]:
+    """Most locks and sessions rely on clocks, so a team may accept a failure that needs a wrong one."""
+    shown = result.smallest or result
+    found = [name for name in CLOCK_FAULTS if any(it.fault == name and it.observed for it in shown.ledger)]
+    if not (found and result.plan.objects and result.status == "invalid"):
+        return []
+    where = "the run had" if shown is result else "the shrunk run still has"
+    return [
+        f"{where} the fault {' and '.join(found)}; if your hosts' clocks are never this wrong, lower "
+        f"max_skew, or leave such faults out with skip_faults={json.dumps(CLOCK_FAULTS)}"
+    ]
 
 
 def _limits(plan: Plan, given: Mapping[str, Any], asked: Mapping[str, Any]) -> Limits | None:
@@ -110,13 +136,14 @@ def _record(definition: Definition, caller: Caller, plan: Plan, is_usual: bool) 
     schedule = plan.schedule and str(shutil.copy(plan.schedule, run_dir.path / SCHEDULE))
     plan = msgspec.structs.replace(plan, argv=argv, schedule=schedule)
     run_dir.write_plan(plan)
-    return Result.of(run_plan(plan, pieces, run_dir), definition, caller)
+    summary = run_plan(plan, pieces, run_dir)
+    return replace(Result.of(summary, definition, caller), _evidence=evidence_of(summary, pieces.workload))
 
 
 def _compared(result: Result, again: Result) -> Result:
     difference = first_difference(RunDir(result.path).history, RunDir(again.path).history)
     if difference is None:
-        return replace(result, notes=(*result.notes, "a second run had the same history"))
+        return with_notes(result, "a second run had the same history")
     return replace(result, failures=(*result.failures, f"a second run differs: {difference}"))
 
 

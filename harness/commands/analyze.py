@@ -11,6 +11,7 @@ from hashlib import sha256
 import msgspec
 
 from stormcellar.checkers.formats import read_history
+from stormcellar.checkers.formats.jsonl import upgraded
 from stormcellar.checkers.history import Op
 from stormcellar.harness import catalog
 from stormcellar.harness import plan as plans
@@ -61,7 +62,7 @@ def _analyze(args: argparse.Namespace, run_dir: RunDir, plan: plans.Plan, defini
         recorded = RecordedRun(interrupted_s=span_s if span_s < plan.time_limit_s else None)
     recorded.history = history
     recorded.digest = sha256(run_dir.history.read_bytes()).hexdigest()
-    recorded.quiet = read_lines(run_dir.quiet, Op)
+    recorded.quiet = list(map(upgraded, read_lines(run_dir.quiet, Op)))
     recorded.stalls = read_lines(run_dir.stalls, Stall)
     recorded.shortages = read_lines(run_dir.shortages, Shortage)
     summary = analyze(plan, workload, requested, recorded, run_dir, notes)

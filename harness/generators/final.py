@@ -37,6 +37,8 @@ class AskAll(Struct, frozen=True):
     """The earliest time for a retry."""
     is_settled: Callable[[Op], bool] = _is_ok
     """Whether a completion counts as a success."""
+    backs_off: bool = False
+    """Whether the pause before a retry grows to a quarter of the time since the last success."""
 
     def op(self, ctx: Context) -> Answer:
         if self.answered_ns is None:
@@ -64,7 +66,8 @@ class AskAll(Struct, frozen=True):
         if self.is_settled(event):
             return replace(self, asked=asked, answered_ns=event.time)
         again = (*self.again, self.asked[event.process])
-        return replace(self, asked=asked, again=again, due_ns=event.time + PAUSE_NS)
+        pause_ns = max(PAUSE_NS, (event.time - (self.answered_ns or 0)) // 4 * self.backs_off)
+        return replace(self, asked=asked, again=again, due_ns=event.time + pause_ns)
 
 
 class Drain(Struct, frozen=True):

@@ -6,8 +6,10 @@ Otherwise each result is a section of pytest's report.
 
 from __future__ import annotations
 
+import os
 import shutil
 from collections.abc import Generator as Yields
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Unpack
 
@@ -17,8 +19,9 @@ from stormcellar.errors import InvalidInput
 from stormcellar.harness import run_dir
 from stormcellar.harness.api.caller import Caller, calling
 from stormcellar.harness.api.options import Operations, Placed, RunOptions
-from stormcellar.harness.api.result import Result
+from stormcellar.harness.api.result import Result, is_ignored, reason_of, with_notes
 from stormcellar.harness.api.run import run
+from stormcellar.harness.plan_file import read_plan_file
 from stormcellar.harness.plugin.clusters import MakeCluster as MakeCluster
 from stormcellar.harness.plugin.terminal_summary import RUNS, WIDTH
 from stormcellar.harness.runner.recorder import RecorderError
@@ -33,7 +36,8 @@ LIMITS: Final = frozenset({"runs", "search_time"})
 
 class MakeRun:
     """`chaos_run(cluster, operations, ...)` is `stormcellar.run` with pytest's options as defaults. `cluster`
-    is the result of `chaos_cluster`, or a `Service`, a `Database` or a class. See docs/how-to/pytest.md."""
+    is the result of `chaos_cluster`, or a `Service`, a `Database` or a class. A result that is not valid
+    fails the test, unless the test looks at its outcome. See docs/how-to/pytest.md."""
 
     def __init__(self, item: pytest.Item) -> None:
         self._config = config = item.config
@@ -52,22 +56,23 @@ class MakeRun:
                 cluster = MakeCluster(self._config)(cluster)
             if not isinstance(cluster, Placed):
                 raise InvalidInput(f"cluster is {cluster!r}; it must be the return value of chaos_cluster")
+            cluster, moved = _as_recorded(cluster, options)
+            arguments, unused = self._with_defaults(cluster, options)
             with calling(self.caller):
-                result = run(cluster, operations, **self._with_defaults(cluster, options))
+                result = with_notes(run(cluster, operations, **arguments), *moved, *unused)
         except (InvalidInput, run_dir.ArtifactsError, RecorderError) as error:
             sentence = str(error)
         else:
-            self.runs.append(result)
-            broken = [
-                part for part in result.verdict.parts if part.details.get("exception") == "CheckerError"
-            ]
+            broken = [it for it in result.verdict.parts if it.details.get("exception") == "CheckerError"]
+            self.runs.append(result := replace(result))  # which nobody has looked at yet
             if not broken:
                 return result
             sentence = f"{broken[0].checker}: {broken[0].summary}"
         pytest.fail(f"chaos_run: {sentence}", pytrace=False)
 
-    def _with_defaults(self, cluster: Placed, options: RunOptions) -> Any:
-        """Adds pytest's options, unless the test names a run of its own.
+    def _with_defaults(self, cluster: Placed, options: RunOptions) -> tuple[Any, list[str]]:
+        """Adds pytest's options, unless the test names a run of its own. Also returns a note on the options
+        and arguments that are not used.
 
         The same test runs on real and on simulated nodes, so its arguments for a search hold only in the
         simulator. `--chaos-seed` replaces the search by one run, and `--chaos-runs` and `--chaos-time`
@@ -75,17 +80,40 @@ class MakeRun:
         option = self._config.getoption
         own: dict[str, Any] = {name: value for name, value in options.items() if value is not None}
         own |= {"traces": True} if option("--chaos-traces") else {}
-        is_simulated = cluster.options["cluster"] == "sim"
         search = {name: own.pop(name) for name in SEARCH_FLAGS if name in own}
-        if own.keys().isdisjoint(("seed", "plan", "schedule")):
-            asked = {name: option(f"--chaos-{flag}") for name, flag in SEARCH_FLAGS.items()}
-            asked = {name: value for name, value in asked.items() if value is not None}
-            own["seed"] = option("--chaos-seed")
-            if not LIMITS.isdisjoint(asked):
-                search = {name: value for name, value in search.items() if name not in LIMITS} | asked
-            else:
-                search = search | asked if own["seed"] is None else {}
-        return own | (search if is_simulated else {})
+        asked = {name: option(f"--chaos-{flag}") for name, flag in SEARCH_FLAGS.items()}
+        asked = {name: value for name, value in asked.items() if value is not None}
+        flags, seed = [f"--chaos-{SEARCH_FLAGS[name]}" for name in asked], option("--chaos-seed")
+        fixed = next((name for name in ("plan", "schedule", "seed") if name in own), None)
+        own |= {} if fixed else {"seed": seed}
+        if fixed:
+            flags += ["--chaos-seed"] * (seed is not None)
+        if cluster.options["cluster"] != "sim":
+            return own, _unused([*flags, *search], "real nodes get a single run; a search needs --chaos-sim")
+        if fixed:
+            return own | search, _unused(flags, f"the test gives its own {fixed}")
+        if not LIMITS.isdisjoint(asked):
+            return own | {name: value for name, value in search.items() if name not in LIMITS} | asked, []
+        if seed is not None:
+            return own, _unused(flags, "--chaos-seed makes a single run")
+        return own | search | asked, []
+
+
+def _unused(names: list[str], why: str) -> list[str]:
+    return [f"{' and '.join(names)} {'was' if len(names) == 1 else 'were'} not used, because {why}"] * bool(
+        names
+    )
+
+
+def _as_recorded(cluster: Placed, options: RunOptions) -> tuple[Placed, list[str]]:
+    """A kept run of the simulator is simulated again, also without `--chaos-sim`. Also returns a note on
+    that."""
+    if "plan" not in options or not options["plan"] or cluster.options["cluster"] != "local":
+        return cluster, []
+    if read_plan_file(os.fspath(options["plan"])).settings.get("cluster") != "sim":
+        return cluster, []
+    note = "this run was simulated, because its plan was recorded in the simulator"
+    return replace(cluster, options={**cluster.options, "cluster": "sim"}), [note]
 
 
 @pytest.fixture
@@ -108,6 +136,14 @@ def chaos_run(request: pytest.FixtureRequest) -> Yields[MakeRun]:
             _remove(path, make.caller.root)
     if kept:
         run_dir.point_latest(make.caller.root, run_dir.RunDir(kept[-1]))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Yields[None, None, None]:
+    """Fails a test that has passed without looking at a result that is not valid."""
+    yield
+    if ignored := [result for result in item.stash.get(RUNS, []) if is_ignored(result)]:
+        pytest.fail(reason_of(ignored[0]), pytrace=False)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -53,6 +53,8 @@ class Step(OperationRecord, frozen=True):
     @property
     def label(self) -> str:
         """`write 3`, `cas 3 -> 4`, `read = 3`; with `(failed)` or `(unknown)` unless it is `ok`."""
+        if self.text.endswith(" failed"):  # an assertion, which says more than the outcome
+            return self.text
         if self.text:
             text = self.text
         elif is_transaction(self.value):

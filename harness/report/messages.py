@@ -15,7 +15,6 @@ from stormcellar.harness.report import statements
 from stormcellar.harness.report.counterexample import Counterexample
 from stormcellar.harness.report.fault_table import describe
 from stormcellar.harness.run_dir import RunDir
-from stormcellar.harness.scenario.generators import is_broken
 from stormcellar.harness.traces.exchange import Sent, Traced, exchange, exchange_since, read_traces
 from stormcellar.harness.traces.otlp import KINDS
 from stormcellar.harness.traces.recorder import BACKGROUND, CLIENTS
@@ -41,13 +40,13 @@ def messages(run: RunSummary, window: Window, keys_of: Callable[[Op], Sequence[s
         and (operation.completion is None or operation.completion.time >= window.first_ns)
         and (window.key is None or window.key in keys_of(operation.invoke))
     }
-    # An `eventually` rule may fail many times at the end, and only the last time shows anything new.
+    # A rule may fail many times at the end, and only the last time shows anything new.
     failed = [
         each
         for each in chosen.values()
-        if each.invoke.final and each.completion and is_broken(each.completion)
+        if each.invoke.final and each.completion and each.completion.incidents
     ]
-    last = {(each.f, each.node): each.start for each in failed}
+    last = {(each.f, each.key, each.node): each.start for each in failed}
     for start in {each.start for each in failed} - {*last.values()}:
         del chosen[start]
     traces = read_traces(RunDir(run.run_dir).traces, [*chosen, BACKGROUND])
@@ -87,8 +86,9 @@ def _of_operation(operation: Operation, spans: Sequence[Traced], last_ns: int) -
         elif sent.source == CLIENTS:
             yield sent._replace(name=question)
         elif sent.target == CLIENTS:
-            has_failed = operation.completion is not None and is_broken(operation.completion)
-            outcome = "the assertion failed" if has_failed else f"{operation.outcome}: {show(result)}"
+            outcome = (
+                "the assertion failed" if operation.assertion else f"{operation.outcome}: {show(result)}"
+            )
             yield sent._replace(
                 name=f"{question}: {outcome.removesuffix(': nil')}" if has_statements else outcome
             )

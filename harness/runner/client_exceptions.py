@@ -29,11 +29,14 @@ IO_NAMES: Final = re.compile(
 `OperationalError` for these."""
 REFUSALS: Final = re.compile("ResponseError|ServerError|WatchError|Conflict|Precondition")
 """Names of exceptions for a response of the database, which may have no code."""
-AWAY: Final = ("08", "57")
-"""Classes of SQLSTATE: connection exception; operator intervention, such as a shutdown."""
+AWAY: Final = ("08", "57P")
+"""The SQLSTATEs of a failed connection, and of a server that shuts down or starts."""
+SQLITE_IO: Final = ("SQLITE_IOERR", "SQLITE_FULL", "SQLITE_CANTOPEN")
+"""The codes of SQLite for a failing disk. Its other errors, such as a locked database, are responses."""
 LIBRARIES: Final = ("site-packages", "dist-packages", sysconfig.get_path("stdlib"))
 OURS: Final = "stormcellar"
 MESSAGE_CHARS_MAX: Final = 200
+_HARNESS: Final = f"{Path(__file__).parents[1]}/"
 
 
 class Place(NamedTuple):
@@ -42,6 +45,15 @@ class Place(NamedTuple):
 
     def __str__(self) -> str:
         return f" ({self.file}, line {self.line})"
+
+    @property
+    def short(self) -> str:
+        return f"{self.file}:{self.line}"
+
+
+def place_in(file: str, line: int) -> Place:
+    """The place, with a path from the current directory if the file lies below it."""
+    return Place(relpath(file) if Path.cwd() in Path(file).parents else file, line)
 
 
 def recorded(error: BaseException) -> str:
@@ -57,9 +69,12 @@ def recorded(error: BaseException) -> str:
 
 def described(error: BaseException) -> str:
     """The exception's type, message, file and line."""
+    return f"{name_of(error)}: {message(error)}{place(error) or ''}"
+
+
+def name_of(error: BaseException) -> str:
     kind = type(error)
-    name = f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")
-    return f"{name}: {message(error)}{place(error) or ''}"
+    return f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")
 
 
 def message(error: BaseException) -> str:
@@ -69,12 +84,11 @@ def message(error: BaseException) -> str:
 
 def place(error: BaseException) -> Place | None:
     """The innermost frame in the client's own code, as opposed to the harness and libraries."""
-    found = [frame for frame in walk_tb(error.__traceback__) if _is_of_the_client(frame[0])]
+    found = [frame for frame in walk_tb(error.__traceback__) if is_of_the_client(frame[0])]
     if not found:
         return None
     frame, line = found[-1]
-    file = frame.f_code.co_filename
-    return Place(relpath(file) if Path.cwd() in Path(file).parents else file, line)
+    return place_in(frame.f_code.co_filename, line)
 
 
 def wrapped(error: BaseException) -> BaseException | None:
@@ -114,7 +128,7 @@ def _judged(error: BaseException) -> tuple[str, BaseException]:
         if mark is not None:
             return mark, cause
     causes = [cause for cause in chain if not isinstance(cause, (Lost, NotSent))]
-    own = [cause for cause in causes if _is_of_the_client(_raised_in(cause))]
+    own = [cause for cause in causes if is_of_the_client(_raised_in(cause))]
     return EXCEPTION_PREFIX, own[-1] if own else causes[0]
 
 
@@ -133,12 +147,14 @@ def _raised_in(error: BaseException) -> FrameType | None:
     return frames[-1] if frames else None
 
 
-def _is_of_the_client(frame: FrameType | None) -> bool:
+def is_of_the_client(frame: FrameType | None) -> bool:
     """Whether the frame is in neither the harness nor a library."""
-    if frame is None or _is_ours(frame):
-        return False
-    file = frame.f_code.co_filename
-    return not file.startswith("<") and not any(part in file for part in LIBRARIES)
+    return frame is not None and not _is_ours(frame) and is_own_file(frame.f_code.co_filename)
+
+
+def is_own_file(file: str) -> bool:
+    """Whether the file belongs to neither the harness nor a library."""
+    return not file.startswith(("<", _HARNESS)) and not any(part in file for part in LIBRARIES)
 
 
 def _is_ours(frame: FrameType | None) -> bool:
@@ -152,6 +168,8 @@ def _known(error: BaseException) -> str | None:
     state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
     if isinstance(state, str):
         return "" if state.startswith(AWAY) else REFUSAL_PREFIX
+    if isinstance(of_sqlite := getattr(error, "sqlite_errorname", None), str):
+        return "" if of_sqlite.startswith(SQLITE_IO) else REFUSAL_PREFIX
     names = [kind.__name__ for kind in type(error).__mro__]
     number = error.args[0] if "DatabaseError" in names and error.args else None
     if isinstance(number, int):  # of MySQL; those of its client library are 2000 to 2999

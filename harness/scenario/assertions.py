@@ -17,12 +17,11 @@ import sys
 import textwrap
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import cache
-from os.path import relpath
-from pathlib import Path
 from traceback import walk_tb
-from types import CodeType, FunctionType
+from types import CodeType, FrameType, FunctionType, TracebackType
 from typing import Any, Final, NamedTuple
 
+from stormcellar.harness.runner.client_exceptions import place_in
 from stormcellar.harness.systems.node import Node
 
 _UNSET: Final = ...
@@ -144,19 +143,30 @@ def explain_helpers(kind: type, declared: Collection[str]) -> None:
             function.__code__ = explaining(function).__code__
 
 
-def explain(error: AssertionError) -> Explained:
-    frame, line = list(walk_tb(error.__traceback__))[-1]
-    file = frame.f_code.co_filename
-    place = f"{relpath(file) if Path.cwd() in Path(file).parents else file}:{line}"
+def is_in_message(frame: FrameType, position: tuple[int, int]) -> bool:
+    """Whether this line and column belong to the message of an `assert`, which has therefore failed."""
+    assertion = _at(frame.f_code.co_filename, position[0])
+    text = assertion.statement.msg if assertion else None
+    return text is not None and position >= (text.lineno, text.col_offset)
+
+
+def _at(file: str, line: int) -> _Assertion | None:
     around = (
         each
         for each in _of_file(file)[1]
         if each.statement.lineno <= line <= (each.statement.end_lineno or line)
     )
-    assertion = next(around, None)
+    return next(around, None)
+
+
+def explain(error: BaseException, at: TracebackType | None = None) -> Explained:
+    """Explains the check that has failed `at` this step of a traceback, by default the error's last one."""
+    frame, line = (at.tb_frame, at.tb_lineno) if at else list(walk_tb(error.__traceback__))[-1]
+    file = frame.f_code.co_filename
+    place, assertion = place_in(file, line).short, _at(file, line)
     source = assertion.source if assertion else linecache.getline(file, line).strip()
     message = str(error)
-    found = [f"AssertionError: {message}"] if message else []
+    found = [f"{type(error).__name__}: {message}"] if message else []
     values: dict[str, Any] = {}
     if assertion is not None:
         captured = frame.f_locals.get(_TEXTS, {})

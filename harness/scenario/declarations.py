@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import inspect
 import math
+import sys
 from argparse import ArgumentTypeError
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
+from types import FrameType
 from typing import Any, Final, Literal, TypeVar, overload
 
 from stormcellar.duration import parse_seconds
@@ -16,7 +18,10 @@ Method = TypeVar("Method", bound=Callable[..., Any])
 OF_RULES: Final = ("node", "history", "client")
 OF_OPERATIONS: Final = (*OF_RULES, "id", "random")
 """The parameters that a method may ask for."""
+SETTLE_S: Final = 1.0
 _ATTRIBUTE: Final = "_stormcellar_declared"
+_IN_BODY: Final = "_stormcellar_marks"
+"""The attribute of a class with all that was declared in its body."""
 
 
 class Scenario:
@@ -39,7 +44,7 @@ class Scenario:
 @dataclass(frozen=True, slots=True)
 class Declared:
     """What a decorator says about a method. `earlier` maps parameters to the operations whose results they
-    get."""
+    get. `name` and `line` are those of the function that was marked."""
 
     kind: Literal["operation", "invariant", "eventually"]
     reads: bool = True
@@ -48,6 +53,9 @@ class Declared:
     within_s: float = 0.0
     earlier: Mapping[str, str] = field(default_factory=dict)
     parameters: tuple[str, ...] = ()
+    holds_for_s: float = SETTLE_S
+    name: str = ""
+    line: int = 0
 
 
 @overload
@@ -89,32 +97,58 @@ def invariant(method: Method, /) -> Method:
 @overload
 def eventually(method: Method, /) -> Method: ...
 @overload
-def eventually(*, within: float | str = "30s") -> Callable[[Method], Method]: ...
-def eventually(method: Any = None, /, *, within: float | str = "30s") -> Any:
+def eventually(
+    *, within: float | str = "30s", holds_for: float | str = "1s"
+) -> Callable[[Method], Method]: ...
+def eventually(method: Any = None, /, *, within: float | str = "30s", holds_for: float | str = "1s") -> Any:
     """Marks a rule that must come true after the faults have ended, such as "every job has run". It is
-    evaluated again and again until its assertions pass, or until `within` is over."""
-    try:
-        within_s = parse_seconds(str(within))
-    except ArgumentTypeError as error:
-        raise ValueError(f"within: {error}") from None
-    if not 0 < within_s < math.inf:
-        raise ValueError(f"within is {within!r}; it must be more than 0 seconds")
-    declared = Declared("eventually", within_s=within_s)
+    evaluated again and again until its assertions pass, or until `within` is over.
+
+    It must still be true `holds_for` later. Raise that time if a job may be repeated late, for example after
+    the visibility timeout of a queue."""
+    within_s, holds_for_s = _seconds("within", within), _seconds("holds_for", holds_for)
+    declared = Declared("eventually", within_s=within_s, holds_for_s=holds_for_s)
     return _marking(declared) if method is None else _marking(declared)(method)
+
+
+def _seconds(name: str, value: float | str) -> float:
+    try:
+        seconds = parse_seconds(str(value))
+    except ArgumentTypeError as error:
+        raise ValueError(f"{name}: {error}") from None
+    if not 0 < seconds < math.inf:
+        raise ValueError(f"{name} is {value!r}; it must be more than 0 seconds")
+    return seconds
 
 
 def _marking(declared: Declared) -> Callable[[Method], Method]:
     def mark(method: Method) -> Method:
         if not inspect.isfunction(method):
             raise TypeError(f"@{declared.kind} marks a method, not {method!r}; give options by keyword")
-        if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
-            raise TypeError(f"{method.__name__} contains yield, so calling it would not run its body")
         if hasattr(method, _ATTRIBUTE):
             raise TypeError(f"{method.__name__} is marked twice; write one method for each decorator")
-        setattr(method, _ATTRIBUTE, replace(declared, parameters=_parameters(method, declared)))
+        setattr(method, _ATTRIBUTE, own := _applied(declared, method))
+        _note_in_class_body(own)
         return method
 
     return mark
+
+
+def _applied(declared: Declared, method: Callable[..., Any]) -> Declared:
+    """The declaration for this function. Raises TypeError."""
+    if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
+        raise TypeError(f"{method.__name__} contains yield, so calling it would not run its body")
+    line = inspect.unwrap(method).__code__.co_firstlineno
+    return replace(declared, parameters=_parameters(method, declared), name=method.__name__, line=line)
+
+
+def _note_in_class_body(declared: Declared) -> None:
+    """Lets the class that is being defined remember the mark, because another decorator may hide it."""
+    frame: FrameType | None = sys._getframe()
+    while frame is not None and frame.f_code.co_flags & inspect.CO_OPTIMIZED:  # that of a function
+        frame = frame.f_back
+    if frame is not None and "__qualname__" in frame.f_locals:
+        frame.f_locals[_IN_BODY] = (*frame.f_locals.get(_IN_BODY, ()), declared)
 
 
 def _parameters(method: Callable[..., Any], declared: Declared) -> tuple[str, ...]:
@@ -144,8 +178,7 @@ def class_of(value: object) -> type:
 def declarations(scenario: Scenario | type[Scenario]) -> dict[str, Declared]:
     """Returns the marked methods by name. Raises ValueError if the scenario could not run."""
     kind = class_of(scenario)
-    members = {name: value for base in reversed(kind.__mro__) for name, value in vars(base).items()}
-    found = {name: vars(value)[_ATTRIBUTE] for name, value in members.items() if _is_marked(value)}
+    found = marked_methods(kind)
     waiting = {name: set(each.earlier.values()) for name, each in found.items() if each.kind == "operation"}
     if not waiting:
         raise ValueError(f"{kind.__name__} has no operations: mark a method with @operation")
@@ -157,6 +190,40 @@ def declarations(scenario: Scenario | type[Scenario]) -> dict[str, Declared]:
     if waiting:
         raise ValueError(f"{', '.join(waiting)} can never run, because each needs the result of another")
     return found
+
+
+def marked_methods(kind: type) -> dict[str, Declared]:
+    """A method that overrides a marked one inherits its mark, and `name = None` removes it. Raises ValueError
+    for a mark that would have no effect."""
+    members = {name: value for base in reversed(kind.__mro__) for name, value in vars(base).items()}
+    inherited = {name: each for base in reversed(kind.__mro__) for name, each in _own_marks(base).items()}
+    found = {}
+    for name, member in members.items():
+        if name not in inherited or member is None:
+            continue
+        if not inspect.isfunction(member):
+            raise ValueError(
+                f"{kind.__name__}.{name} overrides an @{inherited[name].kind}, but is no plain method; "
+                f"to leave it out, write {name} = None"
+            )
+        try:
+            found[name] = inherited[name] if _is_marked(member) else _applied(inherited[name], member)
+        except TypeError as error:
+            raise ValueError(f"{kind.__name__}.{error}") from None
+    return found
+
+
+def _own_marks(kind: type) -> dict[str, Declared]:
+    """The marks in the body of one class. Raises ValueError if one of them is hidden."""
+    own = {name: vars(value)[_ATTRIBUTE] for name, value in vars(kind).items() if _is_marked(value)}
+    for each in vars(kind).get(_IN_BODY, ()):
+        if each not in own.values():
+            raise ValueError(
+                f"{kind.__name__}.{each.name} (line {each.line}) would never be called, because another "
+                f"decorator or a later definition hides it; make it a plain method with a name of its own, "
+                f"and put @{each.kind} above all other decorators"
+            )
+    return own
 
 
 def _is_marked(value: object) -> bool:

@@ -12,21 +12,20 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import ASSERTION_PREFIX, Op
 from stormcellar.checkers.stats import DECLINED_PREFIX, EXCEPTION_PREFIX, REFUSAL_PREFIX
+from stormcellar.harness.calls import MISTAKE_PREFIX
 from stormcellar.harness.generators.context import Context, Thread
+from stormcellar.harness.generators.final import SILENCE_NS
 from stormcellar.harness.generators.generator import PENDING, Answer, Generator, Pending
 from stormcellar.harness.generators.seeded import choice, fork, mix64
 from stormcellar.harness.scenario.declarations import Declared
 
-BROKEN: Final = "broken"
-"""The field of a completion's value that holds a failed assertion."""
 RETRY_NS: Final = 100_000_000
 RETRY_MAX_NS: Final = 800_000_000
 """The pause before a retry doubles with each attempt, up to this, as a real client's does."""
 POLLS: Final = 50
 """A rule that may take minutes is evaluated about this often, with pauses longer than `POLL_MAX_NS`."""
-SETTLE_NS: Final = 1_000_000_000
 POLL_MAX_NS: Final = 2_000_000_000
 INVARIANTS_SHARE: Final = 0.15
 """The weight of all invariants together, relative to that of all operations."""
@@ -34,14 +33,10 @@ RESULTS_MAX: Final = 20
 """The number of earlier results that a client remembers for each parameter."""
 
 
-def is_broken(event: Op) -> bool:
-    return event.type == "ok" and isinstance(event.value, dict) and BROKEN in event.value
-
-
 def is_unanswered(event: Op) -> bool:
     """Whether a real client would retry after this completion. It would not after a refusal or its own
     bug."""
-    answers = DECLINED_PREFIX, REFUSAL_PREFIX, EXCEPTION_PREFIX
+    answers = DECLINED_PREFIX, REFUSAL_PREFIX, EXCEPTION_PREFIX, ASSERTION_PREFIX, MISTAKE_PREFIX
     return event.type != "ok" and not str(event.error).startswith(answers)
 
 
@@ -115,7 +110,7 @@ class Operations(Struct, frozen=True):
             pause_ns = min(RETRY_NS << min(attempt - 1, 10), RETRY_MAX_NS)
             retry = replace(self.sent[thread], time=event.time + pause_ns)
             return replace(self, retries={**self.retries, thread: retry})
-        if event.type != "ok" or is_broken(event):
+        if event.type != "ok":
             return self
         more = {
             (thread, name, parameter): (*self.results.get((thread, name, parameter), ()), event.key)[
@@ -130,46 +125,48 @@ class Operations(Struct, frozen=True):
 
 class UntilTrue(Struct, frozen=True):
     """Evaluates a rule with growing pauses until it holds. The last evaluation begins `within_ns` after the
-    first, or later.
+    first, or later. While the rule gets no response, that time is at least `SILENCE_NS`, because the service
+    may still be recovering.
 
     A rule may hold for a moment while work is still under way, as when a job has run once and is about to run
-    again. So it has to hold a second time, `SETTLE_NS` later."""
+    again. So it has to hold a second time, `holds_for_ns` later."""
 
     name: str
     within_ns: int
-    end_ns: int | None = None
+    holds_for_ns: int
+    first_ns: int | None = None
     due_ns: int = 0
     pause_ns: int = RETRY_NS
     process: int | str | None = None
     """The client that evaluates it at the moment."""
-    is_last: bool = False
+    sent_ns: int = 0
     has_held: bool = False
+    is_over: bool = False
 
     def op(self, ctx: Context) -> Answer:
-        if self.process is not None:
-            return PENDING
-        if self.is_last:
+        if self.is_over:
             return None
-        if not ctx.free:
+        if self.process is not None or not ctx.free:
             return PENDING
         if ctx.time < self.due_ns:
             return Pending(self.due_ns)
-        process, end_ns = ctx.processes[ctx.free[0]], self.end_ns or ctx.time + self.within_ns
-        rest = replace(self, process=process, end_ns=end_ns, is_last=ctx.time >= end_ns)
+        process, first_ns = ctx.processes[ctx.free[0]], ctx.time if self.first_ns is None else self.first_ns
+        rest = replace(self, process=process, first_ns=first_ns, sent_ns=ctx.time)
         return Op(time=ctx.time, process=process, f=self.name, final=True), rest
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.process != self.process or event.type == "invoke":
             return self
-        holds = event.type == "ok" and not is_broken(event)
-        if holds and not self.has_held:
-            due_ns = event.time + SETTLE_NS
-            end_ns = max(self.end_ns or 0, due_ns)
-            return replace(self, process=None, due_ns=due_ns, end_ns=end_ns, is_last=False, has_held=True)
+        if event.type == "ok":
+            due_ns = event.time + self.holds_for_ns
+            return replace(self, process=None, due_ns=due_ns, has_held=True, is_over=self.has_held)
+        is_silent = is_unanswered(event)
+        end_ns = (self.first_ns or 0) + max(self.within_ns, SILENCE_NS * is_silent)
         return replace(
             self,
             process=None,
-            due_ns=min(event.time + self.pause_ns, self.end_ns or 0),
+            due_ns=min(event.time + self.pause_ns, end_ns),
             pause_ns=min(self.pause_ns * 3 // 2, max(POLL_MAX_NS, self.within_ns // POLLS)),
-            is_last=self.is_last or holds,
+            has_held=self.has_held and is_silent,
+            is_over=self.sent_ns >= end_ns or str(event.error).startswith(MISTAKE_PREFIX),
         )

@@ -1,23 +1,34 @@
-"""Calls the methods of a scenario with the arguments that they ask for, and catches failed assertions."""
+"""Calls the methods of a scenario with the arguments that they ask for, and notes what goes wrong."""
 
 from __future__ import annotations
 
 import inspect
 import re
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
 from random import Random
 from types import SimpleNamespace
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
-from stormcellar.harness.scenario.assertions import Explained, explain, explain_helpers, explaining
+from stormcellar.checkers.history import Incident
+from stormcellar.harness.calls import MISTAKE_PREFIX, Undecided
+from stormcellar.harness.runner.client_exceptions import Place, code_of, message, place_in
+from stormcellar.harness.scenario.assertions import Explained, explain_helpers, explaining
 from stormcellar.harness.scenario.declarations import Scenario, declarations
 from stormcellar.harness.scenario.history import History, Operation
+from stormcellar.harness.scenario.http_statuses import SERVER_ERROR, on_server_error, watch_clients
+from stormcellar.harness.scenario.tracebacks import explain_exception, failed_assertion
+from stormcellar.harness.scenario.unawaited import on_unawaited, watch_coroutines
 from stormcellar.harness.systems.node import Node
 
 CHOICES: Final = ("choice", "choices", "sample", "randint", "randrange", "random", "uniform")
 """The methods of `random` whose results are recorded."""
 NAMED_MAX: Final = 12
+WITHOUT_ASSERTIONS: Final = (
+    f"{MISTAKE_PREFIX}cannot check anything, because Python leaves out all assertions with -O or "
+    "PYTHONOPTIMIZE; run the test without that option"
+)
 
 
 class Request(NamedTuple):
@@ -27,23 +38,16 @@ class Request(NamedTuple):
     id: str
     client: int
     earlier: Mapping[str, Any]
-
-
-class Broken(NamedTuple):
-    """A failed assertion, as in `Explained`. `named` has the ids of the operations that it mentions."""
-
-    place: str
-    message: str
-    lines: list[str]
-    named: list[str]
+    is_final: bool = False
 
 
 class Context(NamedTuple):
-    """The connection of one call to the journal: `operations` lists them, and `chosen` takes each random
-    value."""
+    """The connection of one call to the journal: `operations` lists them, `chosen` takes each random value,
+    and `noted` each incident."""
 
     operations: Callable[[], list[Operation]]
     chosen: Callable[[Any], None]
+    noted: Callable[[Incident], None]
 
 
 class _RecordingRandom(Random):
@@ -73,8 +77,10 @@ class Performer:
         self._clients = defaultdict[int, SimpleNamespace](SimpleNamespace)
 
     def call(self, request: Request, node: Node, context: Context) -> Any:
-        """Returns the method's result, or `Broken`. For an `async` method it returns an awaitable of
-        those."""
+        """Returns the method's result, or an awaitable of it for an `async` method. Raises its exceptions,
+        and `Undecided` for a failed assertion or a mistake in the test."""
+        if not __debug__:
+            raise Undecided(WITHOUT_ASSERTIONS)
         names = [name for name, declared in self._declared.items() if declared.kind == "operation"]
         offered = {
             "node": node,
@@ -86,25 +92,78 @@ class Performer:
         parameters = self._declared[request.name].parameters
         if "random" in parameters:
             offered.setdefault("random", _RecordingRandom(f"{request.name} {request.id}", context.chosen))
-        try:
-            result = self._methods[request.name](
-                self._scenario, **{name: offered[name] for name in parameters}
-            )
-        except AssertionError as error:
-            return _broken(error, context)
-        return _awaited(result, context) if inspect.isawaitable(result) else result
+        method = self._methods[request.name]
+        with _watched(request, context):
+            result = method(self._scenario, **{name: offered[name] for name in parameters})
+        if inspect.isawaitable(result):
+            return _awaited(result, method, request, context)
+        return _checked(result, method, request, context)
 
 
-async def _awaited(result: Awaitable[Any], context: Context) -> Any:
+async def _awaited(
+    result: Awaitable[Any], method: Callable[..., Any], request: Request, context: Context
+) -> Any:
+    with _watched(request, context):
+        value = await result
+    return _checked(value, method, request, context)
+
+
+def _checked(result: Any, method: Callable[..., Any], request: Request, context: Context) -> Any:
+    """A rule that returns False has failed, also if that is NumPy's False."""
+    if request.id or type(result).__name__ not in ("bool", "bool_") or result:
+        return result
+    code = inspect.unwrap(method).__code__
+    place, said = place_in(code.co_filename, code.co_firstlineno).short, "the rule returned False"
+    raise _failure(Explained(place, said, [f"E   {request.name} returned False"], []), context)
+
+
+@contextmanager
+def _watched(request: Request, context: Context) -> Iterator[None]:
+    """Notes the incidents of a method's call."""
+    unanswered: list[str] = []
+    forgotten: list[tuple[str, Place]] = []
+
+    def note_server_error(sent: str) -> None:
+        unanswered.append(sent)
+        if len(unanswered) == 1:
+            context.noted(Incident("http-500", sent))
+
+    watch_clients()
+    watch_coroutines()
+    on_server_error.set(note_server_error)
+    on_unawaited.set(lambda *coroutine: forgotten.append(coroutine))
     try:
-        return await result
-    except AssertionError as error:
-        return _broken(error, context)
+        yield
+    except BaseException as error:
+        if (found := failed_assertion(error)) is not None:
+            raise _failure(found, context) from None
+        if isinstance(error, Exception) and _is_server_error(error):  # of a client that we do not wrap
+            note_server_error(f"a request of {request.name} ({message(error)})")
+        if isinstance(error, Exception) and request.is_final:
+            context.noted(_incident("exception", explain_exception(error), context))
+        raise
+    finally:
+        on_server_error.set(None)
+        on_unawaited.set(None)
+    for name, place in forgotten[:1]:
+        raise Undecided(
+            f"{MISTAKE_PREFIX}never awaited the coroutine {name}{place}, so it did not run: add await"
+        )
 
 
-def _broken(error: AssertionError, context: Context) -> Broken:
-    found = explain(error)
-    return Broken(found.place, found.message, found.lines, _named(found, context.operations()))
+def _is_server_error(error: Exception) -> bool:
+    """Other protocols have a code 500, too."""
+    return any("http" in str(kind).lower() for kind in type(error).__mro__) and code_of(error) == SERVER_ERROR
+
+
+def _failure(found: Explained, context: Context) -> Undecided:
+    context.noted(failed := _incident("assertion", found, context))
+    return Undecided(failed.error)
+
+
+def _incident(kind: Literal["assertion", "exception"], found: Explained, context: Context) -> Incident:
+    named = _named(found, context.operations())
+    return Incident(kind, found.message, found.place, tuple(found.lines), tuple(named))
 
 
 def _named(found: Explained, operations: list[Operation]) -> list[str]:

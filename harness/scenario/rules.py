@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import QUIET, Incident, Op, Operation, pair
 from stormcellar.checkers.linear.draw.text import shortened
 from stormcellar.checkers.operations import counted, operation_details
-from stormcellar.checkers.stats import is_answered
+from stormcellar.checkers.stats import DECLINED_PREFIX
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief
+from stormcellar.harness.calls import MISTAKE_PREFIX
+from stormcellar.harness.generators.final import SILENCE_NS
 from stormcellar.harness.scenario.declarations import Declared
-from stormcellar.harness.scenario.generators import BROKEN, is_broken
+from stormcellar.harness.scenario.generators import is_unanswered
 
 ATTEMPTS_SHOWN: Final = 2
 SITUATIONS_MAX: Final = 3
@@ -23,10 +25,26 @@ LAST_SHOWN: Final = 8
 """The number of operations that are shown for an assertion that names none."""
 
 
+RAISING_NS: Final = SILENCE_NS // 2
+"""A final read that fails for this long keeps raising. Its last try comes well after half of its time."""
+
+
+class Violation(NamedTuple):
+    """`what` is the beginning of its sentence, and `kind` tells it from the other violations of a
+    scenario."""
+
+    failed: Operation
+    incident: Incident
+    what: str
+    kind: str
+    advice: str = ""
+
+
 @dataclass(frozen=True)
 class Rules:
-    """A `Checker`. Invalid: an assertion failed, or an `eventually` rule did not come true in time. Vacuous:
-    a rule or a final read got no answer after the faults had ended, so it could not have shown their effect.
+    """A `Checker`. Invalid: an assertion failed, an `eventually` rule did not come true in time, or a rule or
+    a final read kept raising after the faults had ended, although the service responded. Vacuous: a rule or a
+    final read was not evaluated at the end for another reason, so it could not have shown the faults' effect.
 
     The `details` of a violation have the `rule`, the lines of the `assertion`, and `operations`."""
 
@@ -37,28 +55,51 @@ class Rules:
 
     def check(self, history: list[Op]) -> Verdict:
         operations = pair(history)
-        violations = sorted(self._violations(operations), key=lambda found: found[0].end or 0)
-        if violations:
-            return self._explained(*violations[0], operations, FaultTimeline(history))
+        for violations in (self._failed_assertions(operations), self._raising(operations)):
+            if found := min(violations, key=lambda each: each.failed.end or 0, default=None):
+                return self._explained(found, operations, FaultTimeline(history))
         rules = [name for name, declared in self.declared.items() if declared.kind != "operation"]
         if gap := next(self._gaps(rules, operations), None):
             return Verdict(self.name, Status.VACUOUS, gap)
-        counts = {name: sum(each.f == name and _holds(each) for each in operations) for name in rules}
+        counts = {name: sum(each.f == name and each.outcome == "ok" for each in operations) for name in rules}
         held = [f"{name} held {count:,} time{'s' * (count != 1)}" for name, count in counts.items()]
         summary = ", ".join(held) or "the scenario has no rules, and no operation failed an assertion"
         return Verdict(self.name, Status.VALID, summary, {"held": counts})
 
-    def _violations(self, operations: Sequence[Operation]) -> Iterator[tuple[Operation, str]]:
-        """Each failed evaluation that counts, with the beginning of its sentence."""
+    def _failed_assertions(self, operations: Sequence[Operation]) -> Iterator[Violation]:
         for each in operations:
-            if _is_broken(each) and self.declared[each.f].kind != "eventually":
-                yield each, f"{each.f} failed at {each.invoke.time / 1e9:.3f} s"
+            if each.assertion and self.declared[each.f].kind != "eventually":
+                yield Violation(
+                    each, each.assertion, f"{each.f} failed at {each.invoke.time / 1e9:.3f} s", each.f
+                )
         for (name, _), tries in _final(operations).items():
             within_s = self.declared[tries[0].f].within_s
-            broken = [each for each in tries if _is_broken(each)]
-            has_waited = tries[-1].invoke.time - tries[0].invoke.time >= round(within_s * 1e9)
-            if within_s and broken and has_waited and not _holds(tries[-1]):
-                yield broken[-1], f"{name} did not come true within {within_s:g} s after the faults"
+            decided = [each for each in tries if each.assertion or each.outcome == "ok"]
+            has_waited = _span_ns(tries) >= round(within_s * 1e9)
+            if within_s and has_waited and decided and (failed := decided[-1].assertion):
+                what = f"{name} did not come true within {within_s:g} s after the faults"
+                yield Violation(decided[-1], failed, what, name)
+
+    def _raising(self, operations: Sequence[Operation]) -> Iterator[Violation]:
+        """The rules and final reads whose last tries all raised an exception or timed out."""
+        for (name, node), tries in _final(operations).items():
+            last, declared = tries[-1], self.declared[tries[0].f]
+            if last.completion is None or not declared.reads or _is_decided(last):
+                continue
+            if _span_ns(tries) < (round(declared.within_s * 1e9) or RAISING_NS):
+                continue
+            if is_unanswered(last.completion) and not _has_responded(last, tries[0], operations):
+                continue
+            raised = last.completion.incident("exception")
+            incident = raised or Incident("exception", str(last.error), lines=(f"E   {last.error}",))
+            how = f"kept raising {raised.message.partition(':')[0]}" if raised else "never finished"
+            yield Violation(
+                last,
+                incident,
+                f"{name} {how} after the faults had ended, although {node} responded",
+                f"{last.f} {how}",
+                "if that response is correct, raise Refused instead" if raised and last.key else "",
+            )
 
     def _gaps(self, rules: Sequence[str], operations: Sequence[Operation]) -> Iterator[str]:
         """Sentences on what was left unchecked at the end."""
@@ -68,28 +109,28 @@ class Rules:
                 yield f"{name} was not evaluated at the end, because the run was stopped"
         for (name, node), tries in final.items():
             last = tries[-1]
-            if _is_broken(last):
+            if last.assertion:
                 yield f"{name} had not come true at {node} when the run was stopped"
-            elif self.declared[last.f].reads and not (_holds(last) or (last.key and is_answered(last))):
+            elif self.declared[last.f].reads and not (last.outcome == "ok" or _is_refused(last)):
                 yield f"{name} could not be evaluated at {node} after the faults had ended: {last.error}"
 
-    def _explained(
-        self, failed: Operation, what: str, operations: Sequence[Operation], faults: FaultTimeline
-    ) -> Verdict:
-        broken = failed.answer[BROKEN]
+    def _explained(self, found: Violation, operations: Sequence[Operation], faults: FaultTimeline) -> Verdict:
+        failed, incident, what = found.failed, found.incident, found.what
+        place = incident.place and f" ({incident.place})"
         before = [each for each in operations if each.key is not None and each.start <= (failed.end or 0)]
-        ids = {*broken["named"], failed.key}
+        ids = {*incident.named, failed.key}
         for each in reversed(before):  # with the operations whose results they used
             ids.update((each.invoke.value or {}).values() if each.key in ids else ())
         shown = [each for each in before if each.key in ids and each is not failed]
-        summary = f"{what}: {brief(broken['message'])} ({broken['place']})"
-        explanation = [f"{what} ({broken['place']})"]
+        said = incident.message.removeprefix(f"{found.kind.rpartition(' ')[2]}: ")  # the exception's name
+        summary = f"{what}: {brief(said)}{place}"
+        explanation = [f"{what}{place}"]
         if not shown and failed.key is None:
             possible = [each for each in before if each.outcome != "fail"]
             shown = possible[-LAST_SHOWN:]
             if len(possible) > len(shown):
                 explanation.append(
-                    f"the assertion names no operation, so the last {len(shown)} operations are shown"
+                    f"the {incident.kind} names no operation, so the last {len(shown)} operations are shown"
                 )
         shown, left_out = _first_and_last_attempts(shown)
         explanation += [f"history.jsonl has {counted(left_out, 'more attempt')}"] * bool(left_out)
@@ -99,13 +140,14 @@ class Rules:
             if words := "; ".join(f"{node}: {words}" for node, words in situations.items() if words):
                 around.setdefault(words, f"during {_title(each)}, {words}")
         explanation += list(around.values())[:SITUATIONS_MAX]
+        explanation += [found.advice] * bool(found.advice)
         details = {
             "rule": failed.f,
-            "assertion": broken["lines"],
+            "assertion": list(incident.lines),
             "explanation": explanation,
-            "operations": [_details(each, each is failed, faults) for each in (*shown, failed)],
+            "operations": [_details(each, faults) for each in (*shown, failed)],
         }
-        return Verdict(self.name, Status.INVALID, summary, details, kinds=(failed.f,))
+        return Verdict(self.name, Status.INVALID, summary, details, kinds=(found.kind,))
 
 
 @dataclass(frozen=True)
@@ -115,24 +157,45 @@ class FirstBroken:
     declared: Mapping[str, Declared]
 
     def feed(self, op: Op) -> Verdict | None:
-        if not is_broken(op) or self.declared[op.f].kind == "eventually":
+        if op.assertion is None or self.declared[op.f].kind == "eventually":
             return None
-        return Verdict(Rules.name, Status.INVALID, f"{op.f} failed: {brief(op.value[BROKEN]['message'])}")
+        return Verdict(Rules.name, Status.INVALID, f"{op.f} failed: {brief(op.assertion.message)}")
 
 
-def _is_broken(operation: Operation) -> bool:
-    return operation.completion is not None and is_broken(operation.completion)
+def _span_ns(tries: Sequence[Operation]) -> int:
+    return tries[-1].invoke.time - tries[0].invoke.time
 
 
-def _holds(operation: Operation) -> bool:
-    return operation.outcome == "ok" and not _is_broken(operation)
+def _is_refused(operation: Operation) -> bool:
+    """Whether a read has raised `Refused`, which is an answer. A rule must be evaluated."""
+    return operation.key is not None and str(operation.error).startswith(DECLINED_PREFIX)
+
+
+def _is_decided(operation: Operation) -> bool:
+    is_mistake = str(operation.error).startswith(MISTAKE_PREFIX)
+    return operation.outcome == "ok" or bool(operation.assertion) or _is_refused(operation) or is_mistake
+
+
+def _has_responded(last: Operation, first: Operation, operations: Sequence[Operation]) -> bool:
+    """Whether the node worked while a rule got no response from it, from its `first` to its `last` try: it
+    answered something else in that time or right afterwards, or it answered the rule with HTTP 500. It does
+    not count if the rule held again in the quiet phase."""
+    at_node = [each for each in operations if each.node == last.node and each.start > first.start]
+    own = [each for each in at_node if (each.f, each.key) == (last.f, last.key)]
+    if any(each.start > last.start and each.outcome == "ok" for each in own):
+        return False
+    others = [each for each in at_node if (each.f, each.key) != (last.f, last.key)]
+    during = [each for each in others if each.start < last.start]
+    ends = [each.completion for each in others[: len(during) + 1] if each.completion]
+    got_500 = last.completion is not None and last.completion.incident("http-500") is not None
+    return got_500 or not all(map(is_unanswered, ends))
 
 
 def _final(operations: Sequence[Operation]) -> dict[tuple[str, str | None], list[Operation]]:
     """The operations after the faults, by their name with the id, and by node."""
     found: dict[tuple[str, str | None], list[Operation]] = {}
     for each in operations:
-        if each.invoke.final:
+        if each.invoke.final and each.invoke.final != QUIET:
             found.setdefault((f"{each.f} {each.key or ''}".strip(), each.node), []).append(each)
     return found
 
@@ -147,17 +210,17 @@ def _first_and_last_attempts(attempts: Sequence[Operation]) -> tuple[list[Operat
 
 
 def _title(operation: Operation) -> str:
-    attempt = (operation.answer or {}).get("attempt")
+    attempt = ((operation.completion.value if operation.completion else None) or {}).get("attempt")
     return f"{operation.f} {operation.key or ''}".strip() + (f" (attempt {attempt})" if attempt else "")
 
 
-def _details(operation: Operation, has_failed: bool, faults: FaultTimeline) -> dict[str, Any]:
-    value = operation.answer or {}
+def _details(operation: Operation, faults: FaultTimeline) -> dict[str, Any]:
+    value = (operation.completion.value if operation.completion else None) or {}
     label = _title(operation)
     label += "".join(f" of {id}" for id in (operation.invoke.value or {}).values())
     if random := value.get("random"):
         label += f" with {', '.join(map(repr, random)) if isinstance(random, list) else random}"
-    if has_failed:
+    if operation.assertion:
         label += ": the assertion failed"
     elif "result" in value:
         label += f" = {shortened(repr(value['result']), TEXT_CHARS)}"

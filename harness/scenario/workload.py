@@ -11,26 +11,19 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op, pair
+from stormcellar.checkers.history import Incident, Op, pair
 from stormcellar.checkers.stats import DECLINED_PREFIX
-from stormcellar.checkers.verdict import Checker, Verdict
-from stormcellar.harness.calls import Call, Refused
+from stormcellar.checkers.verdict import Checker, Status, Verdict
+from stormcellar.harness.calls import MISTAKE_PREFIX, Call, Refused
 from stormcellar.harness.generators import any_of, each_node, phases, sequence
 from stormcellar.harness.generators.final import SILENCE_NS, AskAll, Later
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import fork, uniform_int
 from stormcellar.harness.scenario.abbreviations import abbreviated
 from stormcellar.harness.scenario.declarations import Scenario, class_of, declarations
-from stormcellar.harness.scenario.generators import (
-    BROKEN,
-    SETTLE_NS,
-    Operations,
-    UntilTrue,
-    is_broken,
-    is_unanswered,
-)
+from stormcellar.harness.scenario.generators import Operations, UntilTrue, is_unanswered
 from stormcellar.harness.scenario.history import Journal
-from stormcellar.harness.scenario.performer import Broken, Context, Performer, Request
+from stormcellar.harness.scenario.performer import Context, Performer, Request
 from stormcellar.harness.scenario.rules import FirstBroken, Rules
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.workload import Steps, Watcher, Workload
@@ -75,9 +68,13 @@ class ScenarioWorkload(Workload):
         self._nodes = tuple(nodes)
         self._perform = remote
         self._journal = Journal()
-        self.final_s = (3 * SILENCE_NS + SETTLE_NS) / 1e9 + sum(
-            each.within_s for each in self._declared.values()
+        self._incidents: dict[int | str, list[Incident]] = {}
+        """Those of each process' current operation."""
+        self.declared_operations = tuple(
+            [name for name, it in self._declared.items() if it.kind == "operation"]
         )
+        waits_s = [each.within_s + 2 * each.holds_for_s for each in self._declared.values() if each.within_s]
+        self.final_s = 4 * SILENCE_NS / 1e9 + sum(waits_s)
 
     def generator(self, seed: int) -> Generator:
         """The ids differ between seeds, because the random choices of an operation depend on its id alone."""
@@ -86,11 +83,18 @@ class ScenarioWorkload(Workload):
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """Finishes the retries, waits for the `eventually` rules, and then reads everything once more."""
         rules = {name: each for name, each in self._declared.items() if each.kind == "eventually"}
-        waits = [UntilTrue(name, round(each.within_s * 1e9)) for name, each in rules.items()]
+        waits = [
+            UntilTrue(name, round(each.within_s * 1e9), round(each.holds_for_s * 1e9))
+            for name, each in rules.items()
+        ]
         return phases(
-            _ask_all(self._unfinished(history)),
+            AskAll(self._unfinished(history), is_settled=_is_answered),
             each_node(any_of(*waits)) if waits else sequence(),
-            Later(lambda: each_node(_ask_all(list(self._final_reads(history))))),
+            Later(
+                lambda: each_node(
+                    AskAll(list(self._final_reads(history)), is_settled=_is_evaluated, backs_off=True)
+                )
+            ),
         )
 
     def _unfinished(self, history: Sequence[Op]) -> list[Op]:
@@ -103,7 +107,7 @@ class ScenarioWorkload(Workload):
 
     def _final_reads(self, history: Sequence[Op]) -> Iterator[Op]:
         """The invariants, and each read: once, or once for every result that it can get."""
-        done = [op for op in history if op.type == "ok" and op.key is not None and not is_broken(op)]
+        done = [op for op in history if op.type == "ok" and op.key is not None]
         id = FINAL_IDS + max([int(op.key) for op in history if op.key and op.key.isdecimal()], default=0)
         for name, declared in self._declared.items():
             if declared.kind == "invariant":
@@ -118,10 +122,12 @@ class ScenarioWorkload(Workload):
         return [Rules(self._declared, self._nodes)]
 
     def broken_after(self, history: Sequence[Op], quiet: Sequence[Op]) -> Verdict | None:
-        watcher = FirstBroken(self._declared)
-        if any(map(watcher.feed, history)) or not any(map(watcher.feed, quiet)):
+        rules = Rules(self._declared, self._nodes)
+        if not any(op.type in ("fail", "info") for op in (*[op for op in history if op.final], *quiet)):
             return None
-        return Rules(self._declared, self._nodes).check([*history, *quiet])
+        found = rules.check([*history, *quiet])
+        is_new = found.status is Status.INVALID and rules.check(list(history)).status is not Status.INVALID
+        return found if is_new else None
 
     def stream(self) -> Watcher:
         return FirstBroken(self._declared)
@@ -141,13 +147,14 @@ class ScenarioWorkload(Workload):
             if id not in journal.operations or journal.operations[id].outcome != "ok":  # in a shrunk run
                 raise Refused(f"{DECLINED_PREFIX}not sent, because operation {id} has no result")
             earlier[parameter] = journal.operations[id].result
-        step = partial(self._step, Request(op.f, op.key or "", client, earlier))
+        incidents = self._incidents[op.process] = []
+        step = partial(self._step, Request(op.f, op.key or "", client, earlier, op.final is True), incidents)
         try:
             return (yield Call(PERFORM, op.key, (step,)))
         except Refused as refusal:
             raise Refused(f"{DECLINED_PREFIX}{str(refusal) or 'no reason given'}") from None
 
-    def _step(self, request: Request, node: Node) -> Any:
+    def _step(self, request: Request, incidents: list[Incident], node: Node) -> Any:
         """Runs in a client's thread, and returns the value of the completion or an awaitable of it."""
         journal, chosen = self._journal, []
 
@@ -160,17 +167,13 @@ class ScenarioWorkload(Workload):
             note(random=tuple(chosen))
 
         def value_of(result: Any) -> dict[str, Any]:
-            if isinstance(result, Broken):
-                return {BROKEN: result._asdict()}
-            if result is False and not request.id:
-                raise TypeError(f"{request.name} returned False; state a rule with assert")
             note(result=result)
             return {} if result is None else {"result": _for_history(result)}
 
         async def later(result: Awaitable[Any]) -> dict[str, Any]:
             return value_of(await result)
 
-        result = self._performer()(request, node, Context(journal.since_now(), note_choice))
+        result = self._performer()(request, node, Context(journal.since_now(), note_choice, incidents.append))
         return later(result) if inspect.isawaitable(result) else value_of(result)
 
     def _performer(self) -> Perform:
@@ -182,11 +185,12 @@ class ScenarioWorkload(Workload):
             return self._perform
 
     def completed(self, op: Op) -> Op:
-        """Adds the number of the attempt and the random choices to the completion."""
+        """Adds the incidents, the number of the attempt and the random choices to the completion."""
+        op = replace(op, incidents=tuple(self._incidents.pop(op.process, ())))
         if op.key is None:
             return replace(op, value=op.value or None)
         is_retried = self._declared[op.f].retry and is_unanswered(op)
-        self._journal.end(op.key, "info" if is_broken(op) else op.type, op.error, is_retried)
+        self._journal.end(op.key, "info" if op.assertion else op.type, op.error, is_retried)
         known = self._journal.operations[op.key]
         value = dict(op.value) if op.type == "ok" else {}
         value |= {"random": _for_history(known.random)} if known.random else {}
@@ -194,13 +198,14 @@ class ScenarioWorkload(Workload):
         return replace(op, value=value or None)
 
 
-def _ask_all(questions: Sequence[Op]) -> Generator:
-    return AskAll(questions, is_settled=_is_settled)
+def _is_answered(event: Op) -> bool:
+    return not is_unanswered(event)
 
 
-def _is_settled(event: Op) -> bool:
-    """An operation is not sent again after it was refused. A rule is, because it must be evaluated."""
-    return event.type == "ok" or (event.key is not None and not is_unanswered(event))
+def _is_evaluated(event: Op) -> bool:
+    """A final read that raises is sent again, because its error may pass. A rule cannot be refused."""
+    ends = (MISTAKE_PREFIX,) if event.key is None else (MISTAKE_PREFIX, DECLINED_PREFIX)
+    return event.type == "ok" or event.assertion is not None or str(event.error).startswith(ends)
 
 
 def _for_history(value: Any) -> Any:

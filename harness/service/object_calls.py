@@ -75,6 +75,8 @@ def _call(node: Node, message: tuple[Any, ...], context: Context | None) -> Any:
             send(connection.stream, context.operations())
         elif kind == "chosen" and context:
             context.chosen(value)
+        elif kind == "noted" and context:
+            context.noted(value)
         elif kind == "cancelled" and order:
             order.report(value)
         else:

@@ -111,7 +111,8 @@ class ObjectNode:
             return receive(stream)
 
         assert self._performer is not None
-        return self._performer.call(request, node, Context(operations, partial(send_value, stream, "chosen")))
+        reporting = [partial(send_value, stream, kind) for kind in ("chosen", "noted")]
+        return self._performer.call(request, node, Context(operations, *reporting))
 
 
 def send_value(stream: BufferedRWPair, kind: str, value: Any) -> None:

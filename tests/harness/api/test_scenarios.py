@@ -64,19 +64,10 @@ class Blind(Scenario):
         ask(node, "order", id, "tea")
 
 
-class Unreachable(Blind):
-    @invariant
-    def never_evaluated(self):
-        raise ConnectionResetError("nobody answers")
-
-
-@pytest.mark.parametrize(
-    ("scenario", "reason"), [(Blind, "@operation(reads=True)"), (Unreachable, "could not be evaluated")]
-)
-def test_unchecked_run_is_vacuous(scenario, reason):
-    result = run(shop("lossy"), scenario, **SHORT)
+def test_unchecked_run_is_vacuous():
+    result = run(shop("lossy"), Blind, **SHORT)
     assert result.status == "vacuous"
-    assert reason in result.text
+    assert "@operation(reads=True)" in result.text
 
 
 async def sleep_in_trio():

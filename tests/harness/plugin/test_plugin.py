@@ -543,7 +543,7 @@ def test_service_without_keys_uses_checker(pytester: pytest.Pytester) -> None:
     pytester.path.joinpath("test_forgetful.py").write_text(test.replace("ids.py", "forgetful.py"))
     result = pytester.runpytest_inprocess(*OURS, "--chaos", "--chaos-seed", "3")
     result.assert_outcomes(passed=1, failed=1)
-    result.stdout.fnmatch_lines(["*chaos run: invalid: unique-ids: *"])
+    result.stdout.fnmatch_lines(["*invalid: unique-ids: *"])
 
 
 @pytest.mark.slow

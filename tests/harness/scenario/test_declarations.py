@@ -1,5 +1,7 @@
 """Mistakes in scenarios, explained assertions, and the history that rules see."""
 
+from functools import cache, wraps
+
 import pytest
 
 from stormcellar import History, Scenario, eventually, invariant, operation
@@ -120,3 +122,65 @@ def test_later_operations_are_unknown():
     assert (history.ok(), [each.id for each in history.unknown("order")]) == ([], ["1", "2"])
     with pytest.raises(ValueError, match="there is no operation 'oder'"):
         history.ok("oder")
+
+
+def careless(function):
+    return lambda *arguments, **keywords: function(*arguments, **keywords)
+
+
+def careful(function):
+    return wraps(function)(careless(function))
+
+
+class Base(Scenario):
+    @operation
+    def work(self):
+        pass
+
+    @eventually(within="7s")
+    def rule(self):
+        pass
+
+
+@pytest.mark.parametrize("hiding", [classmethod, staticmethod, property, cache, careless])
+def test_hidden_rule_is_refused(hiding):
+    class Hidden(Base):
+        @hiding
+        @invariant
+        def other(self):
+            pass
+
+    with pytest.raises(ValueError, match=r"Hidden\.other .* would never be called"):
+        declarations(Hidden)
+
+
+def test_redefined_rule_is_refused():
+    class Twice(Base):
+        @invariant
+        def other(self):
+            pass
+
+        @invariant
+        def other(self):  # noqa: F811
+            pass
+
+    with pytest.raises(ValueError, match="would never be called"):
+        declarations(Twice)
+
+
+def test_wrapped_rule_is_kept():
+    class Wrapped(Base):
+        @careful
+        @invariant
+        def other(self, node):
+            pass
+
+    assert declarations(Wrapped)["other"].parameters == ("node",)
+
+
+def test_override_inherits_the_mark():
+    found = declarations(type("Mine", (Base,), {"rule": lambda self, history: None}))["rule"]
+    assert (found.kind, found.within_s, found.parameters) == ("eventually", 7, ("history",))
+    assert "rule" not in declarations(type("Mine", (Base,), {"rule": None}))
+    with pytest.raises(ValueError, match="rule = None"):
+        declarations(type("Mine", (Base,), {"rule": staticmethod(print)}))
