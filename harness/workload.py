@@ -51,6 +51,9 @@ class Workload(ABC):
     again, because they wait for something, and a shrunk run must wait just as long."""
     final_s: float = 0.0
     """The time that the final operations may need, beyond the usual allowance."""
+    held_up_s: float = 0.0
+    """The time that a node has lost to the simulator's own delays, which is set before `final_generator`. A
+    worker may be that far behind, so anything that waits for it must wait that much longer."""
     knows_reads: bool = True
     """Whether `is_read_only` recognizes every read, or a user may have forgotten to declare one."""
     declared_operations: tuple[str, ...] = ()

@@ -31,6 +31,7 @@ from stormcellar.harness.generators.seeded import choice, fork
 from stormcellar.harness.plan import Plan, PlanError, replay_command
 from stormcellar.harness.plan_file import read_plan_file
 from stormcellar.harness.runner.signals import SIGNALS
+from stormcellar.harness.simulator.programs import templates
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts_for_ever
 from stormcellar.harness.trial import Result
 from stormcellar.install_command import EXTRAS, install_command
@@ -195,6 +196,7 @@ def on_dask(address: str) -> Iterator[Executor]:
     except (OSError, ValueError) as error:
         raise PlanError(f"--dask {address}: {error}") from None
     with client:
+        client.run(templates.forget)  # the workers may still have the prepared data of an earlier search
         yield client.get_executor()
 
 

@@ -84,7 +84,7 @@ class ScenarioWorkload(Workload):
         """Finishes the retries, waits for the `eventually` rules, and then reads everything once more."""
         rules = {name: each for name, each in self._declared.items() if each.kind == "eventually"}
         waits = [
-            UntilTrue(name, round(each.within_s * 1e9), round(each.holds_for_s * 1e9))
+            UntilTrue(name, round((each.within_s + self.held_up_s) * 1e9), round(each.holds_for_s * 1e9))
             for name, each in rules.items()
         ]
         return phases(
