@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Any, Final, NamedTuple, Protocol
 
 
@@ -113,7 +113,7 @@ class Caller(Protocol):
     """The connection of one client to one node, for one call at a time.
 
     Optional attributes: `via`, the name of the server that answered the last call, and `position`, as in
-    `Answer`."""
+    `Answer`. A connection for a workload's own functions also has `run`, as in `CallerWrapper`."""
 
     async def call(self, call: Call, timeout_s: float) -> Any:
         """The result. Raises `Refused`, `Undecided`, `NotSent` or `Lost`; after the last one it is closed."""
@@ -125,6 +125,10 @@ class CallerWrapper:
     """The optional attributes of a `Caller` on top of another connection, which has them."""
 
     _session: Any
+
+    async def run(self, key: str | None, work: Callable[[Any], Any], timeout_s: float) -> Any:
+        """Calls `work` with the node, for the operation with this key. Raises as `Caller.call`."""
+        return await self._session.run(key, work, timeout_s)
 
     @property
     def via(self) -> str | None:

@@ -1,8 +1,12 @@
 """The interface of a workload: the operations of the clients, and the checkers.
 
-For each invocation of `generator` the runner makes the calls of `steps` to a client, and records the result.
-After all faults are undone, `final_generator` follows in the same way. `checkers` then judge the whole
-history.
+For each invocation of `generator`, the runner has the workload `perform` it on a node, and records the
+outcome. After all faults are undone, `final_generator` follows in the same way. `checkers` then judge the
+whole history.
+
+Every way to write a test becomes a workload. Most of them describe an operation as `steps`, which are calls
+of a client by name. That client is a `Database`'s own, or consists of a test's functions or of an object's
+methods. A scenario performs its operations itself.
 """
 
 from __future__ import annotations
@@ -15,7 +19,7 @@ from typing import Any, Protocol
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Checker, Verdict
-from stormcellar.harness.calls import Call
+from stormcellar.harness.calls import Call, Refused
 from stormcellar.harness.generators.generator import Generator
 
 Steps = Procedure[Call, Any, Any]
@@ -24,6 +28,18 @@ Steps = Procedure[Call, Any, Any]
 
 class Garbled(Exception):
     """A result that no client of the workload can have written; the message shows it."""
+
+
+class Target(Protocol):
+    """A node, as one client reaches it for one operation. Each request has the run's timeout. An exception
+    other than `Refused` ends the operation, so a workload must let it pass."""
+
+    async def call(self, call: Call) -> Any:
+        """Makes a call of the client, and returns its result."""
+
+    async def run(self, work: Callable[[Any], Any]) -> Any:
+        """Calls a plain or `async` function with the `Node`, in the client's thread and network. It is only
+        for workloads with `functions`."""
 
 
 class Watcher(Protocol):
@@ -43,7 +59,8 @@ class Workload(ABC):
     keeps_acknowledged: bool = True
     """Whether the run's level keeps acknowledged changes despite its faults."""
     functions: Mapping[str, Callable[..., Any]] | None = None
-    """The client functions that carry out its calls, by name. With None, the system's `Client` does."""
+    """The client functions that carry out its calls, by name. With None, the system's `Client` does. A
+    workload that only uses `Target.run` has an empty mapping."""
     more_checkers: Sequence[Checker] = ()
     """A user's checkers, which judge the history after the workload's own."""
     repeats_final: bool = True
@@ -69,6 +86,21 @@ class Workload(ABC):
         """The operations after all faults are undone, such as a read of every key, given the history until
         then; None for none."""
         return None
+
+    async def perform(self, op: Op, node: Target) -> Any:
+        """Carries out an operation, and returns the value of its completion. Raises `Refused` if it has
+        failed. By default it makes the calls of `steps`."""
+        steps, result = self.steps(op), None
+        refusal: Refused | None = None
+        while True:
+            try:
+                call = steps.throw(refusal) if refusal else steps.send(result)
+            except StopIteration as end:
+                return end.value
+            try:
+                result, refusal = await node.call(call), None
+            except Refused as error:  # the steps may try again
+                refusal = error
 
     def steps(self, op: Op) -> Steps:
         """The calls of an operation. Raises `Garbled` for a result that makes no sense.

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
@@ -15,15 +16,16 @@ from stormcellar.harness.definition import Definition
 from stormcellar.harness.plan import PlanError
 from stormcellar.harness.scenario.declarations import class_of
 from stormcellar.harness.service.arguments import time_limit
-from stormcellar.harness.service.description import READY_S, Program, Service, Words, names_of_nodes
+from stormcellar.harness.service.description import READY_S, Program, Service, names_of_nodes
 from stormcellar.harness.systems.database import Database
 
 Nodes = int | Sequence[str] | None
 
 
 class MakeCluster:
-    """`chaos_cluster(argv, nodes=3, ...)` takes the arguments of `Service`, or a `Database` or its class. The
-    nodes are simulated if `simulated` is true, whose default is `--chaos-sim`.
+    """`chaos_cluster(argv, nodes=3, ...)` passes its arguments on to `Service`, with pytest's root directory
+    as the default of `cwd`. It also takes a `Service`, or a `Database` or its class. The nodes are simulated
+    if `simulated` is true, whose default is `--chaos-sim`.
 
     With `compose="compose.yaml"` and a list of services as `nodes`, they are containers. `profile`, `share`,
     `project` and `skip_override` are then as for `harness run`. `containers={"n1": container}` takes objects
@@ -39,13 +41,8 @@ class MakeCluster:
         *,
         nodes: Nodes = None,
         clients: Sequence[str] = (),
-        env: Mapping[str, Any] = {},
-        prepare: Words | Mapping[str, Words] = (),
         cwd: File | None = None,
-        ready: str | None = None,
         ready_s: Time | None = None,
-        supervised: Sequence[str] = (),
-        shared: Sequence[File] = (),
         simulated: bool | None = None,
         compose: File | Sequence[File] | None = None,
         containers: Mapping[str, Any] = {},
@@ -54,15 +51,14 @@ class MakeCluster:
         project: str = "",
         skip_override: bool = False,
         share: Names = (),
+        **of_service: Any,
     ) -> Placed:
         of_compose = {"profile": profile, "project": project, "skip_override": skip_override, "share": share}
-        of_service = {"supervised": supervised, "shared": shared, "ready": ready}
         try:
+            _check_names(of_service)
             limit_s = None if ready_s is None else time_limit("ready_s", ready_s)
-            if compose is not None or containers or issubclass(class_of(argv), Database):
-                _refuse("is only for command lines and classes", **of_service)
             if compose is not None or containers:
-                _refuse("is not for containers", env=env, prepare=prepare, cwd=cwd, simulated=simulated)
+                _refuse("is not for containers", cwd=cwd, simulated=simulated, **of_service)
                 system = _in_containers(argv, port)
                 if containers:
                     _refuse("is not for objects of testcontainers", compose=compose, **of_compose)
@@ -73,16 +69,19 @@ class MakeCluster:
             _refuse("is only for containers", port=port, **of_compose)
             if argv is None:
                 raise ValueError("it needs a command line, a class, a Database, or compose")
-            if isinstance(argv, Database) or issubclass(class_of(argv), Database):
-                _refuse(
-                    "is only for a command line; a Database has a method for it", env=env, prepare=prepare
-                )
+            if isinstance(argv, Service):
+                own = {"nodes": nodes, "clients": clients, "cwd": cwd, "ready_s": ready_s, **of_service}
+                _refuse("is an argument of Service", **own)
+                definition, names, clients = Definition(argv), argv.nodes, argv.clients
+            elif issubclass(class_of(argv), Database):
+                _refuse("is only for a command line; a Database describes its nodes itself", **of_service)
                 definition, names, clients = _of_database(argv, nodes, clients, cwd, limit_s)
             else:
-                more: dict[str, Any] = {"cwd": cwd or self._root, "ready_s": limit_s or READY_S}
-                more |= of_service
-                service = Service(argv, nodes=nodes, clients=clients, env=env, prepare=prepare, **more)
-                definition, names, clients = Definition(service), service.nodes, service.clients
+                of_service |= {} if ready_s is None else {"ready_s": ready_s}
+                service = Service(
+                    cast(Any, argv), nodes=nodes, clients=clients, cwd=cwd or self._root, **of_service
+                )
+                return self(service, simulated=simulated)
             cluster = "sim" if (self._simulates if simulated is None else simulated) else "local"
             used = () if tuple(clients) == names else clients
             return Placed(definition, {"cluster": cluster, "nodes": names, "clients": used})
@@ -93,6 +92,13 @@ class MakeCluster:
     def _files(self, compose: File | Sequence[File] | None) -> list[str]:
         files = [compose] if isinstance(compose, str | os.PathLike) else compose or ()
         return [str(self._root / file) for file in files]
+
+
+def _check_names(of_service: Mapping[str, Any]) -> None:
+    """`Service` alone knows its arguments, and the fixture only passes them on."""
+    known = inspect.signature(Service).parameters
+    if unknown := [name for name in of_service if name not in known]:
+        raise TypeError(f"chaos_cluster() got an unexpected keyword argument {unknown[0]!r}")
 
 
 def _refuse(why: str, **arguments: object) -> None:

@@ -8,6 +8,7 @@ may have been lost in a partition. Without pauses, the attempts would add to the
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from math import inf
 from typing import Any, Final
 
@@ -116,19 +117,28 @@ class ClientConnection(CallerWrapper):
 
     async def call(self, call: Call, timeout_s: float) -> Any:
         """As `Caller.call`; `timeout_s` includes the time to connect."""
+        return await self._connected(lambda session, left_s: session.call(call, left_s), timeout_s, call)
+
+    async def run(self, key: str | None, work: Callable[[Any], Any], timeout_s: float) -> Any:
+        return await self._connected(lambda session, left_s: session.run(key, work, left_s), timeout_s)
+
+    async def _connected(
+        self, request: Callable[[Any, float], Awaitable[Any]], timeout_s: float, call: Call | None = None
+    ) -> Any:
+        """`request` gets the session and the time that is left."""
         began = trio.current_time()
         try:
             if self._session is not None:
                 try:
-                    return await self._session.call(call, timeout_s)
+                    return await request(self._session, timeout_s)
                 except NotSent:  # the node has closed it since it was last used
                     await self._drop()
             self._session = await self._connector.session(timeout_s)
-            return await self._session.call(call, began + timeout_s - trio.current_time())
+            return await request(self._session, began + timeout_s - trio.current_time())
         except (Refused, Undecided, StillConnecting):
             raise
         except Exception as error:  # `NotSent`, `Lost`, or any exception of a user's own session
-            self.doubtful = missing_key(error, call) is None
+            self.doubtful = call is None or missing_key(error, call) is None
             if isinstance(error, NotSent):
                 await trio.sleep_until(began + UNREACHABLE_PAUSE_S)
             raise

@@ -6,7 +6,8 @@ so has none anyway. After any other error it is `info`.
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -42,44 +43,78 @@ async def perform(workload: Workload, client: Caller, op: Op, timeout_s: float) 
 
 
 async def _performed(workload: Workload, client: Caller, op: Op, timeout_s: float) -> Op:
-    steps, result, changed = workload.steps(op), None, False
-    refusal: Refused | None = None
-    no_value: str | None = None
-    doubt: str | None = None
-    while True:
+    node = _Target(client, op, op.level or workload.level, timeout_s)
+    try:
+        value = await workload.perform(op, node)
+    except Garbled as error:
+        return failed(workload, op, not node.has_changed, f"{GARBLED_PREFIX}{error}")
+    except Refused as error:
+        return failed(workload, op, not node.has_changed, str(error) or REFUSED)
+    except _Ended as end:
+        return failed(workload, op, end.is_harmless and not node.has_changed, end.error)
+    via = None if node.no_value else getattr(client, "via", None)
+    position = getattr(client, "position", None)
+    return replace(op, type="ok", value=value, error=node.no_value or node.doubt, via=via, position=position)
+
+
+class _Ended(Exception):
+    """A request has ended its operation with this `error`. It `is_harmless` if it certainly changed
+    nothing."""
+
+    def __init__(self, error: str, is_harmless: bool) -> None:
+        self.error = error
+        self.is_harmless = is_harmless
+
+
+class _Target:
+    """Implements `Target`, and notes what its requests mean for the outcome of the operation. `no_value` is
+    the exception by which the last call reported a missing key, and `doubt` says that a change returned
+    False."""
+
+    def __init__(self, client: Any, op: Op, level: str, timeout_s: float) -> None:
+        self._client = client
+        self._op = op
+        self._level = level
+        self._timeout_s = timeout_s
+        self.has_changed = False
+        self.no_value: str | None = None
+        self.doubt: str | None = None
+
+    async def call(self, call: Call) -> Any:
+        self.no_value, looks = None, _is_read(call)
         try:
-            call = steps.throw(refusal) if refusal else steps.send(result)
-        except StopIteration as end:
-            via = None if no_value else getattr(client, "via", None)
-            position = getattr(client, "position", None)
-            error_text = no_value or doubt
-            return replace(op, type="ok", value=end.value, error=error_text, via=via, position=position)
-        except Garbled as error:
-            return failed(workload, op, not changed, f"{GARBLED_PREFIX}{error}")
-        except Refused as error:
-            return failed(workload, op, not changed, str(error) or REFUSED)
-        refusal = no_value = None
-        looks = _is_read(call)
-        try:
-            result = await client.call(call._replace(level=op.level or workload.level), timeout_s)
-            changed = changed or not looks
-            if result is False and call.method in CHANGES:
-                doubt = RETURNED_FALSE
-        except Undecided as error:
-            return failed(workload, op, not changed and looks, str(error))
+            result = await self._client.call(call._replace(level=self._level), self._timeout_s)
         except UnfitResult:
             raise
         except Exception as error:  # `Refused`, `NotSent`, `Lost`, or any exception of a user's own client
-            missing = missing_key(error, call)
+            missing = None if isinstance(error, Undecided) else missing_key(error, call)
             if missing is not None and call.method in FOUND:
-                result, no_value = FOUND[call.method], f"{NO_VALUE_PREFIX}{described(missing)}"
-            elif isinstance(error, Refused):  # the workload may try again
-                refusal = error
-            elif missing is not None and call.method in NEED_KEY:
-                refusal = Refused(f"{NOT_FOUND}: {described(missing)}")
-            else:
-                definite = not changed and (looks or isinstance(error, NotSent))
-                return failed(workload, op, definite, recorded(error))
+                self.no_value = f"{NO_VALUE_PREFIX}{described(missing)}"
+                return FOUND[call.method]
+            if isinstance(error, Refused):
+                raise
+            if missing is not None and call.method in NEED_KEY:
+                raise Refused(f"{NOT_FOUND}: {described(missing)}") from None
+            raise _ended(error, looks) from None
+        self.has_changed = self.has_changed or not looks
+        if result is False and call.method in CHANGES:
+            self.doubt = RETURNED_FALSE
+        return result
+
+    async def run(self, work: Callable[[Any], Any]) -> Any:
+        try:
+            result = await self._client.run(self._op.key, work, self._timeout_s)
+        except Refused:
+            raise
+        except Exception as error:
+            raise _ended(error, False) from None
+        self.has_changed = True
+        return result
+
+
+def _ended(error: Exception, only_looked: bool) -> _Ended:
+    text = str(error) if isinstance(error, Undecided) else recorded(error)
+    return _Ended(text, only_looked or isinstance(error, NotSent))
 
 
 def _is_read(call: Call) -> bool:

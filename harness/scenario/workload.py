@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Incident, Op, pair
 from stormcellar.checkers.stats import DECLINED_PREFIX
 from stormcellar.checkers.verdict import Checker, Status, Verdict
-from stormcellar.harness.calls import MISTAKE_PREFIX, Call, Refused
+from stormcellar.harness.calls import MISTAKE_PREFIX, Refused
 from stormcellar.harness.generators import any_of, each_node, phases, sequence
 from stormcellar.harness.generators.final import SILENCE_NS, AskAll, Later
 from stormcellar.harness.generators.generator import Generator
@@ -26,21 +26,16 @@ from stormcellar.harness.scenario.history import Journal
 from stormcellar.harness.scenario.performer import Context, Performer, Request
 from stormcellar.harness.scenario.rules import FirstBroken, Rules
 from stormcellar.harness.systems.node import Node
-from stormcellar.harness.workload import Steps, Watcher, Workload
+from stormcellar.harness.workload import Target, Watcher, Workload
 
 Perform = Callable[[Request, Node, Context], Any]
 """A function such as `Performer.call`."""
 
-PERFORM: Final = "perform"
 RESULT_BYTES_MAX: Final = 1000
 """The history has an abbreviation of a larger result. Rules get the result itself."""
 FINAL_IDS: Final = 1_000_000
 """Is added to the ids of the final reads, because the quiet phase continues with the ordinary ids."""
 _creating = threading.Lock()
-
-
-def _run_step(node: Node, key: str | None, step: Callable[[Node], Any]) -> Any:
-    return step(node)
 
 
 class ScenarioWorkload(Workload):
@@ -49,7 +44,7 @@ class ScenarioWorkload(Workload):
 
     `remote` carries out the methods if they run inside the nodes."""
 
-    functions: Mapping[str, Callable[..., Any]] | None = {PERFORM: _run_step}
+    functions: Mapping[str, Callable[..., Any]] | None = {}
     repeats_final = False
     how_to_read = "add an @invariant or an @eventually rule, or mark a read with @operation(reads=True)"
 
@@ -138,7 +133,7 @@ class ScenarioWorkload(Workload):
     def reads_everything(self, op: Op) -> bool:
         return self.is_read_only(op)
 
-    def steps(self, op: Op) -> Steps:
+    async def perform(self, op: Op, node: Target) -> Any:
         client, journal = int(op.process) % self._concurrency, self._journal
         if op.key is not None:
             journal.begin(op.f, op.key, client, op.node or "")
@@ -148,13 +143,13 @@ class ScenarioWorkload(Workload):
                 raise Refused(f"{DECLINED_PREFIX}not sent, because operation {id} has no result")
             earlier[parameter] = journal.operations[id].result
         incidents = self._incidents[op.process] = []
-        step = partial(self._step, Request(op.f, op.key or "", client, earlier, op.final is True), incidents)
+        request = Request(op.f, op.key or "", client, earlier, op.final is True)
         try:
-            return (yield Call(PERFORM, op.key, (step,)))
+            return await node.run(partial(self._call_method, request, incidents))
         except Refused as refusal:
             raise Refused(f"{DECLINED_PREFIX}{str(refusal) or 'no reason given'}") from None
 
-    def _step(self, request: Request, incidents: list[Incident], node: Node) -> Any:
+    def _call_method(self, request: Request, incidents: list[Incident], node: Node) -> Any:
         """Runs in a client's thread, and returns the value of the completion or an awaitable of it."""
         journal, chosen = self._journal, []
 

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import inspect
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final
 
 import msgspec
@@ -24,6 +25,8 @@ from stormcellar.harness.systems.late_calls import LateCalls, gave_up
 from stormcellar.harness.systems.node import Node
 
 Function = Callable[..., Any]
+OWN_WORK: Final = "perform"
+"""The name under which `run` asks for cancellations. Recorded runs repeat only as long as it stays."""
 ENDS: Final = (trio.Cancelled, KeyboardInterrupt, GeneratorExit)
 """Exceptions that belong to the harness' own event loop."""
 
@@ -59,12 +62,24 @@ class FunctionSession:
         self._results = Results()
 
     async def call(self, call: Call, timeout_s: float) -> Any:
+        with self._within(timeout_s):
+            function = self._functions[call.method]
+            answered = await self._called(call.method, call.key, function, call.key, *call.arguments)
+            result, self.via, self.position = self._results.settled(call, answered)
+            return self._as_recorded(result)
+
+    async def run(self, key: str | None, work: Function, timeout_s: float) -> Any:
+        """Calls `work` with the node, for the operation with this key."""
+        with self._within(timeout_s):
+            return self._as_recorded(await self._called(OWN_WORK, key, work))
+
+    @contextmanager
+    def _within(self, timeout_s: float) -> Iterator[None]:
+        """Limits the time of a call, and translates its exceptions."""
         self._late.check()
         try:
             with trio.fail_after(max(0.0, timeout_s)):
-                answered = await self._called(call.method, call.key, *call.arguments)
-            result, self.via, self.position = self._results.settled(call, answered)
-            return self._as_recorded(result)
+                yield
         except Refused:
             raise
         except trio.TooSlowError:
@@ -82,9 +97,8 @@ class FunctionSession:
             self._mistaken(sentence)
             raise Lost(sentence) from None
 
-    async def _called(self, name: str, *arguments: Any) -> Any:
-        function = self._functions[name]
-        order = self._cancellations.order(self._node.name, f"{name} {arguments[0]}")
+    async def _called(self, name: str, key: str | None, function: Function, *arguments: Any) -> Any:
+        order = self._cancellations.order(self._node.name, f"{name} {key}")
 
         def call() -> Any:
             current.order = order
