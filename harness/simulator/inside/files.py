@@ -14,16 +14,17 @@ from contextlib import contextmanager
 from functools import cache
 from typing import Any
 
-from stormcellar.harness import moved
 from stormcellar.harness.simulator.inside import c_sockets, durable
 from stormcellar.harness.simulator.inside.boundary import refuse, refuse_escape
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.scheduler import scheduler
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
 
 SYNC_S = 0.0005
 PATH_MAX = 4096
-
-__getattr__ = moved.names(keep_all="simulator.inside.durable", lose_unsynced="simulator.inside.durable")
 
 
 class Disk:

@@ -56,7 +56,7 @@ extern volatile int sim_is_client; /* the clients are at work, and must not mist
 INTERNAL const char *below(const char *path, const char *folder);
 INTERNAL enum zone zone_of(const char *path);
 INTERNAL int leads_to_shared(const char *path);
-INTERNAL int is_copied_by_node(const char *path);
+INTERNAL mode_t mode_at_node(const char *path);
 INTERNAL void record(const char *kind, const char *text, size_t size);
 INTERNAL int is_recorded(const char *kind, const char *text, size_t size);
 INTERNAL void stop(enum escape escape, const char *path) __attribute__((noreturn));
@@ -76,7 +76,6 @@ struct place {
 #define REMOVED "(removed in the simulation)" /* a symbolic link with this target hides the original */
 INTERNAL mode_t mode_at(int folder, const char *path);
 INTERNAL int is_removal(int folder, const char *path);
-INTERNAL int has_copies(void);
 INTERNAL int path_of_descriptor(int file, char path[PATH_MAX]);
 INTERNAL int find(struct place *at, int folder, const char *path, int follows);
 INTERNAL int to_read(struct place *at, int folder, const char *path, int follows);

@@ -26,7 +26,7 @@ int is_removal(int folder, const char *path)
 }
 
 /* Another process of the node may make the first copy at any time, so the answer cannot be remembered. */
-int has_copies(void)
+static int has_copies(void)
 {
     return copies && mode_at(AT_FDCWD, copies);
 }
@@ -45,8 +45,9 @@ int path_of_descriptor(int file, char path[PATH_MAX])
 }
 
 /* Fills in what there is at `at->path`. A directory of the machine stays the machine's own, even if it has a
- * counterpart among the copies, so that a descriptor for it means the same before and after the first copy. */
-static int examine(struct place *at, int may_be_copied)
+ * counterpart among the copies, so that a descriptor for it means the same before and after the first copy.
+ * It clears `may_be_copied` if there can be no copies below this path. */
+static int examine(struct place *at, int *may_be_copied)
 {
     if (!*at->path) strcpy(at->path, "/");
     at->zone = zone_of(at->path);
@@ -54,7 +55,8 @@ static int examine(struct place *at, int may_be_copied)
     at->is_copied = at->is_removed = 0;
     if (at->zone != PRIVATE) return 0;
     if (snprintf(at->copy, PATH_MAX, "%s%s", copies, at->path) >= PATH_MAX) return fail(ENAMETOOLONG);
-    mode_t own = may_be_copied ? mode_at(AT_FDCWD, at->copy) : 0;
+    mode_t own = *may_be_copied ? mode_at(AT_FDCWD, at->copy) : 0;
+    *may_be_copied = own != 0;
     if (!own || (S_ISDIR(own) && S_ISDIR(at->original))) return 0;
     at->is_removed = S_ISLNK(own) && is_removal(AT_FDCWD, at->copy);
     at->is_copied = !at->is_removed;
@@ -79,12 +81,12 @@ static int unexamined(struct place *at, int folder, const char *path)
 int find(struct place *at, int folder, const char *path, int follows)
 {
     char rest[2 * PATH_MAX], target[PATH_MAX] = "";
-    if (!copies || !path || !*path) return unexamined(at, folder, path);
-    int may_be_copied = has_copies(), links = 0;
+    unexamined(at, folder, path);
+    if (!copies || !path || !*path) return 0;
+    int may_be_copied = 1, links = 0;
     int is_diverted = *path == '/' ? 0 : path_of_descriptor(folder, target); /* the kernel would go elsewhere */
     if (is_diverted < 0) return -1;
     if (snprintf(rest, sizeof rest, "%s/%s", target, path) >= (int)sizeof rest) return fail(ENAMETOOLONG);
-    *at->path = 0;
     for (char *name = rest;;) {
         name += strspn(name, "/");
         size_t size = strcspn(name, "/"), length = strcmp(at->path, "/") ? strlen(at->path) : 0;
@@ -92,11 +94,12 @@ int find(struct place *at, int folder, const char *path, int follows)
         if (length + size + 2 > PATH_MAX) return fail(ENAMETOOLONG);
         if (size == 2 && !strncmp(name, "..", 2)) {
             if (length) *strrchr(at->path, '/') = 0;
+            may_be_copied = 1;
         } else if (size > 1 || (size && *name != '.')) {
             sprintf(at->path + length, "/%.*s", (int)size, name);
         }
         if (prepared_in && !strcmp(at->path, prepared_in)) strcpy(at->path, homes), is_diverted = 1;
-        if (examine(at, may_be_copied)) return -1;
+        if (examine(at, &may_be_copied)) return -1;
         is_diverted |= at->is_copied;
         if (S_ISLNK(at->mode) && (*after || follows)) {
             if (++links > LINKS_MAX) return fail(ELOOP);
@@ -108,12 +111,16 @@ int find(struct place *at, int folder, const char *path, int follows)
             memmove(rest + strlen(target), after, strlen(after) + 1);
             name = memcpy(rest, target, strlen(target));
             *(*target == '/' ? at->path : strrchr(at->path, '/')) = 0;
+            may_be_copied = 1;
             continue;
         }
         if (*after && at->mode && !S_ISDIR(at->mode)) return fail(ENOTDIR);
         if (!after[strspn(after, "/")]) break;
-        if (!at->mode) /* the kernel knows whether it is missing or forbidden */
-            return at->is_removed || !SYSTEM_CALL(faccessat, AT_FDCWD, at->path, F_OK) ? fail(ENOENT) : -1;
+        if (!at->mode) { /* the kernel knows whether it is missing or forbidden */
+            if (at->is_removed || !SYSTEM_CALL(faccessat, AT_FDCWD, at->path, F_OK)) errno = ENOENT;
+            strncat(at->path, after, PATH_MAX - 1 - strlen(at->path));
+            return -1;
+        }
         name = after;
     }
     return is_diverted ? as_given(at, AT_FDCWD, at->is_copied ? at->copy : at->path) : as_given(at, folder, path);
@@ -123,9 +130,10 @@ int find(struct place *at, int folder, const char *path, int follows)
 int to_read(struct place *at, int folder, const char *path, int follows)
 {
     int is_prepared = prepared_in && path && strstr(path, prepared_in);
-    if (!is_prepared && !has_copies() && !(sim_is_client && is_copied_by_node(""))) return unexamined(at, folder, path);
-    if (find(at, folder, path, follows)) return -1;
-    if (sim_is_client && at->zone == PRIVATE && !at->is_copied && !S_ISDIR(at->mode) && is_copied_by_node(at->path))
+    if (!is_prepared && !has_copies() && !(sim_is_client && mode_at_node(""))) return unexamined(at, folder, path);
+    int failed = find(at, folder, path, follows);
+    if (failed && errno != ENOENT) return -1;
+    if (sim_is_client && at->zone == PRIVATE && !at->is_copied && !S_ISDIR(at->mode) && mode_at_node(at->path))
         stop(FILE_OF_NODE, at->path);
-    return at->is_removed ? fail(ENOENT) : 0;
+    return failed || at->is_removed ? fail(ENOENT) : 0;
 }

@@ -78,18 +78,18 @@ int leads_to_shared(const char *path)
     return 0;
 }
 
-/* Whether a node has its own version of this file. Only the clients have the rules for that. A path of "" asks
- * whether any node has any copy. */
-int is_copied_by_node(const char *path)
+/* The mode of the first node's copy of this path, or 0. Only the clients have the rules for that. A path of ""
+ * asks whether any node has any copy. */
+mode_t mode_at_node(const char *path)
 {
     char copy[2 * PATH_MAX];
+    mode_t mode = 0;
     EACH_RULE(rule) {
-        if (*rule != NODES_COPIES) continue;
+        if (mode || *rule != NODES_COPIES) continue;
         snprintf(copy, sizeof copy, "%s%s", rule + 1, path);
-        mode_t mode = mode_at(AT_FDCWD, copy);
-        if (mode && (!*path || !S_ISDIR(mode))) return 1;
+        mode = mode_at(AT_FDCWD, copy);
     }
-    return 0;
+    return mode;
 }
 
 /* A record is a symbolic link to its text, named by a hash (FNV-1a), so that making it again changes nothing. */

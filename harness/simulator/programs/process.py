@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-from stormcellar.harness import moved
 from stormcellar.harness.cluster.workers import is_helper
 from stormcellar.harness.simulator.inside.replicas import Key, Route
 from stormcellar.harness.simulator.programs.fork_server import Starter
@@ -15,15 +14,13 @@ from stormcellar.harness.simulator.programs.member import Action, Member
 from stormcellar.harness.simulator.programs.relatives import Relatives
 from stormcellar.harness.simulator.programs.routes import EVENTS, Routes
 from stormcellar.harness.simulator.world.world import US, World
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
 
 FORK_US: Final = 500
 """The mean time until the parent continues after a fork, and until the child begins. Either may be first."""
-
-__getattr__ = moved.names(
-    **dict.fromkeys(
-        ("START_NS", "PATIENT", "PATIENCE_NS", "SERVICE_US", "computed_line"), "simulator.programs.member"
-    )
-)
 
 
 class Owner(Protocol):

@@ -53,6 +53,15 @@ def test_flawed_server_is_invalid(counter, mode, faults):
     assert counting(counter, mode, faults=faults).status == "invalid"
 
 
+@pytest.mark.parametrize(("mode", "status"), [("", "valid"), ("unsynced", "invalid")])
+def test_private_copy_meets_power(counter, tmp_path, mode, status):
+    (project := tmp_path / "project").mkdir()
+    (project / "sum").write_bytes(bytes(8))
+    service = Service([counter, "{port}", "sum", mode], nodes=1, cwd=project)
+    assert run(service, Counting, **SHORT, faults=["power"]).status == status
+    assert (project / "sum").read_bytes() == bytes(8)
+
+
 @pytest.mark.parametrize(
     ("mode", "reason"),
     [

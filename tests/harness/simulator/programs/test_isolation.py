@@ -118,6 +118,12 @@ def test_clients_cannot_use_copy(project, monkeypatch, code, prepare, act):
     assert not any(project.iterdir())
 
 
+def test_clients_cannot_miss_upload(project, monkeypatch):
+    upload = [sys.executable, "-c", "import os; os.mkdir('media'); open('media/a', 'w')"]
+    result = clients_doing(f"import os; os.path.exists('{project}/media/a')", project, monkeypatch, upload)
+    assert f"reads {project}/media/a in the clients' process" in result.failures[0]
+
+
 def test_clients_log_privately(project, monkeypatch):
     result = clients_doing(f"open('{project}/debug.log', 'a').write('x')", project, monkeypatch, ())
     assert result.valid, result.text
