@@ -18,11 +18,11 @@ from rich.text import Text
 
 from stormcellar.harness.cluster.base import ClusterError, Evidence, Lost, NotSent, PacketConditions
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed
 from stormcellar.harness.netns import lab
 from stormcellar.harness.netns.lab import Lab
 from stormcellar.harness.netns.layout import LabError
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.systems.database_system import HostedDatabase
 from stormcellar.nemesis.grudge import complete

@@ -8,9 +8,9 @@ from pathlib import Path
 
 from rich.table import Table
 
-from stormcellar.harness import catalog
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.run import execute
 
 RUNS = {

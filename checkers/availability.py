@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from msgspec.structs import asdict
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.verdict import Status, Verdict
 
 ShouldServe = Callable[[Op, Op | None], tuple[str, ...]]
@@ -57,8 +57,8 @@ class Availability:
 
     def check(self, history: list[Op]) -> Verdict:
         sizes: Counter[str] = Counter()
-        missed_in: dict[str, list[Operation]] = defaultdict(list)
-        missed: list[Operation] = []
+        missed_in: dict[str, list[OpPair]] = defaultdict(list)
+        missed: list[OpPair] = []
         expected = 0
         for operation in pair(history):
             groups = self.should_serve(operation.invoke, operation.completion)
@@ -102,7 +102,7 @@ class Availability:
         return Verdict(self.name, Status.INVALID, summary, details)
 
 
-def _first(operation: Operation) -> str:
+def _first(operation: OpPair) -> str:
     invoke, completion = operation.invoke, operation.completion
     name = invoke.f if invoke.key is None else f"{invoke.f} of key {invoke.key}"
     when = f" at {invoke.time / 1e9:.3f} s" if invoke.time >= 0 else ""

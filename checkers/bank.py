@@ -14,7 +14,7 @@ from fractions import Fraction
 from math import isfinite
 from typing import Any
 
-from stormcellar.checkers.history import NEMESIS, HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import NEMESIS, HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import frozen, show
 from stormcellar.checkers.operations import counterexample, last_end, refuse_others, succeeded
 from stormcellar.checkers.remedies import FINAL_READS
@@ -45,7 +45,7 @@ class Bank:
         operations = pair(history)
         refuse_others(operations, (), "a bank", _OPERATIONS)
         reads = succeeded(operations, "read")
-        first: dict[str | None, tuple[Operation, int | Fraction]] = {}
+        first: dict[str | None, tuple[OpPair, int | Fraction]] = {}
         totals = []
         wrong: list[Finding] = []
         for read in reads:
@@ -129,7 +129,7 @@ class TransfersKept:
             return Verdict(self.name, Status.UNKNOWN, text, details)
         return Verdict(self.name, Status.INVALID, text, details, explains_others=True)
 
-    def _bounds(self, transfers: Iterable[Operation]) -> dict[str, tuple[int, int]]:
+    def _bounds(self, transfers: Iterable[OpPair]) -> dict[str, tuple[int, int]]:
         """The least and the highest balance of each account that took part."""
         least: dict[str, int] = defaultdict(lambda: self._balance)
         most: dict[str, int] = defaultdict(lambda: self._balance)
@@ -155,7 +155,7 @@ _OPERATIONS = ("transfer", "read")
 _EXACT = re.compile(r"-?\d+(\.\d+)?(E[+-]?\d{1,3})?M", re.ASCII)
 
 
-def _balances(read: Operation) -> list[int | Fraction | None]:
+def _balances(read: OpPair) -> list[int | Fraction | None]:
     value = read.answer
     if not isinstance(value, (dict, list)):
         shown = show(frozen(value))

@@ -34,7 +34,7 @@ from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.convergence import COPIES
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.losses import earliest, first_missing, where_lost
 from stormcellar.checkers.models import frozen, show
 from stormcellar.checkers.operations import counted, refuse_others, some
@@ -50,7 +50,7 @@ class Step(NamedTuple):
     """An operation, and the `items` that it adds or removes, or returned: those of any copy. `siblings`: the
     number of values that a read returned. `equal`: all copies were."""
 
-    operation: Operation
+    operation: OpPair
     items: frozenset[Any]
     siblings: int = 1
     equal: bool = True
@@ -67,7 +67,7 @@ class CartRead(NamedTuple):
     began. `own` and `seen` are the lacking items that its process had added, or read before. `siblings`: the
     number of values that it returned."""
 
-    read: Operation
+    read: OpPair
     missing: tuple[Any, ...]
     late_s: float
     lost: tuple[Any, ...]
@@ -82,13 +82,13 @@ class CartAnalysis(NamedTuple):
     removals of items that were certainly present, one for each item; `returned`: those of items that are
     present at the end."""
 
-    acknowledged: list[Operation]
+    acknowledged: list[OpPair]
     reads: list[CartRead]
-    lost: list[Operation] | None
-    phantoms: list[Operation]
+    lost: list[OpPair] | None
+    phantoms: list[OpPair]
     divergent: list[str]
-    removed: list[Operation]
-    returned: list[Operation]
+    removed: list[OpPair]
+    returned: list[OpPair]
 
 
 def analyze_carts(history: Sequence[Op]) -> CartAnalysis:
@@ -114,7 +114,7 @@ def _analyze(steps: Sequence[Step], over: int) -> CartAnalysis:
     for answer in sorted(answers, key=attrgetter("end")):
         shown.update(dict.fromkeys(answer.items - shown.keys(), answer))
     acknowledged = {item: add for item, add in adds.items() if add.operation.outcome == "ok"}
-    removed: dict[Any, Operation] = {}
+    removed: dict[Any, OpPair] = {}
     for removal in removals:
         (item,) = removal.items
         present = min(
@@ -199,7 +199,7 @@ class CartChecker:
 def cart_figures(found: CartAnalysis, nodes: Collection[str | None] | None = None) -> dict[str, Any]:
     """The `details` of `CartChecker`, without those about removals. `nodes`: counts only their clients."""
 
-    def own(operation: Operation) -> bool:
+    def own(operation: OpPair) -> bool:
         return nodes is None or operation.node in nodes
 
     reads = [read for read in found.reads if own(read.read)]
@@ -218,7 +218,7 @@ def cart_figures(found: CartAnalysis, nodes: Collection[str | None] | None = Non
     }
 
 
-def out_of_order(history: Iterable[Op]) -> list[Operation]:
+def out_of_order(history: Iterable[Op]) -> list[OpPair]:
     """The reads with an item, but without those that its author had seen or added before it. They violate
     writes follow reads or monotonic writes (Terry et al. 1994). An `add` names the cart that its author had
     read: {"item": item, "after": {"items": [items]}}."""
@@ -241,7 +241,7 @@ def _judged(
     reads: Iterable[Step], to_keep: dict[Any, Step], lost: Collection[Any], doubtful: Collection[Any]
 ) -> Iterable[CartRead]:
     """By invocation. Items in `doubtful` have a request to remove them, and do not count as read before."""
-    done: dict[Any, Operation] = {}
+    done: dict[Any, OpPair] = {}
     known: dict[int | str, set[Any]] = defaultdict(set)
     pending = sorted(to_keep.items(), key=lambda each: -each[1].end)
     for read, items, siblings, _ in reads:
@@ -264,12 +264,12 @@ def _judged(
         seen |= items.difference(seen, doubtful)
 
 
-def _item(change: Operation) -> Any:
+def _item(change: OpPair) -> Any:
     value = change.invoke.value
     return value["item"] if isinstance(value, dict) and "item" in value else value
 
 
-def _where_lost(adds: Sequence[Operation], reads: Iterable[CartRead], history: list[Op]) -> str:
+def _where_lost(adds: Sequence[OpPair], reads: Iterable[CartRead], history: list[Op]) -> str:
     add = earliest(adds)
     item = _item(add)
     of_cart = sorted((each for each in reads if each.read.key == add.key), key=lambda each: each.read.start)
@@ -277,7 +277,7 @@ def _where_lost(adds: Sequence[Operation], reads: Iterable[CartRead], history: l
     return where_lost(adds, read, history, item)
 
 
-def _some_items(changes: Sequence[Operation]) -> str:
+def _some_items(changes: Sequence[OpPair]) -> str:
     return some([_item(change) for change in changes])
 
 
@@ -313,7 +313,7 @@ def cart_steps(history: Iterable[Op]) -> list[Step]:
     return found
 
 
-def _step(operation: Operation) -> Step:
+def _step(operation: OpPair) -> Step:
     if operation.f in CHANGES:
         return Step(operation, _items([_item(operation)]))
     if operation.outcome != "ok":

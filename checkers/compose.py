@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from stormcellar.checkers.faults import FaultTimeline, with_faults
-from stormcellar.checkers.history import History, Op
+from stormcellar.checkers.history import Op, PairedHistory
 from stormcellar.checkers.verdict import Checker, Status, Verdict, deciding, worst
 
 FIELDS: Final[dict[str, tuple[type, ...]]] = {
@@ -40,11 +40,11 @@ def check_all(checkers: Iterable[Checker], history: list[Op], name: str = "all")
     the last one to run, because the others would judge a different history."""
     mutable = [op.value for op in history if isinstance(op.value, (list, dict, set))]
     before = _fingerprint(mutable)
-    history = History(history)
+    history = PairedHistory(history)
     faults = FaultTimeline(history)
     parts: list[Verdict] = []
     for checker in checkers:
-        parts.append(with_faults(_guarded(checker, History(history)), faults))
+        parts.append(with_faults(_guarded(checker, PairedHistory(history)), faults))
         if _fingerprint(mutable) != before:
             error = CheckerError("it changed values of the history, so no further checker was run")
             parts[-1] = _unknown(checker, error)

@@ -22,7 +22,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import (
     READS,
@@ -47,7 +47,7 @@ _text: Final = msgspec.json.Encoder(enc_hook=repr).encode
 class KeyAccess(NamedTuple):
     """`value`: the one that was read or written, or an element that was appended; None: absent."""
 
-    operation: Operation
+    operation: OpPair
     value: Value
 
 
@@ -59,7 +59,7 @@ class Violations(NamedTuple):
     unseen: list[str]
     lost: list[dict[str, Any]]
     phantoms: list[dict[str, Any]]
-    evidence: dict[str, list[list[Operation]]]
+    evidence: dict[str, list[list[OpPair]]]
 
 
 @dataclass
@@ -86,7 +86,7 @@ class Convergence:
 
     def check(self, history: list[Op]) -> Verdict:
         changes: dict[str | None, list[KeyAccess]] = defaultdict(list)
-        snapshots: dict[str | None, list[Operation]] = defaultdict(list)
+        snapshots: dict[str | None, list[OpPair]] = defaultdict(list)
         operations = pair(history)
         for operation in operations:
             if operation.f == COPIES:
@@ -176,7 +176,7 @@ class CopiesAgree:
         return Verdict(self.name, Status.VALID, text, details)
 
 
-def value_after(change: Operation) -> Value:
+def value_after(change: OpPair) -> Value:
     """The key's value after a change, if it happens; None: absent."""
     match change.f:
         case "delete":
@@ -187,7 +187,7 @@ def value_after(change: Operation) -> Value:
 
 
 def _judge(
-    key: str | None, changes: Sequence[KeyAccess], snapshots: Sequence[Operation], found: Violations
+    key: str | None, changes: Sequence[KeyAccess], snapshots: Sequence[OpPair], found: Violations
 ) -> None:
     over = last_end([change.operation for change in changes])
     last = next((snapshot for snapshot in reversed(snapshots) if snapshot.outcome == "ok"), None)
@@ -222,7 +222,7 @@ def _judge(
             found.evidence["lost"].append([*present, *[change.operation for change in lost[-SHOWN:]], last])
 
 
-def copies_of(snapshot: Operation) -> dict[str, Any]:
+def copies_of(snapshot: OpPair) -> dict[str, Any]:
     """The values by node that a successful `copies` returned; HistoryError if there are none."""
     value = snapshot.answer
     if not isinstance(value, dict) or not value:
@@ -238,7 +238,7 @@ def all_equal(copies: Any) -> bool:
     return len(set(map(_text, values))) < 2 or len(set(map(frozen, values))) < 2
 
 
-def rounds_of(snapshots: Iterable[Operation]) -> list[list[Any]]:
+def rounds_of(snapshots: Iterable[OpPair]) -> list[list[Any]]:
     """For each round the time of its end, in seconds, and the keys with differing copies. A key that comes
     again begins the next round."""
     rounds: list[list[Any]] = []

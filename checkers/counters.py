@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.convergence import COPIES, copies_of
-from stormcellar.checkers.history import NEMESIS, Op, Operation, pair
+from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.models.counters import ADD_AND_GET
 from stormcellar.checkers.operations import (
     SHOWN,
@@ -43,7 +43,7 @@ _SIGNS: Final = {"increment": 1, "decrement": -1}
 class Observation(NamedTuple):
     """The value of a read, or of the copy on `node`, and the least and greatest possible values."""
 
-    operation: Operation
+    operation: OpPair
     value: int
     low: int
     high: int
@@ -202,10 +202,10 @@ def _as_add(op: Op, amount: int, shows_value: bool) -> Op:
     return replace(op, f="add", value=amount if op.type == "invoke" else None)
 
 
-def _by_key(history: Iterable[Op]) -> dict[str | None, list[Operation]]:
+def _by_key(history: Iterable[Op]) -> dict[str | None, list[OpPair]]:
     """Additions, and successful reads and copies. HistoryError for other operations, and for an amount that
     is not a whole number."""
-    found: dict[str | None, list[Operation]] = {}
+    found: dict[str | None, list[OpPair]] = {}
     operations = pair(history)
     for operation in operations:
         if operation.f == "add":
@@ -217,13 +217,13 @@ def _by_key(history: Iterable[Op]) -> dict[str | None, list[Operation]]:
     return found
 
 
-def _without_earlier_reads(operations: Sequence[Operation]) -> list[Operation]:
+def _without_earlier_reads(operations: Sequence[OpPair]) -> list[OpPair]:
     reads = [operation for operation in operations if operation.f == "read"]
     final = {read.start for read in reads if read.invoke.final is True} or {read.start for read in reads[-1:]}
     return [operation for operation in operations if operation.f != "read" or operation.start in final]
 
 
-def _observations(operations: Sequence[Operation], keeps_acknowledged: bool) -> list[Observation]:
+def _observations(operations: Sequence[OpPair], keeps_acknowledged: bool) -> list[Observation]:
     """Those of one key, by invocation, with their intervals."""
     events = [(operation.start, True, operation) for operation in operations]
     events += [(operation.end, False, operation) for operation in operations if operation.end is not None]
@@ -246,7 +246,7 @@ def _observations(operations: Sequence[Operation], keeps_acknowledged: bool) -> 
     return sorted(found, key=lambda each: each.operation.start)
 
 
-def _is_sum(observed: Observation, adds: Iterable[Operation]) -> bool:
+def _is_sum(observed: Observation, adds: Iterable[OpPair]) -> bool:
     """Whether the value, which is in its interval, is a sum of all additions acknowledged before the read
     began and some of the others begun before it ended. It then exceeds `low` by a sum of absolute amounts of
     the latter. Also True if the interval is too large for this."""
@@ -260,7 +260,7 @@ def _is_sum(observed: Observation, adds: Iterable[Operation]) -> bool:
     return bool(sums >> (observed.value - observed.low) & 1)
 
 
-def _observed(operation: Operation, low: int, high: int) -> list[Observation]:
+def _observed(operation: OpPair, low: int, high: int) -> list[Observation]:
     name = f"event {operation.end}: a counter's value"
     if operation.f != COPIES:
         value = 0 if operation.answer is None else integer(operation.answer, name)

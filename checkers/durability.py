@@ -24,7 +24,7 @@ from math import inf
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.convergence import CHANGES, COPIES, KeyAccess, end_of, value_after
-from stormcellar.checkers.history import NEMESIS, Op, Operation
+from stormcellar.checkers.history import NEMESIS, Op, OpPair
 from stormcellar.checkers.models import Value, frozen
 from stormcellar.checkers.models.transactions import APPENDS
 from stormcellar.checkers.models.transactions import READS as TXN_READS
@@ -61,7 +61,7 @@ class Loss(NamedTuple):
 
     key: Value
     change: KeyAccess
-    read: Operation
+    read: OpPair
 
 
 @dataclass
@@ -140,7 +140,7 @@ class Durability:
             return Verdict(self.name, Status.VALID, text, details)
         return Verdict(self.name, Status.VALID, f"none of the {acknowledged} is lost", details)
 
-    def _may_lose(self, change: Operation) -> bool:
+    def _may_lose(self, change: OpPair) -> bool:
         return (change.level or self.level) in self.may_lose
 
     def _missing(self, one: KeyAccesses, last: Sequence[KeyAccess]) -> Iterator[tuple[KeyAccess, bool]]:
@@ -171,7 +171,7 @@ class Durability:
         )
 
 
-def _by_key(operations: Sequence[Operation]) -> dict[Value, KeyAccesses]:
+def _by_key(operations: Sequence[OpPair]) -> dict[Value, KeyAccesses]:
     """All keys that were changed."""
     keys: dict[Value, KeyAccesses] = defaultdict(KeyAccesses)
     for operation in operations:
@@ -191,7 +191,7 @@ def _by_key(operations: Sequence[Operation]) -> dict[Value, KeyAccesses]:
     return keys
 
 
-def _changes(operation: Operation) -> Iterator[tuple[Value, Value, bool]]:
+def _changes(operation: OpPair) -> Iterator[tuple[Value, Value, bool]]:
     """Each changed key with its new value, or with an element that was appended to its list (True)."""
     if operation.f in CHANGES:
         yield operation.key, value_after(operation), False
@@ -208,7 +208,7 @@ def _changes(operation: Operation) -> Iterator[tuple[Value, Value, bool]]:
             yield key, value, False
 
 
-def _reads(operation: Operation) -> Iterator[tuple[Value, Any]]:
+def _reads(operation: OpPair) -> Iterator[tuple[Value, Any]]:
     """The keys that a successful operation read, with their values."""
     done = operation.completion
     if done is None or done.type != "ok":
@@ -228,7 +228,7 @@ def _listed(losses: Iterable[Loss]) -> list[dict[str, Any]]:
     ]
 
 
-def _evidence(loss: Loss, one: KeyAccesses, operations: Sequence[Operation]) -> dict[str, Any]:
+def _evidence(loss: Loss, one: KeyAccesses, operations: Sequence[OpPair]) -> dict[str, Any]:
     """Names the last read that showed the change, if there is any, and one that does not."""
     change = loss.change.operation
     shown = next(

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import NEMESIS, Op, Operation
+from stormcellar.checkers.history import NEMESIS, Op, OpPair
 from stormcellar.checkers.verdict import Status, Verdict
 
 RECENT_NS: Final = 5_000_000_000
@@ -152,7 +152,7 @@ class FaultTimeline:
             heals = op.f in STARTED or op.f in UNDONE or "ended" in value
             self._apply(op.f, value, Moment(begun if heals else position, op.time))
 
-    def situation(self, node: str | None, operation: Operation) -> str:
+    def situation(self, node: str | None, operation: OpPair) -> str:
         """The faults of `node` during `operation`, such as `cut off from n1 and n2 since 24.4 s`. Without
         any, the last one that had ended shortly before. A recent restart is always named. Empty if there is
         none."""
@@ -169,7 +169,7 @@ class FaultTimeline:
         past = [_past(period, operation.invoke.time) for period in over[-1:]]
         return ", ".join([_present(period) for period in there[-FAULTS_MAX:]] + past)
 
-    def loss(self, node: str | None, change: Operation) -> str:
+    def loss(self, node: str | None, change: OpPair) -> str:
         """The faults of `node` by which an acknowledged change may have been lost: those that were active at
         its end, or else the next one."""
         end = change.end or change.start
@@ -181,7 +181,7 @@ class FaultTimeline:
         there = [period for period in own if period.since.position < end]
         return ", ".join(map(_present, there[-FAULTS_MAX:] or own[:1])) or self.situation(node, change)
 
-    def role(self, node: str, operation: Operation) -> str:
+    def role(self, node: str, operation: OpPair) -> str:
         """`primary at 8.0 s`: the role by which a fault chose the node, the closest to `operation`. Empty if
         no fault did, because roles are not recorded otherwise."""
         known = [each for each in self._roles if each.node == node]
@@ -196,7 +196,7 @@ class FaultTimeline:
             return ""
         return f"the files of {earlier[-1].node} {earlier[-1].words}{_when('at', earlier[-1].since)}"
 
-    def affect(self, operation: Operation, node: str | None = None) -> bool:
+    def affect(self, operation: OpPair, node: str | None = None) -> bool:
         """Whether a fault of `node`, or of any node, was active during `operation` or had ended shortly
         before."""
         end = inf if operation.end is None else operation.end
@@ -330,7 +330,7 @@ def _is_complete(details: Any) -> bool:
 
 
 def _situation(details: Mapping[str, Any], faults: FaultTimeline) -> str:
-    operation = Operation(Op(time=details["invoked_ns"]), None, details["start"], details["end"])
+    operation = OpPair(Op(time=details["invoked_ns"]), None, details["start"], details["end"])
     return (faults.loss if details.get("lost") else faults.situation)(_server(details), operation)
 
 

@@ -17,23 +17,23 @@ from itertools import combinations
 from typing import Any
 
 from stormcellar.checkers.convergence import COPIES, all_equal, value_after
-from stormcellar.checkers.history import NEMESIS, Op, Operation, pair
+from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen
 from stormcellar.checkers.operations import READS, SHOWN, counterexample, describe, some_keys
 from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.verdict import Status, Verdict
 
-Explains = Callable[[Value, Value, Sequence[Operation]], bool]
+Explains = Callable[[Value, Value, Sequence[OpPair]], bool]
 """Whether two reads may return these values because of these indeterminate changes."""
 
 
-def by_writes(one: Value, other: Value, changes: Sequence[Operation]) -> bool:
+def by_writes(one: Value, other: Value, changes: Sequence[OpPair]) -> bool:
     """For a register: a change replaces the value."""
     written = [value_after(change) for change in changes]
     return one in written or other in written
 
 
-def by_sums(one: Value, other: Value, changes: Sequence[Operation]) -> bool:
+def by_sums(one: Value, other: Value, changes: Sequence[OpPair]) -> bool:
     """For a counter: a change adds its value, or 1."""
     if not isinstance(one, int) or not isinstance(other, int):
         return False
@@ -41,7 +41,7 @@ def by_sums(one: Value, other: Value, changes: Sequence[Operation]) -> bool:
     return bool(abs(one - other) <= sum(amounts))
 
 
-def by_elements(one: Value, other: Value, changes: Sequence[Operation]) -> bool:
+def by_elements(one: Value, other: Value, changes: Sequence[OpPair]) -> bool:
     """For a set, read as a list: a change concerns one element."""
     if not isinstance(one, tuple) or not isinstance(other, tuple):
         return False
@@ -54,9 +54,9 @@ class KeyHistory:
     and `reads` are by invocation, with those that failed."""
 
     over: int = -1
-    open: list[Operation] = field(default_factory=list)
-    snapshots: list[Operation] = field(default_factory=list)
-    reads: list[Operation] = field(default_factory=list)
+    open: list[OpPair] = field(default_factory=list)
+    snapshots: list[OpPair] = field(default_factory=list)
+    reads: list[OpPair] = field(default_factory=list)
 
 
 @dataclass
@@ -121,11 +121,11 @@ class FinalReads:
             return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
         return Verdict(self.name, Status.VALID, self._summary(details), details)
 
-    def _differing(self, one: KeyHistory, reads: Sequence[Operation]) -> tuple[Operation, Operation] | None:
+    def _differing(self, one: KeyHistory, reads: Sequence[OpPair]) -> tuple[OpPair, OpPair] | None:
         """The first two reads that differ without an explanation."""
         if not self.agree or (one.open and self.explains is None):
             return None
-        firsts: dict[Value, Operation] = {}
+        firsts: dict[Value, OpPair] = {}
         for read in reads:
             firsts.setdefault(self.of(read.answer), read)
         for (a, first), (b, second) in combinations(firsts.items(), 2):
@@ -154,7 +154,7 @@ class FinalReads:
         )
 
 
-def _readers(reads: Sequence[Operation]) -> set[int | str]:
+def _readers(reads: Sequence[OpPair]) -> set[int | str]:
     return {read.process for read in reads}
 
 
@@ -173,7 +173,7 @@ def _by_key(history: Sequence[Op]) -> dict[str | None, KeyHistory]:
     return found
 
 
-def _final(one: KeyHistory, faults_end: int) -> list[Operation]:
+def _final(one: KeyHistory, faults_end: int) -> list[OpPair]:
     """The final reads, with those that failed."""
     since = max(one.over, faults_end)
     snapshots = [snapshot for snapshot in one.snapshots if snapshot.start > since]

@@ -19,6 +19,10 @@ from typing import Any, Final, Literal, NamedTuple
 import msgspec
 
 from stormcellar.errors import InvalidInput
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
 
 NEMESIS = "nemesis"
 """The process that injects faults; both events of its operations are `info`."""
@@ -105,7 +109,7 @@ class HistoryError(InvalidInput):
     """An invalid history; the message names the position and the defect."""
 
 
-class Operation(NamedTuple):
+class OpPair(NamedTuple):
     """An invocation and its completion (None: still open at the end), with the positions of both events."""
 
     invoke: Op
@@ -182,7 +186,7 @@ class Pairing:
         self._last: dict[int | str, Op] = {}
         self._position = 0
 
-    def add(self, op: Op) -> Operation | None:
+    def add(self, op: Op) -> OpPair | None:
         """The operation that `op` completes, if any; HistoryError if `op` is not allowed here."""
         position = self._position
         self._position += 1
@@ -204,12 +208,12 @@ class Pairing:
         if invoke.f != op.f or invoke.key != op.key:
             raise HistoryError(f"process {process} invoked {_named(invoke)} but completes {_named(op)}")
         self._last[process] = op
-        return Operation(invoke, op, start, position)
+        return OpPair(invoke, op, start, position)
 
-    def outstanding(self) -> list[Operation]:
+    def outstanding(self) -> list[OpPair]:
         """The open operations, by invocation."""
         return [
-            Operation(invoke, None, start, None)
+            OpPair(invoke, None, start, None)
             for start, invoke in sorted(self._open.values(), key=itemgetter(0))
         ]
 
@@ -220,21 +224,21 @@ class Pairing:
         return f"process {op.process} completes {_named(op)} as {op.type}, but has not invoked it"
 
 
-class History(list[Op]):
-    """Events that are paired only once, however many checkers ask; a copy by `History` keeps the operations.
-    `paired`: the operations of `events`, if they are known."""
+class PairedHistory(list[Op]):
+    """Events that are paired only once, however many checkers ask; a copy by `PairedHistory` keeps the
+    operations. `paired`: the operations of `events`, if they are known."""
 
-    def __init__(self, events: Iterable[Op] = (), paired: list[Operation] | None = None) -> None:
+    def __init__(self, events: Iterable[Op] = (), paired: list[OpPair] | None = None) -> None:
         super().__init__(events)
-        self._paired: _Paired = events._paired if isinstance(events, History) else _Paired()
+        self._paired: _Paired = events._paired if isinstance(events, PairedHistory) else _Paired()
         if paired is not None:
             self._paired = _Paired(list(self), paired)
 
-    def operations(self) -> list[Operation]:
+    def operations(self) -> list[OpPair]:
         """As `pair`. A list that was changed since the first time is paired anew."""
         return self.accepted_by(None)
 
-    def accepted_by(self, check: Callable[[list[Operation]], None] | None) -> list[Operation]:
+    def accepted_by(self, check: Callable[[list[OpPair]], None] | None) -> list[OpPair]:
         """The same, after `check`, which may raise HistoryError. It is called only once for the same list."""
         kept = self._paired
         if kept.operations is None:
@@ -253,8 +257,8 @@ class _Paired:
     """Shared by all copies of a history. `operations` None: the events were not paired yet."""
 
     events: list[Op] = field(default_factory=list)
-    operations: list[Operation] | None = None
-    accepted_by: list[Callable[[list[Operation]], None]] = field(default_factory=list)
+    operations: list[OpPair] | None = None
+    accepted_by: list[Callable[[list[OpPair]], None]] = field(default_factory=list)
 
 
 def is_mismatch(error: Any) -> bool:
@@ -262,12 +266,12 @@ def is_mismatch(error: Any) -> bool:
     return _REFUSED_BY_VALUE.match(str(error)) is not None
 
 
-def pair(history: Iterable[Op]) -> list[Operation]:
+def pair(history: Iterable[Op]) -> list[OpPair]:
     """The clients' operations, by invocation; HistoryError names the invalid event."""
-    return history.operations() if isinstance(history, History) else _pair(history)
+    return history.operations() if isinstance(history, PairedHistory) else _pair(history)
 
 
-def _pair(history: Iterable[Op]) -> list[Operation]:
+def _pair(history: Iterable[Op]) -> list[OpPair]:
     pairing = Pairing()
     operations = []
     for position, op in enumerate(history):
@@ -280,7 +284,7 @@ def _pair(history: Iterable[Op]) -> list[Operation]:
     return by_invocation([*operations, *pairing.outstanding()])
 
 
-def by_invocation(operations: Iterable[Operation]) -> list[Operation]:
+def by_invocation(operations: Iterable[OpPair]) -> list[OpPair]:
     return sorted(operations, key=attrgetter("start"))
 
 
@@ -293,7 +297,7 @@ def seconds(start_ns: int, end_ns: int) -> str:
     return f"{start} to {end}"
 
 
-def span(operation: Operation, is_open: bool) -> str:
+def span(operation: OpPair, is_open: bool) -> str:
     """`(14.201 s to 14.204 s)`, or events where times were not recorded. `is_open`: its end is unknown, or
     comes after the part of the history that is explained."""
     invoke, completion = operation.invoke, operation.completion

@@ -16,7 +16,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import OwnerAwareMutex
 from stormcellar.checkers.operations import counterexample, describe, integer
@@ -77,7 +77,7 @@ def _without_unused(history: Sequence[Op]) -> list[Op]:
     ]
 
 
-def _not_later(acquired: list[Operation]) -> list[tuple[Operation, Operation]]:
+def _not_later(acquired: list[OpPair]) -> list[tuple[OpPair, OpPair]]:
     """The first pair of each lock whose second acquisition began after the first one ended, without a larger
     token."""
     found = []
@@ -96,11 +96,11 @@ def _not_later(acquired: list[Operation]) -> list[tuple[Operation, Operation]]:
     return found
 
 
-def _within_lease(operations: list[Operation], lease_s: float) -> Iterator[tuple[Operation, Operation]]:
+def _within_lease(operations: list[OpPair], lease_s: float) -> Iterator[tuple[OpPair, OpPair]]:
     """The holders that were followed by another one before their release, and before their lease ended."""
-    holders: dict[str | None, list[Operation]] = defaultdict(list)
+    holders: dict[str | None, list[OpPair]] = defaultdict(list)
     released: dict[int, int] = {}
-    previous: dict[int | str, Operation] = {}
+    previous: dict[int | str, OpPair] = {}
     for operation in operations:
         if operation.f == "acquire" and operation.outcome == "ok":
             holders[operation.key].append(operation)
@@ -115,7 +115,7 @@ def _within_lease(operations: list[Operation], lease_s: float) -> Iterator[tuple
                 yield first, second
 
 
-def _fence(acquire: Operation) -> int | None:
+def _fence(acquire: OpPair) -> int | None:
     """HistoryError if it is no whole number."""
     fence = acquire.value.get("fence") if isinstance(acquire.value, dict) else None
     return None if fence is None else integer(fence, f"event {acquire.end}: a fencing token")

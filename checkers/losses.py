@@ -6,18 +6,18 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import Op, Operation
+from stormcellar.checkers.history import Op, OpPair
 from stormcellar.checkers.models import Value, show
 from stormcellar.checkers.operations import some
 
 
-def lost_by_node(adds: Iterable[Operation]) -> dict[str, dict[str, int]]:
+def lost_by_node(adds: Iterable[OpPair]) -> dict[str, dict[str, int]]:
     """The `details` that go with `where_lost`: `lost_by_node`, if any of these lost adds names its node."""
     counts = Counter(add.server for add in adds if add.outcome == "ok" and add.server is not None)
     return {"lost_by_node": dict(counts.most_common())} if counts else {}
 
 
-def first_missing(reads: Iterable[tuple[Operation, bool]], add: Operation) -> Operation | None:
+def first_missing(reads: Iterable[tuple[OpPair, bool]], add: OpPair) -> OpPair | None:
     """The first read that began after `add` was acknowledged, and from which on no read shows its element.
     `reads` are those of its key by invocation, each with whether it shows the element."""
     first = None
@@ -29,13 +29,13 @@ def first_missing(reads: Iterable[tuple[Operation, bool]], add: Operation) -> Op
     return first
 
 
-def earliest(adds: Iterable[Operation]) -> Operation:
+def earliest(adds: Iterable[OpPair]) -> OpPair:
     """The one that ended first."""
     return min(adds, key=lambda add: add.end or add.start)
 
 
 def where_lost(
-    adds: Sequence[Operation], read: Operation | None, history: Iterable[Op], element: Value = None
+    adds: Sequence[OpPair], read: OpPair | None, history: Iterable[Op], element: Value = None
 ) -> str:
     """`; n1 (primary at 8.0 s) acknowledged them; the first read to miss 5 for good was at n2 at 12.310 s`,
     as far as that is known. Only the node that lost the most comes with its fault. `adds` are the lost ones,

@@ -17,7 +17,7 @@ from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.convergence import COPIES
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import READS, SHOWN, WRITES, counterexample, describe, two_values
 from stormcellar.checkers.verdict import Status, Verdict
@@ -33,7 +33,7 @@ class UpdateConflict(NamedTuple):
     """The `updates` of a version that was written at most `times` times, which is less than their number."""
 
     version: Version
-    updates: list[Operation]
+    updates: list[OpPair]
     times: int
 
 
@@ -80,19 +80,19 @@ class LostUpdates:
 class _Versions:
     """The versions of all keys, and the updates that replaced each."""
 
-    def __init__(self, operations: Iterable[Operation], initial: Value) -> None:
+    def __init__(self, operations: Iterable[OpPair], initial: Value) -> None:
         self.updates = 0
         self._initial = initial
-        self._updates_of: dict[Version, list[Operation]] = defaultdict(list)
+        self._updates_of: dict[Version, list[OpPair]] = defaultdict(list)
         self._written: dict[Version, int] = defaultdict(int)
         """The number of writes that may have made a version."""
         self._unanswered: dict[Version, int] = defaultdict(int)
         """By key and element, the number of appends that did not return a list."""
-        self._lists: dict[str | None, list[tuple[Value, Operation]]] = defaultdict(list)
+        self._lists: dict[str | None, list[tuple[Value, OpPair]]] = defaultdict(list)
         self._observed: set[Version] = set()
         self._appended: set[str | None] = set()
         self._replaced: set[str | None] = set()
-        self._indeterminate: list[tuple[Operation, Version, Version]] = []
+        self._indeterminate: list[tuple[OpPair, Version, Version]] = []
         for operation in operations:
             self._add(operation)
         self._settle()
@@ -128,7 +128,7 @@ class _Versions:
                     yield UpdateConflict((key, shorter[:common]), both, 1)
                     break
 
-    def _add(self, operation: Operation) -> None:
+    def _add(self, operation: OpPair) -> None:
         f, key, outcome = operation.f, operation.key, operation.outcome
         if f == COPIES or outcome == "fail":
             return
@@ -151,7 +151,7 @@ class _Versions:
                 f"event {operation.start}: {f!r} is not an update, a read or a write: {allowed}"
             )
 
-    def _add_update(self, operation: Operation) -> None:
+    def _add_update(self, operation: OpPair) -> None:
         key = operation.key
         self._replaced.add(key)
         old, new = two_values(operation, operation.value)
@@ -163,7 +163,7 @@ class _Versions:
         else:
             self._indeterminate.append((operation, (key, old), (key, new)))
 
-    def _add_append(self, operation: Operation) -> None:
+    def _add_append(self, operation: OpPair) -> None:
         key, done, element = operation.key, operation.completion, frozen(operation.invoke.value)
         self._appended.add(key)
         if operation.outcome != "ok" or done is None or not isinstance(done.value, (list, tuple)):
@@ -179,7 +179,7 @@ class _Versions:
         self._written[key, after] += 1
         self._count((key, after[:-1]), operation)
 
-    def _count(self, before: Version, operation: Operation) -> None:
+    def _count(self, before: Version, operation: OpPair) -> None:
         self.updates += 1
         self._observed.add(before)
         self._updates_of[before].append(operation)

@@ -8,7 +8,7 @@ from collections import defaultdict
 from typing import Any, NamedTuple
 
 from stormcellar.checkers.convergence import COPIES
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.operations import (
     SHOWN,
     counted,
@@ -23,8 +23,8 @@ from stormcellar.checkers.verdict import Status, Verdict
 class Decrease(NamedTuple):
     """`later` began after `earlier` had ended, and found a smaller value."""
 
-    earlier: Operation
-    later: Operation
+    earlier: OpPair
+    later: OpPair
 
     @property
     def by(self) -> int:
@@ -45,9 +45,9 @@ class Monotonic:
     name = "monotonic"
 
     def check(self, history: list[Op]) -> Verdict:
-        by_key: dict[str | None, list[Operation]] = defaultdict(list)
-        by_session: dict[tuple[str | None, int | str], list[Operation]] = defaultdict(list)
-        others: list[Operation] = []
+        by_key: dict[str | None, list[OpPair]] = defaultdict(list)
+        by_session: dict[tuple[str | None, int | str], list[OpPair]] = defaultdict(list)
+        others: list[OpPair] = []
         for operation in pair(history):
             if operation.outcome == "ok" and _observes(operation):
                 by_key[operation.key].append(operation)
@@ -87,7 +87,7 @@ class Monotonic:
         return Verdict(self.name, Status.VALID, text, details)
 
 
-def _grows(operation: Operation) -> bool:
+def _grows(operation: OpPair) -> bool:
     """Whether the operation is known, and cannot decrease the counter."""
     f, value = operation.f, operation.invoke.value
     if f == "add" and type(value) is not int:
@@ -95,7 +95,7 @@ def _grows(operation: Operation) -> bool:
     return value >= 0 if f == "add" else f in ("read", "increment", COPIES)
 
 
-def _observes(operation: Operation) -> bool:
+def _observes(operation: OpPair) -> bool:
     f, done = operation.f, operation.completion
     if done is None or f not in ("read", "increment") or (f == "increment" and done.value is None):
         return False
@@ -104,14 +104,14 @@ def _observes(operation: Operation) -> bool:
     return True
 
 
-def _after(operation: Operation) -> int:
+def _after(operation: OpPair) -> int:
     """The counter's value after the operation."""
     value = operation.answer or 0
     assert isinstance(value, int)
     return value
 
 
-def _before(operation: Operation) -> int:
+def _before(operation: OpPair) -> int:
     """The counter's value before the operation."""
     if operation.f != "increment":
         return _after(operation)
@@ -119,11 +119,11 @@ def _before(operation: Operation) -> int:
     return _after(operation) - (amount if isinstance(amount, int) and amount > 0 else 1)
 
 
-def _decreases(operations: list[Operation]) -> list[Decrease]:
+def _decreases(operations: list[OpPair]) -> list[Decrease]:
     """Those among operations of one key, which are sorted by invocation."""
     ended = sorted(operations, key=lambda operation: operation.end or 0)
     at = 0
-    highest: Operation | None = None
+    highest: OpPair | None = None
     found = []
     for operation in operations:
         while (ended[at].end or 0) < operation.start:

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final
 
-from stormcellar.checkers.history import HistoryError, Operation, span
+from stormcellar.checkers.history import HistoryError, OpPair, span
 from stormcellar.checkers.models import Value, frozen, show
 
 READS: Final = frozenset({"read", "get"})
@@ -33,12 +33,12 @@ def naming_all() -> Iterator[None]:
         _named.reset(before)
 
 
-def last_end(operations: Iterable[Operation]) -> int:
+def last_end(operations: Iterable[OpPair]) -> int:
     """The position at which the last acknowledged operation ended, or -1."""
     return max([operation.end or 0 for operation in operations if operation.outcome == "ok"], default=-1)
 
 
-def two_values(operation: Operation, value: Any) -> tuple[Value, Value]:
+def two_values(operation: OpPair, value: Any) -> tuple[Value, Value]:
     """The `value` of a cas or update: the value that it replaces, and the new one."""
     value = frozen(value)
     if not isinstance(value, tuple) or len(value) != 2:
@@ -47,13 +47,13 @@ def two_values(operation: Operation, value: Any) -> tuple[Value, Value]:
     return value[0], value[1]
 
 
-def succeeded(operations: Iterable[Operation], f: str) -> list[Operation]:
+def succeeded(operations: Iterable[OpPair], f: str) -> list[OpPair]:
     """The acknowledged operations of that name."""
     return [operation for operation in operations if operation.f == f and operation.outcome == "ok"]
 
 
 def refuse_others(
-    operations: Iterable[Operation], judged: Collection[str | None], of: str, names: Collection[str]
+    operations: Iterable[OpPair], judged: Collection[str | None], of: str, names: Collection[str]
 ) -> None:
     """HistoryError if an operation with another name than `names` belongs to one of the `judged` keys, or if
     there are no such keys: its effect on later reads is unknown. `of`: the object with these operations."""
@@ -74,7 +74,7 @@ def integer(value: Any, name: str) -> int:
 # Descriptions -------------------------------------------------------------------------------------------
 
 
-def operation_details(operation: Operation) -> dict[str, Any]:
+def operation_details(operation: OpPair) -> dict[str, Any]:
     """An operation of a counterexample. `start` and `end` are positions in the history; times are
     nanoseconds, or -1."""
     invoke, completion, start, end = operation
@@ -96,7 +96,7 @@ def operation_details(operation: Operation) -> dict[str, Any]:
     }
 
 
-def counterexample(operations: Iterable[Operation]) -> list[dict[str, Any]]:
+def counterexample(operations: Iterable[OpPair]) -> list[dict[str, Any]]:
     """The details of each distinct operation, by invocation."""
     return [
         operation_details(operation)
@@ -104,7 +104,7 @@ def counterexample(operations: Iterable[Operation]) -> list[dict[str, Any]]:
     ]
 
 
-def with_losses(operations: Iterable[Operation], lost: Iterable[Operation]) -> list[dict[str, Any]]:
+def with_losses(operations: Iterable[OpPair], lost: Iterable[OpPair]) -> list[dict[str, Any]]:
     """As `counterexample`, with a mark on changes that are `lost`, for which later faults count."""
     starts = {change.start for change in lost}
     return [
@@ -113,7 +113,7 @@ def with_losses(operations: Iterable[Operation], lost: Iterable[Operation]) -> l
     ]
 
 
-def _value(operation: Operation) -> Any:
+def _value(operation: OpPair) -> Any:
     """Of a successful read the completion's value, even if it is None."""
     done = operation.completion
     if done is not None and operation.outcome == "ok" and operation.f in READS:
@@ -121,7 +121,7 @@ def _value(operation: Operation) -> Any:
     return operation.value
 
 
-def describe(operation: Operation) -> str:
+def describe(operation: OpPair) -> str:
     """'process 3 read 12 on key k7 at n2 (14.201 s to 14.204 s)'"""
     invoke = operation.invoke
     value = frozen(_value(operation))

@@ -23,7 +23,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op, Operation, duration, pair
+from stormcellar.checkers.history import Op, OpPair, duration, pair
 from stormcellar.checkers.ladder import EVENTUAL, LINEARIZABLE, Ladder, with_operations
 from stormcellar.checkers.model_names import MODELS as MODELS
 from stormcellar.checkers.models import Value
@@ -79,10 +79,10 @@ class Promises:
             summary += f"; {self.system} keeps its promises"
         return Verdict(self.name, expected.status, summary, details, (expected, *parts.values()))
 
-    def _of(self, operation: Operation) -> str:
+    def _of(self, operation: OpPair) -> str:
         return operation.level or next(iter(self.levels), "")
 
-    def _asked(self, operations: Sequence[Operation]) -> list[str]:
+    def _asked(self, operations: Sequence[OpPair]) -> list[str]:
         """The levels of the operations, in the order of `levels`."""
         asked = dict.fromkeys(map(self._of, operations)) if self.levels else {}
         return [level for level in dict.fromkeys([*self.levels, *asked]) if level in asked]
@@ -168,7 +168,7 @@ def in_sessions(history: Sequence[Op]) -> list[Op]:
     return events
 
 
-def _without(history: Sequence[Op], others: Sequence[Operation]) -> list[Op]:
+def _without(history: Sequence[Op], others: Sequence[OpPair]) -> list[Op]:
     """The history in which these reads and failed cas show nothing. All events keep their positions."""
     events = list(history)
     for operation in others:

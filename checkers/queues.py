@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from itertools import accumulate
 from typing import Any, Final
 
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.losses import lost_by_node, where_lost
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import SHOWN, refuse_others, some, with_losses
@@ -30,7 +30,7 @@ EMPTY: Final = frozenset({"empty", ":empty", "exhausted", ":exhausted"})
 
 OPERATIONS: Final = ("enqueue", "dequeue", "drain")
 
-Transfer = tuple[Operation, Value]
+Transfer = tuple[OpPair, Value]
 """An enqueue or a dequeue, and its value."""
 
 
@@ -43,7 +43,7 @@ class OneQueue:
     puts: list[Transfer] = field(default_factory=list)
     failed: int = 0
     takes: list[Transfer] = field(default_factory=list)
-    empties: list[Operation] = field(default_factory=list)
+    empties: list[OpPair] = field(default_factory=list)
     open_takes: list[int] = field(default_factory=list)
     open_drains: list[int] = field(default_factory=list)
 
@@ -156,7 +156,7 @@ def _queues(history: Iterable[Op]) -> dict[str | None, OneQueue]:
     return found
 
 
-def _add_answered(one: OneQueue, operation: Operation) -> None:
+def _add_answered(one: OneQueue, operation: OpPair) -> None:
     """A successful dequeue or drain."""
     value = frozen(operation.answer)
     if operation.f == "drain":
@@ -173,7 +173,7 @@ def _add_answered(one: OneQueue, operation: Operation) -> None:
 def _surplus(one: OneQueue) -> tuple[list[Transfer], list[Transfer]]:
     """The takes of values that were not enqueued when they ended, and those beyond the number enqueued by
     then."""
-    events: list[tuple[int, Operation | None, Value]] = [(put.start, None, value) for put, value in one.puts]
+    events: list[tuple[int, OpPair | None, Value]] = [(put.start, None, value) for put, value in one.puts]
     events += [(take.end or 0, take, value) for take, value in one.takes]
     events.sort(key=lambda event: event[0])
     begun: Counter[Value] = Counter()
@@ -230,7 +230,7 @@ def _missing(one: OneQueue, acknowledged: Sequence[Transfer]) -> tuple[list[Tran
     return lost, len(gone) - len(lost), len(missing) - len(gone)
 
 
-def _deadlines(empties: Sequence[Operation], missing: Sequence[Transfer]) -> list[tuple[int, Transfer]]:
+def _deadlines(empties: Sequence[OpPair], missing: Sequence[Transfer]) -> list[tuple[int, Transfer]]:
     """The missing values that have a deadline, each with it."""
     by_start = sorted(empties, key=lambda each: each.start)
     starts = [operation.start for operation in by_start]

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.stats import is_answered
 from stormcellar.checkers.verdict import Status, Verdict
 
@@ -141,7 +141,7 @@ class ReadBack:
             key.read_with_all = of_all
         return list(keys.values())
 
-    def _may_only_read(self, operation: Operation) -> bool:
+    def _may_only_read(self, operation: OpPair) -> bool:
         is_known = operation.f in CONDITIONAL or operation.f in REPLACE or self.is_read_only(operation.invoke)
         return (
             not (is_known or self.knows_reads)
@@ -149,7 +149,7 @@ class ReadBack:
             and operation.answer is not None
         )
 
-    def _reads(self, operation: Operation) -> bool:
+    def _reads(self, operation: OpPair) -> bool:
         invoke = operation.invoke
         return invoke.f in CONDITIONAL or self.is_read_only(invoke) or operation.answer != invoke.value
 

@@ -26,7 +26,7 @@ from operator import mul
 from typing import Any, Final, NamedTuple, TypeVar
 
 from stormcellar.checkers.convergence import COPIES
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Map, Value, frozen, show
 from stormcellar.checkers.operations import ALLOWED, CAS, READS, WRITES, counterexample, describe, two_values
 from stormcellar.checkers.registers import linearizable
@@ -53,7 +53,7 @@ class Access(NamedTuple):
     cas reads and writes. `after`: see `in_real_time`."""
 
     number: int
-    operation: Operation
+    operation: OpPair
     key: str | None
     previous: int
     seen: int
@@ -79,7 +79,7 @@ class Access(NamedTuple):
 class ThinAirRead(NamedTuple):
     """A read of a value that no operation can have written by then; `why` is a clause."""
 
-    operation: Operation
+    operation: OpPair
     why: str
 
 
@@ -110,7 +110,7 @@ class ReadsFrom:
 
 
 class _Call(NamedTuple):
-    operation: Operation
+    operation: OpPair
     reads: bool
     read: Value
     writes: bool
@@ -132,7 +132,7 @@ class _Writes:
     initial: Value
     calls: list[_Call] = field(default_factory=list)
     by_value: dict[tuple[str | None, Value], list[int]] = field(default_factory=dict)
-    failed: dict[tuple[str | None, Value], Operation] = field(default_factory=dict)
+    failed: dict[tuple[str | None, Value], OpPair] = field(default_factory=dict)
 
     def count(self, number: int) -> int:
         """The number of writes that a read may have returned, with the initial value."""
@@ -311,7 +311,7 @@ def undecided(ambiguous: int) -> str:
     )
 
 
-def _add(operation: Operation, writes: _Writes) -> None:
+def _add(operation: OpPair, writes: _Writes) -> None:
     f, outcome, key = operation.invoke.f, operation.outcome, operation.invoke.key
     if f in READS:
         if outcome == "ok":

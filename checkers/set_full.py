@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, Literal, NamedTuple, get_args
 
-from stormcellar.checkers.history import Op, Operation
+from stormcellar.checkers.history import Op, OpPair
 from stormcellar.checkers.losses import lost_by_node
 from stormcellar.checkers.models import Value
 from stormcellar.checkers.operations import SHOWN, counted, operation_details, some
@@ -44,11 +44,11 @@ class Fate(NamedTuple):
 
     key: str | None
     element: Value
-    add: Operation
+    add: OpPair
     known: int | None
     known_ns: int
-    present: Operation | None
-    absent: Operation | None
+    present: OpPair | None
+    absent: OpPair | None
 
     @property
     def acknowledged(self) -> int | None:
@@ -70,7 +70,7 @@ class Fate(NamedTuple):
         """Whether it is missing from a read that began after that position."""
         return position is not None and self.absent is not None and self.absent.start > position
 
-    def known_ms(self, read: Operation | None) -> float:
+    def known_ms(self, read: OpPair | None) -> float:
         """The time for which it was known when `read` began."""
         return 0.0 if read is None else max(0, read.invoke.time - self.known_ns) / 1e6
 
@@ -204,9 +204,9 @@ def _fates(
     seen = _first_seen(one.reads)
     unexpected += [(element, read) for element, read in seen.items() if one.unexpected(element, read)]
     current: set[Value] = set()
-    present: dict[Value, Operation] = {}
-    absent: dict[Value, Operation] = {}
-    before: Operation | None = None
+    present: dict[Value, OpPair] = {}
+    absent: dict[Value, OpPair] = {}
+    before: OpPair | None = None
     for read in one.reads:
         shown = elements_of(read)
         if read.answer is not None and len(read.answer) != len(shown):
@@ -224,15 +224,15 @@ def _fates(
     return fates
 
 
-def _first_seen(reads: Sequence[Operation]) -> dict[Value, Operation]:
+def _first_seen(reads: Sequence[OpPair]) -> dict[Value, OpPair]:
     """For each element, the read with it that ended first."""
-    found: dict[Value, Operation] = {}
+    found: dict[Value, OpPair] = {}
     for read in sorted(reads, key=lambda read: read.end or 0):
         found.update(dict.fromkeys(elements_of(read).difference(found), read))
     return found
 
 
-def _earliest(*operations: Operation | None) -> tuple[int | None, int]:
+def _earliest(*operations: OpPair | None) -> tuple[int | None, int]:
     """The position and time of the first end."""
     ended = [(op.end, op.completion.time) for op in operations if op and op.completion and op.end is not None]
     return min(ended, default=(None, 0))

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from stormcellar.checkers.convergence import COPIES
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.losses import earliest, first_missing, lost_by_node, where_lost
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import (
@@ -29,7 +29,7 @@ from stormcellar.checkers.operations import (
 from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.verdict import Status, Verdict
 
-Evidence = tuple[Value, Operation]
+Evidence = tuple[Value, OpPair]
 """An element, and the read that shows a violation about it."""
 
 
@@ -38,11 +38,11 @@ class OneSet:
     """The operations of one key: `adds` that may have happened, by element, and the elements of those that
     `failed`; the successful `reads`, by invocation."""
 
-    adds: dict[Value, Operation] = field(default_factory=dict)
+    adds: dict[Value, OpPair] = field(default_factory=dict)
     failed: set[Value] = field(default_factory=set)
-    reads: list[Operation] = field(default_factory=list)
+    reads: list[OpPair] = field(default_factory=list)
 
-    def unexpected(self, element: Value, read: Operation) -> bool:
+    def unexpected(self, element: Value, read: OpPair) -> bool:
         """Whether no client can have added it by the end of `read`."""
         add = self.adds.get(element)
         return add is None or add.start > (read.end or 0)
@@ -77,7 +77,7 @@ def sets_of(history: Iterable[Op]) -> dict[str | None, OneSet]:
     return found
 
 
-def elements_of(read: Operation) -> set[Value]:
+def elements_of(read: OpPair) -> set[Value]:
     """The distinct elements that a read returned."""
     elements = _elements(read)
     try:
@@ -89,7 +89,7 @@ def elements_of(read: Operation) -> set[Value]:
     return distinct
 
 
-def duplicates(read: Operation) -> list[Value]:
+def duplicates(read: OpPair) -> list[Value]:
     """The elements that a read returned more than once."""
     seen: set[Value] = set()
     again: dict[Value, None] = {}
@@ -100,7 +100,7 @@ def duplicates(read: Operation) -> list[Value]:
     return list(again)
 
 
-def _elements(read: Operation) -> Sequence[Any]:
+def _elements(read: OpPair) -> Sequence[Any]:
     value = read.answer
     if value is None:
         return ()
@@ -110,9 +110,7 @@ def _elements(read: Operation) -> Sequence[Any]:
     return value
 
 
-def where_elements_lost(
-    adds: Sequence[Operation], sets: Mapping[str | None, OneSet], history: list[Op]
-) -> str:
+def where_elements_lost(adds: Sequence[OpPair], sets: Mapping[str | None, OneSet], history: list[Op]) -> str:
     """As `where_lost`, for the adds of lost elements."""
     add = earliest(adds)
     element = frozen(add.invoke.value)
@@ -120,7 +118,7 @@ def where_elements_lost(
     return where_lost(adds, first_missing(reads, add), history, element)
 
 
-def read_details(read: Operation) -> dict[str, Any]:
+def read_details(read: OpPair) -> dict[str, Any]:
     """`operation_details`, with the number of elements in place of all elements."""
     return operation_details(read) | {"value": f"{len(_elements(read)):,} elements"}
 
@@ -147,7 +145,7 @@ class SetAtEnd:
         counts = dict.fromkeys(("attempted", "acknowledged", "present", "lost", "unexpected", "recovered"), 0)
         lost: list[Evidence] = []
         unexpected: list[Evidence] = []
-        adds: list[Operation] = []
+        adds: list[OpPair] = []
         unread: list[str | None] = []
         sets = sets_of(history)
         for key, one in sets.items():
@@ -174,7 +172,7 @@ class SetAtEnd:
         counts: dict[str, int],
         lost: list[Evidence],
         unexpected: list[Evidence],
-        adds: list[Operation],
+        adds: list[OpPair],
         unread: list[str | None],
         where: str,
     ) -> Verdict:

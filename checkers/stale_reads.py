@@ -14,7 +14,7 @@ from itertools import accumulate
 from math import inf
 from typing import NamedTuple
 
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 
 
 @dataclass(slots=True)
@@ -22,18 +22,18 @@ class WriteCluster:
     """`write` is None for the initial value; `end` is inf if the write may have happened at any later time.
     `ended_by`: the operation that ended there, the write or a read."""
 
-    write: Operation | None
+    write: OpPair | None
     start: int
     end: float
-    reads: list[Operation] = field(default_factory=list)
-    ended_by: Operation | None = None
+    reads: list[OpPair] = field(default_factory=list)
+    ended_by: OpPair | None = None
 
     @classmethod
-    def of(cls, write: Operation) -> WriteCluster:
+    def of(cls, write: OpPair) -> WriteCluster:
         end = inf if write.outcome != "ok" or write.end is None else write.end
         return cls(write, write.start, end, ended_by=write)
 
-    def add_read(self, read: Operation) -> None:
+    def add_read(self, read: OpPair) -> None:
         self.reads.append(read)
         if read.end is not None and read.end < self.end:
             self.end, self.ended_by = read.end, read
@@ -55,11 +55,11 @@ class StaleRead(NamedTuple):
     """`versions`: the number of writes that certainly came between the `read` and its write; `by`: the first
     of them to take effect, as the end of `shown_by` shows."""
 
-    read: Operation
+    read: OpPair
     cluster: WriteCluster
     versions: int
     by: WriteCluster
-    shown_by: Operation | None
+    shown_by: OpPair | None
 
     @property
     def age_ns(self) -> int:
@@ -72,7 +72,7 @@ class StaleRead(NamedTuple):
     def age_s(self) -> float | None:
         return None if self.age_ns < 0 else self.age_ns / 1e9
 
-    def missed(self, change: Operation) -> bool:
+    def missed(self, change: OpPair) -> bool:
         """Whether the acknowledged `change` is one of the writes between."""
         return self.cluster.end < change.start and (change.end or 0) < self.read.start
 
@@ -84,7 +84,7 @@ def certainly_stale(found: Sequence[WriteCluster], only_acknowledged: bool = Fal
     starts = [cluster.start for cluster in found]
     ends = [cluster.acknowledged if only_acknowledged else cluster.end for cluster in found]
     soonest = list(accumulate(zip(reversed(ends), range(len(ends) - 1, -1, -1), strict=True), min))[::-1]
-    late: list[tuple[int, int, int, Operation]] = []
+    late: list[tuple[int, int, int, OpPair]] = []
     for place, cluster in enumerate(found):
         newer = bisect_right(starts, cluster.end)
         if newer < len(found):

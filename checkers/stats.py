@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 from msgspec import Struct
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import ASSERTION_PREFIX, NEMESIS, Op, Operation, is_mismatch, pair
+from stormcellar.checkers.history import ASSERTION_PREFIX, NEMESIS, Op, OpPair, is_mismatch, pair
 from stormcellar.checkers.verdict import Status, Verdict
 
 CAS: Final = "cas"
@@ -107,7 +107,7 @@ class Stats:
     name = "stats"
 
     def check(self, history: list[Op]) -> Verdict:
-        kinds: dict[str, list[Operation]] = defaultdict(list)
+        kinds: dict[str, list[OpPair]] = defaultdict(list)
         for operation in pair(history):
             kinds[operation.f].append(operation)
         counts = {f: _outcomes(operations) for f, operations in sorted(kinds.items())}
@@ -171,7 +171,7 @@ def shortages(history: Sequence[Op], foreign: bool = False, min_ok: float = MIN_
 
     `foreign`: a history of another tool, in which a cas that found another value may have no error. A kind of
     operation of which all outcomes are unknown there may have succeeded."""
-    kinds: dict[str, list[Operation]] = defaultdict(list)
+    kinds: dict[str, list[OpPair]] = defaultdict(list)
     for operation in pair(history):
         kinds[operation.f].append(operation)
     faults = FaultTimeline(history)
@@ -190,7 +190,7 @@ def shortages(history: Sequence[Op], foreign: bool = False, min_ok: float = MIN_
     return found
 
 
-def is_answered(operation: Operation, foreign: bool = False) -> bool:
+def is_answered(operation: OpPair, foreign: bool = False) -> bool:
     """Whether it succeeded, or failed as in a working system."""
     if operation.outcome != "fail":
         return operation.outcome == "ok" or operation.assertion is not None
@@ -199,7 +199,7 @@ def is_answered(operation: Operation, foreign: bool = False) -> bool:
     return ANSWERS.match(str(operation.error)) is not None
 
 
-def _telling(failed: Sequence[Operation], faults: FaultTimeline) -> str | None:
+def _telling(failed: Sequence[OpPair], faults: FaultTimeline) -> str | None:
     """The most frequent error of the operations that faults explain least: without any fault at that time, or
     else without one of the node itself."""
     with_error = [operation for operation in failed if operation.error is not None]
@@ -251,12 +251,12 @@ def _is_garbled(op: Op) -> bool:
     return op.error is not None and str(op.error).startswith(GARBLED_PREFIX)
 
 
-def _outcomes(operations: Iterable[Operation]) -> dict[str, int]:
+def _outcomes(operations: Iterable[OpPair]) -> dict[str, int]:
     counts = Counter(operation.outcome for operation in operations)
     return {"ok": counts["ok"], "fail": counts["fail"], "info": counts["info"]}
 
 
-def _errors(operations: Iterable[Operation]) -> dict[str, int]:
+def _errors(operations: Iterable[OpPair]) -> dict[str, int]:
     found: Counter[str] = Counter()
     for operation in operations:
         if operation.completion is None:
@@ -266,7 +266,7 @@ def _errors(operations: Iterable[Operation]) -> dict[str, int]:
     return dict(found.most_common())
 
 
-def latencies_ms(operations: Iterable[Operation]) -> list[float]:
+def latencies_ms(operations: Iterable[OpPair]) -> list[float]:
     """Of `ok` operations with recorded times, ascending."""
     return sorted(
         (operation.completion.time - operation.invoke.time) / 1e6
@@ -277,7 +277,7 @@ def latencies_ms(operations: Iterable[Operation]) -> list[float]:
     )
 
 
-def _latencies(operations: Iterable[Operation]) -> dict[str, Any]:
+def _latencies(operations: Iterable[OpPair]) -> dict[str, Any]:
     ordered = latencies_ms(operations)
     if not ordered:
         return {}

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import SHOWN, counted, counterexample, integer, refuse_others
 from stormcellar.checkers.remedies import DRAIN
@@ -30,7 +30,7 @@ class Placed(NamedTuple):
 
     offset: int
     message: Value
-    seen: Operation
+    seen: OpPair
     time_ms: int | None = None
 
 
@@ -40,7 +40,7 @@ class Access(NamedTuple):
 
     key: str
     placed: list[Placed]
-    operation: Operation
+    operation: OpPair
     after: int | None
 
 
@@ -97,7 +97,7 @@ class Streams:
         return Verdict(self.name, Status.VALID, text, details)
 
 
-Violation = tuple[str, str, list[Operation]]
+Violation = tuple[str, str, list[OpPair]]
 """Its name, a sentence, and the operations that show it."""
 
 
@@ -105,7 +105,7 @@ class _Logs:
     """`sent` and `polled`: by key, and then by offset, the first operation that saw a message there.
     `unplaced`: sent messages whose offset neither their `send` nor a poll told, with their keys."""
 
-    def __init__(self, operations: list[Operation]) -> None:
+    def __init__(self, operations: list[OpPair]) -> None:
         self.sent: dict[str, dict[int, Placed]] = defaultdict(dict)
         self.polled: dict[str, dict[int, Placed]] = defaultdict(dict)
         self.unplaced: list[tuple[str, Placed]] = []
@@ -247,7 +247,7 @@ def _is_before(placed: Placed, access: Access) -> bool:
     return (placed.seen.end or 0) < access.operation.start
 
 
-def _accesses(operation: Operation) -> Iterator[Access]:
+def _accesses(operation: OpPair) -> Iterator[Access]:
     """The messages of an operation by key."""
     is_send, name = operation.f == "send", f"event {operation.end}: an offset"
     try:

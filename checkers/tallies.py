@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from math import inf
 from typing import Any
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.checkers.violations import Violation, judged
 
@@ -16,7 +16,7 @@ from stormcellar.checkers.violations import Violation, judged
 class Counted:
     """The operations that add one to a key and return its count, without those that failed."""
 
-    def __init__(self, operations: Iterable[Operation]) -> None:
+    def __init__(self, operations: Iterable[OpPair]) -> None:
         self.operations = [each for each in operations if each.outcome != "fail"]
         self.acknowledged = [each for each in self.operations if each.outcome == "ok"]
         self._starts = [each.start for each in self.operations]
@@ -29,7 +29,7 @@ class Counted:
         return bisect_left(self._starts, position)
 
 
-def _counted(operations: list[Operation], f: str) -> dict[str | None, Counted]:
+def _counted(operations: list[OpPair], f: str) -> dict[str | None, Counted]:
     by_key = defaultdict(list)
     for operation in operations:
         if operation.f == f:
@@ -49,7 +49,7 @@ class Increments:
         return judged(self.name, found, count, "increments returned the next number")
 
     def _violations(self, counted: Counted) -> Iterator[Violation]:
-        first: dict[int, Operation] = {}
+        first: dict[int, OpPair] = {}
         for incr in counted.acknowledged:
             total = _result(incr)
             if first.setdefault(total, incr) is not incr:
@@ -109,11 +109,11 @@ def _faults(row: Any, least: int, most: int) -> Iterator[tuple[str, str]]:
         yield "extra-events", f"has {count} events after {most} attempts"
 
 
-def _result(operation: Operation) -> Any:
+def _result(operation: OpPair) -> Any:
     assert operation.completion is not None
     return operation.completion.value
 
 
-def _end(operation: Operation) -> float:
+def _end(operation: OpPair) -> float:
     """A rebuild counts as a read, so even one that failed may take effect later."""
     return operation.end or 0 if operation.outcome == "ok" else inf

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import SHOWN, counterexample, refuse_others
 from stormcellar.checkers.verdict import Status, Verdict
@@ -28,7 +28,7 @@ class UniqueIds:
         attempted = [operation for operation in operations if operation.f == "generate"]
         if not attempted:
             refuse_others(operations, (), "a generator of ids", ["generate"])
-        by_id: dict[Value, list[Operation]] = {}
+        by_id: dict[Value, list[OpPair]] = {}
         for operation in attempted:
             if operation.outcome != "ok":
                 continue

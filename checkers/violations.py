@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.operations import counterexample, describe
 from stormcellar.checkers.verdict import Status, Verdict
 
@@ -16,7 +16,7 @@ class Violation(NamedTuple):
 
     kind: str
     text: str
-    operations: Sequence[Operation]
+    operations: Sequence[OpPair]
 
 
 def judged(checker: str, violations: Sequence[Violation], count: int, what_holds: str) -> Verdict:

@@ -24,11 +24,11 @@ from rich.terminal_theme import MONOKAI
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.linear import Stream
-from stormcellar.harness import catalog
+from stormcellar.harness.assembly import catalog
 from stormcellar.harness.cluster.base import NodeState
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.live import Live
-from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.run import execute
 from tests.support.browser import Browser, program
 

@@ -1,5 +1,1 @@
 """Runs workloads and faults on clusters, and analyzes and reports the results. See docs/ARCHITECTURE.md."""
-
-from stormcellar.harness import moved
-
-moved.install()

@@ -15,9 +15,16 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.base import Cluster, Evidence
-from stormcellar.harness.fault import MAX_SKEW_S, TAKES_AWAY, Effect, FaultSpec, HostNeed, RequestedFault
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import choice, fork
+from stormcellar.harness.interfaces.fault import (
+    MAX_SKEW_S,
+    TAKES_AWAY,
+    Effect,
+    FaultSpec,
+    HostNeed,
+    RequestedFault,
+)
 from stormcellar.nemesis.amounts import Amount, parse_amount
 from stormcellar.nemesis.schedule import fault_cycle
 from stormcellar.nemesis.targets import SIZES, Drawn, Target, parse_target, roles_of, select_nodes

@@ -13,8 +13,8 @@ import msgspec
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Clock, Drift, Evidence, Strobe
-from stormcellar.harness.fault import MAX_SKEW_S, Effect, HostNeed
 from stormcellar.harness.generators.seeded import fork, uniform_int
+from stormcellar.harness.interfaces.fault import MAX_SKEW_S, Effect, HostNeed
 from stormcellar.nemesis.amounts import Amount, Measure, asked_or
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import Target

@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Disk, Evidence, Rot
-from stormcellar.harness.fault import Effect, HostNeed
+from stormcellar.harness.interfaces.fault import Effect, HostNeed
 from stormcellar.nemesis.base import Fault, FaultKind
 from stormcellar.nemesis.targets import nodes_of
 

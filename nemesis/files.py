@@ -15,9 +15,9 @@ import msgspec
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Evidence, Files
-from stormcellar.harness.fault import Effect, FaultSpec
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import choice, fork, uniform_int
+from stormcellar.harness.interfaces.fault import Effect, FaultSpec
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.processes import start_again
 from stormcellar.nemesis.schedule import fault_cycle

@@ -11,8 +11,8 @@ import msgspec
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import ClientPartition, Cluster, Evidence, Grudge, Partition, Talking
-from stormcellar.harness.fault import Effect, FaultSpec, HostNeed
 from stormcellar.harness.generators.seeded import choice, fork, shuffled, uniform_int
+from stormcellar.harness.interfaces.fault import Effect, FaultSpec, HostNeed
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.grudge import (
     bisect,

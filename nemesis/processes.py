@@ -9,8 +9,8 @@ import msgspec
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Awaited, Cluster, Evidence, Kill, Pause, Power, Stop, listed
-from stormcellar.harness.fault import Effect, HostNeed
 from stormcellar.harness.generators.seeded import fork, shuffled
+from stormcellar.harness.interfaces.fault import Effect, HostNeed
 from stormcellar.nemesis.amounts import Amount, Measure
 from stormcellar.nemesis.base import Fault, FaultKind
 from stormcellar.nemesis.targets import Target, nodes_of

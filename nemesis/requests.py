@@ -8,8 +8,8 @@ import msgspec
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Cancellation, Disconnects, Evidence, Resets, Side, Slowness
-from stormcellar.harness.fault import Effect, HostNeed
 from stormcellar.harness.generators.seeded import choice, fork, uniform_int
+from stormcellar.harness.interfaces.fault import Effect, HostNeed
 from stormcellar.nemesis.amounts import FRACTION, Amount, Measure, asked_or
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import Target

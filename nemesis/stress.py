@@ -8,8 +8,8 @@ import msgspec
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Evidence, Stress
-from stormcellar.harness.fault import Effect
 from stormcellar.harness.generators.seeded import choice, fork
+from stormcellar.harness.interfaces.fault import Effect
 from stormcellar.nemesis.amounts import FRACTION, asked_or
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import Target, nodes_of

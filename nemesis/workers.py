@@ -8,8 +8,8 @@ import msgspec
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Cluster, Evidence, Workers
-from stormcellar.harness.fault import Effect
 from stormcellar.harness.generators.seeded import fork, uniform_int
+from stormcellar.harness.interfaces.fault import Effect
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import SIZES, Drawn, Target, draw_nodes
 

@@ -13,7 +13,7 @@ OLD_NAMES = ("store", "harness", "nemesis", "checkers", "workloads")
 
 
 class Trigger:
-    """An import finder that replaces itself with the real one when that is first needed."""
+    """An import finder that imports the real one when that is first needed."""
 
     @classmethod
     def find_spec(cls, name, path=None, target=None):
@@ -23,9 +23,7 @@ class Trigger:
             from stormcellar.old_names import Finder
         except ImportError:
             return None
-        finder = Finder()
-        sys.meta_path[:] = [finder if each is cls else each for each in sys.meta_path]
-        return finder.find_spec(name, path, target)
+        return Finder().find_spec(name, path, target)
 
 
 def install():

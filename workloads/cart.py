@@ -25,14 +25,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from stormcellar.checkers.carts import CartChecker
-from stormcellar.checkers.history import Op, Operation
+from stormcellar.checkers.history import Op, OpPair
 from stormcellar.checkers.models import Value, frozen
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.calls import Call, Siblings
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.generator import PENDING, Answer, Generator
 from stormcellar.harness.generators.seeded import mix64
-from stormcellar.harness.workload import Steps
+from stormcellar.harness.interfaces.calls import Call, Siblings
+from stormcellar.harness.interfaces.workload import Steps
 from stormcellar.workloads.final_reads import final_reads_checker
 from stormcellar.workloads.integers import join_ints, split_ints
 from stormcellar.workloads.level_workload import ReadableWorkload, quorums_overlap
@@ -183,7 +183,7 @@ def _items_of(read: Any) -> Value:
     return frozen(read["items"] if isinstance(read, dict) else read)
 
 
-def _by_items(one: Value, other: Value, changes: Sequence[Operation]) -> bool:
+def _by_items(one: Value, other: Value, changes: Sequence[OpPair]) -> bool:
     """An `Explains`. A change also writes all items that were read before it, some of them removed since."""
     if not isinstance(one, tuple) or not isinstance(other, tuple):
         return False

@@ -15,11 +15,11 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.locks import Locks
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.calls import Call
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.generator import PENDING, Answer, Generator, Pending
 from stormcellar.harness.generators.seeded import mix64
-from stormcellar.harness.workload import Steps
+from stormcellar.harness.interfaces.calls import Call
+from stormcellar.harness.interfaces.workload import Steps
 from stormcellar.workloads.level_workload import LevelWorkload
 
 LOCKS: Final = 3

@@ -19,13 +19,13 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.streams import Streams
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.calls import Call
 from stormcellar.harness.generators import each_node
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.final import AskAll
 from stormcellar.harness.generators.generator import PENDING, Answer, Generator
 from stormcellar.harness.generators.seeded import mix64
-from stormcellar.harness.workload import Garbled, Steps
+from stormcellar.harness.interfaces.calls import Call
+from stormcellar.harness.interfaces.workload import Garbled, Steps
 from stormcellar.store.core.data.streams import CHUNK, chunk_key
 from stormcellar.workloads.integers import int_or_text, parse_int
 from stormcellar.workloads.level_workload import LevelWorkload

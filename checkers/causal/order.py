@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.operations import counterexample, describe
 from stormcellar.checkers.reads_from import INITIAL, Access, ReadsFrom
 from stormcellar.checkers.transactions.anomaly import Anomaly, Dependency
@@ -34,7 +34,7 @@ class Pattern(NamedTuple):
     name: str
     sentence: str
     cycle: tuple[Dependency, ...]
-    operations: Sequence[Operation] = ()
+    operations: Sequence[OpPair] = ()
 
     def details(self, accesses: Sequence[Access]) -> dict[str, Any]:
         """For a verdict: `anomaly`, `key`, `explanation`, `operations`."""

@@ -9,7 +9,7 @@ from typing import Any
 from stormcellar.checkers.formats.fields import EventFields
 from stormcellar.checkers.formats.independent import Keys, independence
 from stormcellar.checkers.formats.operation import Unnamed, operation
-from stormcellar.checkers.history import History, Op, Operation, Pairing, by_invocation
+from stormcellar.checkers.history import Op, OpPair, PairedHistory, Pairing, by_invocation
 
 
 class Builder:
@@ -30,7 +30,7 @@ class Builder:
         self._keys = Keys() if independent else None
         self._unnamed = Unnamed()
         self._pairing = Pairing()
-        self._operations: list[Operation] = []
+        self._operations: list[OpPair] = []
 
     def add(self, op: Op) -> None:
         """HistoryError without the position."""
@@ -67,7 +67,7 @@ class Builder:
                 self.history = [keys.unwrap(op) for op in self.history]
                 return
         operations = by_invocation([*self._operations, *self._pairing.outstanding()])
-        self.history = History(self.history, operations)
+        self.history = PairedHistory(self.history, operations)
 
 
 def _share_verbs(transaction: Any) -> None:

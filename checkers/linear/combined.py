@@ -13,7 +13,7 @@ from typing import Final
 from stormcellar.checkers.linear.lookahead import Lookahead
 from stormcellar.checkers.linear.problem import Problem
 from stormcellar.checkers.linear.rules import Config
-from stormcellar.checkers.linear.search import Search, SearchResult
+from stormcellar.checkers.linear.search import MemoizedSearch, SearchResult
 from stormcellar.checkers.linear.sweep import Sweep
 from stormcellar.checkers.models import State
 
@@ -27,7 +27,7 @@ ALONE_STEPS: Final = 2_000
 
 
 class CombinedSearch:
-    """Has the interface of `Search`. `keep`: never restart, so that `path` is complete."""
+    """Has the interface of `MemoizedSearch`. `keep`: never restart, so that `path` is complete."""
 
     def __init__(self, problem: Problem, keep: bool = False) -> None:
         self.problem = problem
@@ -35,9 +35,9 @@ class CombinedSearch:
         self._alone = ALONE_STEPS + 4 * len(problem.required)
         self._keep = keep
         self._look = Lookahead.of(problem)
-        self._ahead: Search | None = Search(problem, ahead=self._look)
+        self._ahead: MemoizedSearch | None = MemoizedSearch(problem, ahead=self._look)
         self._sweep: Sweep | None = None
-        self._deepest: Search | Sweep = self._ahead
+        self._deepest: MemoizedSearch | Sweep = self._ahead
 
     @property
     def configurations(self) -> int:
@@ -90,7 +90,7 @@ class CombinedSearch:
                     return answer
         return SearchResult.UNDECIDED
 
-    def _turns(self) -> list[Search | Sweep]:
+    def _turns(self) -> list[MemoizedSearch | Sweep]:
         """The searches to run next."""
         if self._keep or self.steps < self._alone:
             return [] if self._ahead is None else [self._ahead]
@@ -99,7 +99,7 @@ class CombinedSearch:
         ahead, sweep = self._ahead, self._sweep
         if sweep.front > FRONT:
             if ahead is None:
-                ahead = self._ahead = Search(self.problem, sweep.configs(), ahead=self._look)
+                ahead = self._ahead = MemoizedSearch(self.problem, sweep.configs(), ahead=self._look)
             return [ahead]
         if ahead is not None and ahead.configurations > SPAN:
             ahead = self._ahead = None

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import Operation, span
+from stormcellar.checkers.history import OpPair, span
 from stormcellar.checkers.linear.problem import Call
 from stormcellar.checkers.models import Model, show
 from stormcellar.checkers.models.adapter import Exchange
@@ -66,7 +66,7 @@ class Phrases:
             return f"{self._change(change)} that {node} acknowledged {at_end(change)}"
         return f"{self._change(change)}, acknowledged {at_end(change)},"
 
-    def node(self, operation: Operation, with_faults: bool = True) -> str:
+    def node(self, operation: OpPair, with_faults: bool = True) -> str:
         """The answering node and its faults: `n3 (cut off from n1 and n2 since 24.4 s)`; empty if unknown."""
         node, asked = operation.server, operation.node
         if node is None:

@@ -13,13 +13,13 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import Op, Operation, duration, span
+from stormcellar.checkers.history import Op, OpPair, duration, span
 from stormcellar.checkers.linear.describe import Phrases, describe_event, initial_sentence
 from stormcellar.checkers.linear.holders import TwoHolders
 from stormcellar.checkers.linear.minimize import Counterexample
 from stormcellar.checkers.linear.near_miss import near_miss
 from stormcellar.checkers.linear.problem import Call, Problem, by_end, by_start
-from stormcellar.checkers.linear.search import Search, SearchResult
+from stormcellar.checkers.linear.search import MemoizedSearch, SearchResult
 from stormcellar.checkers.linear.stale import reads_of, stale_reads_of
 from stormcellar.checkers.models import ILLEGAL, Counter, Illegal, Model, State, frozen, show
 from stormcellar.checkers.stale_reads import StaleRead
@@ -53,7 +53,7 @@ class Explanation(NamedTuple):
 def explain(
     model: Model,
     core: Counterexample,
-    operations: Sequence[Operation],
+    operations: Sequence[OpPair],
     calls: Sequence[Call],
     every: Sequence[Sequence[Call]],
     history: Sequence[Op],
@@ -65,7 +65,7 @@ def explain(
     if core.out_of:
         sentences = _too_long(core, phrases)
         return Explanation(sentences[0], sentences, described, {})
-    search = Search(Problem(core.calls, model, core.initial))
+    search = MemoizedSearch(Problem(core.calls, model, core.initial))
     answer = search.run(EXPLAIN_STEPS)
     blocked = search.problem.required[-1]
     case = _Case(model, core, blocked, operations, calls, every, faults, phrases)
@@ -96,7 +96,7 @@ def explain_finding(
 
 
 def explain_holders(
-    held: TwoHolders, core: Counterexample, operations: Sequence[Operation], history: Sequence[Op]
+    held: TwoHolders, core: Counterexample, operations: Sequence[OpPair], history: Sequence[Op]
 ) -> Explanation:
     """`operations` are all those of the lock."""
     faults = FaultTimeline(history)
@@ -112,7 +112,7 @@ def explain_holders(
 
 
 def _stale_reads(
-    anomaly: str, every: Sequence[Sequence[Call]], model: Model, blocked: Operation, phrases: Phrases
+    anomaly: str, every: Sequence[Sequence[Call]], model: Model, blocked: OpPair, phrases: Phrases
 ) -> tuple[dict[str, Any], list[str]]:
     """The figures, and a sentence: `12 of 752 reads were stale, by up to 7.3 s`. It names the node of the
     stalest read if the node of the blocked call had no fault. Lost writes have no age."""
@@ -156,7 +156,7 @@ class _Case:
     model: Model
     core: Counterexample
     blocked: Call
-    operations: Sequence[Operation]
+    operations: Sequence[OpPair]
     calls: Sequence[Call]
     every: Sequence[Sequence[Call]]
     faults: FaultTimeline
@@ -301,7 +301,7 @@ class _Case:
         """Whether the node that had acknowledged `change` had a fault since, and one that `missed` it took
         the next change of the key. Without a next one, clients of every node must have missed it."""
         keeper = change.operation.server
-        since = Operation(self.blocked.operation.invoke, None, change.end or 0, self.blocked.end)
+        since = OpPair(self.blocked.operation.invoke, None, change.end or 0, self.blocked.end)
         if keeper in missed or not self.faults.affect(since, keeper):
             return False
         later = [call for call in after if not self._pure(call) and call.start > change.start]

@@ -13,7 +13,7 @@ from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.linear.describe import describe_event
 from stormcellar.checkers.linear.problem import NEVER, Call, by_start
 from stormcellar.checkers.models import Model, Mutex, OwnerAwareMutex, Value, show
@@ -33,7 +33,7 @@ class Holding(NamedTuple):
     def until(self) -> int:
         return NEVER if self.release is None else self.release.start
 
-    def as_operation(self, faults: FaultTimeline, doubled: Operation) -> dict[str, Any]:
+    def as_operation(self, faults: FaultTimeline, doubled: OpPair) -> dict[str, Any]:
         """`doubled`: the acquire during which the faults of the node count."""
         granted, released = self.acquire.operation.completion, self.release and self.release.operation.invoke
         return describe_event(self.acquire) | {
@@ -86,7 +86,7 @@ class TwoHolders(NamedTuple):
         ]
         return {"anomaly": TWO_HOLDERS, "holders": holders, "since_ns": since, "until_ns": until}
 
-    def sentence(self, operations: Sequence[Operation]) -> str:
+    def sentence(self, operations: Sequence[OpPair]) -> str:
         """`n1 and n3 both held lock2 from 26.311 to 26.316 s`. `operations`: all of the lock, also those that
         failed."""
         since, until = self.times_ns()

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Final, NamedTuple, get_args
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.limits import ENDED, reason
 from stormcellar.checkers.linear.combined import CombinedSearch
 from stormcellar.checkers.linear.describe import describe_event
@@ -65,7 +65,7 @@ class _KeySearch:
 
     key: str | None
     calls: list[Call]
-    operations: list[Operation]
+    operations: list[OpPair]
     decision: Decision | None = None
     search: CombinedSearch | None = None
     order: list[Call] | None = None
@@ -173,7 +173,7 @@ class Linearizable:
                     return
 
     def _keys(self, history: list[Op]) -> list[_KeySearch]:
-        groups: dict[str | None, list[Operation]] = {}
+        groups: dict[str | None, list[OpPair]] = {}
         for operation in pair(history):
             groups.setdefault(operation.key if self.model.keyed else None, []).append(operation)
         return [

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from stormcellar.checkers.linear.lookahead import Lookahead
 from stormcellar.checkers.linear.problem import NEVER, Call, Problem, Table, by_start, cut, open_call
-from stormcellar.checkers.linear.search import Search, SearchResult
+from stormcellar.checkers.linear.search import MemoizedSearch, SearchResult
 from stormcellar.checkers.linear.sweep import Sweep
 from stormcellar.checkers.models import ILLEGAL, Illegal, Model, State, Value
 
@@ -145,7 +145,7 @@ class Minimizer:
     def _contradict(self, some: Sequence[Call], calls: Sequence[Call]) -> bool:
         """Whether no order explains `some`, even if the other calls did not happen."""
         others = [call._replace(f=PERHAPS, value=call[:2]) for call in calls if call not in some]
-        search = Search(Problem([*some, *others], Either(self._model, self._initial)))
+        search = MemoizedSearch(Problem([*some, *others], Either(self._model, self._initial)))
         answer = search.run(EITHER_STEPS)
         if answer is SearchResult.UNDECIDED:
             raise _BudgetExhausted
@@ -168,7 +168,7 @@ class Minimizer:
             states = self._states_at(at, whole)
             if len(states) != 1:
                 continue
-            search = Search(Problem(later, self._model, states[0]))
+            search = MemoizedSearch(Problem(later, self._model, states[0]))
             if self._spend(search) is SearchResult.IMPOSSIBLE:
                 self._initial = states[0]
                 self._best = later
@@ -186,11 +186,11 @@ class Minimizer:
     def _impossible(self, calls: list[Call]) -> bool:
         return self._spend(self._search(calls)) is SearchResult.IMPOSSIBLE
 
-    def _search(self, calls: list[Call]) -> Search:
+    def _search(self, calls: list[Call]) -> MemoizedSearch:
         problem = Problem(calls, self._model, self._initial, table=self._table)
-        return Search(problem, ahead=Lookahead.of(problem))
+        return MemoizedSearch(problem, ahead=Lookahead.of(problem))
 
-    def _spend(self, search: Search | Sweep) -> SearchResult:
+    def _spend(self, search: MemoizedSearch | Sweep) -> SearchResult:
         answer = search.run(self._steps)
         self._steps -= search.steps + len(search.problem.required)
         if answer is SearchResult.UNDECIDED or self._steps <= 0:

@@ -15,7 +15,7 @@ from operator import attrgetter
 from types import GeneratorType
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.history import HistoryError, Operation
+from stormcellar.checkers.history import HistoryError, OpPair
 from stormcellar.checkers.models import ILLEGAL, FailedCas, Illegal, Model, State, Value, frozen
 from stormcellar.checkers.models.adapter import Adapter, Exchange
 
@@ -30,7 +30,7 @@ class Call(NamedTuple):
     value: Value
     start: int
     end: int | None
-    operation: Operation
+    operation: OpPair
 
     @property
     def deadline(self) -> int:
@@ -44,7 +44,7 @@ by_end: Final = attrgetter("end")
 
 
 def calls_of(
-    operations: Iterable[Operation], model: Model, failed_cas: FailedCas, nil_is_unknown: bool = False
+    operations: Iterable[OpPair], model: Model, failed_cas: FailedCas, nil_is_unknown: bool = False
 ) -> list[Call]:
     """The calls to explain. Operations that did not happen, and reads without an answer, are left out."""
     calls = []
@@ -92,11 +92,11 @@ def calls_of(
     return calls
 
 
-def _value(model: Model, f: str, operation: Operation) -> Value:
+def _value(model: Model, f: str, operation: OpPair) -> Value:
     return _checked(model, f, frozen(operation.value), operation)
 
 
-def _checked(model: Model, f: str, value: Value, operation: Operation) -> Value:
+def _checked(model: Model, f: str, value: Value, operation: OpPair) -> Value:
     wrong = model.malformed(f, value)
     if wrong is not None:
         raise HistoryError(f"event {operation.start}: {wrong}")

@@ -14,6 +14,9 @@ from stormcellar.checkers.linear.lookahead import Lookahead
 from stormcellar.checkers.linear.problem import Problem
 from stormcellar.checkers.linear.rules import NEXT_RETURN, STATE, Config, Rules, beginning_of
 from stormcellar.checkers.models import State
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
 class SearchResult(Enum):
@@ -22,7 +25,7 @@ class SearchResult(Enum):
     UNDECIDED = "undecided"
 
 
-class Search:
+class MemoizedSearch:
     """A search that can be paused and resumed. `deepest`: the largest number of calls, by return, that some
     order explains. If the answer is IMPOSSIBLE, no order explains the return of `problem.required[deepest]`.
 

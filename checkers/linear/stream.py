@@ -12,13 +12,13 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import NEMESIS, HistoryError, Op, Operation, Pairing
+from stormcellar.checkers.history import NEMESIS, HistoryError, Op, OpPair, Pairing
 from stormcellar.checkers.linear.describe import Phrases, describe_event, initial_sentence
 from stormcellar.checkers.linear.lookahead import Lookahead
 from stormcellar.checkers.linear.problem import Call, Problem, beginning, calls_of, cut
 from stormcellar.checkers.linear.refutation import first_wrong
 from stormcellar.checkers.linear.rules import ANY_CALL, NOT_BLIND, Config
-from stormcellar.checkers.linear.search import Search, SearchResult
+from stormcellar.checkers.linear.search import MemoizedSearch, SearchResult
 from stormcellar.checkers.linear.sweep import Sweep
 from stormcellar.checkers.linear.witness import linearization
 from stormcellar.checkers.models import ILLEGAL, FailedCas, Model, State, show
@@ -77,7 +77,7 @@ class Stream:
         if key is None:
             key = self._keys[name] = _KeyWindow(self._model, self._steps, self._window)
         if done is None:
-            asked = calls_of([Operation(op, None, position, None)], self._model, self._failed_cas)
+            asked = calls_of([OpPair(op, None, position, None)], self._model, self._failed_cas)
             key.begin(asked[0] if asked else None, position, bool(asked) and self._is_opaque(op.f))
             return None
         seen = calls_of([done], self._model, self._failed_cas)
@@ -244,7 +244,7 @@ class _KeyWindow:
             calls = beginning(calls, min(self._opaque), self._model)
         problem = Problem(calls, self._model)
         starts = _configs(self.carried, problem)
-        search = Search(problem, starts, ahead=Lookahead.of(problem))
+        search = MemoizedSearch(problem, starts, ahead=Lookahead.of(problem))
         answer = search.run(self._steps)
         if answer is SearchResult.IMPOSSIBLE:
             required = problem.required
@@ -262,7 +262,7 @@ class _KeyWindow:
 
     def _is_wrong(self, calls: list[Call], last: Call) -> bool:
         problem = Problem(cut(calls, last, self._model), self._model)
-        search = Search(problem, _configs(self.carried, problem), ahead=Lookahead.of(problem))
+        search = MemoizedSearch(problem, _configs(self.carried, problem), ahead=Lookahead.of(problem))
         return search.run(self._steps) is SearchResult.IMPOSSIBLE
 
     def _give_up(self, reason: str) -> None:

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.convergence import COPIES
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import ALLOWED, READS, WRITES, counterexample, describe
 from stormcellar.checkers.vector_clocks import NOTHING, Clock, chained
@@ -27,9 +27,9 @@ class Missing(NamedTuple):
     """`read` does not return `write`, which its session had written, or read by `known_by`."""
 
     rule: str
-    read: Operation
-    write: Operation
-    known_by: Operation
+    read: OpPair
+    write: OpPair
+    known_by: OpPair
 
 
 class SiblingSessions:
@@ -65,11 +65,11 @@ class _Knowledge:
     not."""
 
     def __init__(self, history: Sequence[Op]) -> None:
-        self.reads: list[Operation] = []
-        self.thin_air: list[tuple[Operation, Value]] = []
-        self._origins: dict[tuple[str | None, Value], Operation] = {}
+        self.reads: list[OpPair] = []
+        self.thin_air: list[tuple[OpPair, Value]] = []
+        self._origins: dict[tuple[str | None, Value], OpPair] = {}
         """The write of each value."""
-        steps: list[Operation] = []
+        steps: list[OpPair] = []
         for operation in pair(history):
             f = operation.f
             if f in READS and operation.outcome == "ok":
@@ -120,7 +120,7 @@ class _Knowledge:
             for write in returned:
                 own.setdefault(write.start, Missing(RULES[1], operation, write, operation))
 
-    def _add_write(self, operation: Operation) -> None:
+    def _add_write(self, operation: OpPair) -> None:
         key, value = operation.key, frozen(operation.invoke.value)
         if _deletes(operation):
             return
@@ -148,18 +148,18 @@ class _Knowledge:
             self._clock[operation.start] = latest[process] = clock
 
 
-def _deletes(operation: Operation) -> bool:
+def _deletes(operation: OpPair) -> bool:
     return operation.f == "delete" or operation.invoke.value is None
 
 
-def _values(read: Operation) -> Sequence[Value]:
+def _values(read: OpPair) -> Sequence[Value]:
     values = frozen(read.answer)
     if not isinstance(values, tuple):
         raise HistoryError(f"event {read.end}: a read of siblings gives a list, not {show(values)}")
     return values
 
 
-def _moment(operation: Operation) -> int:
+def _moment(operation: OpPair) -> int:
     """The start of a write and the end of a read, so that a write precedes its reads."""
     return operation.start if operation.f in WRITES else operation.end or 0
 
@@ -176,7 +176,7 @@ def _part(rule: str, missing: Sequence[Missing], reads: int) -> Verdict:
     return Verdict(rule, Status.INVALID, f"{text}; {len(missing):,} in all", figures | details)
 
 
-def _evidence(anomaly: str, text: str, read: Operation, *others: Operation) -> dict[str, Any]:
+def _evidence(anomaly: str, text: str, read: OpPair, *others: OpPair) -> dict[str, Any]:
     return {
         "anomaly": anomaly,
         "key": read.key,

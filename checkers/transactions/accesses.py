@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import NEMESIS, History, HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import NEMESIS, HistoryError, Op, OpPair, PairedHistory, pair
 from stormcellar.checkers.models import frozen, show
 from stormcellar.checkers.models.transactions import APPENDS, READS, WRITES
 
@@ -35,13 +35,15 @@ def begins_as_nil(history: Iterable[Op]) -> bool:
     return bool(found) and found <= _ELLE
 
 
-def well_formed(history: list[Op]) -> list[Operation]:
+def well_formed(history: list[Op]) -> list[OpPair]:
     """The operations. HistoryError for the first transaction that is no list of accesses [verb key value],
     and for the first answer with other accesses than the request."""
-    return (history if isinstance(history, History) else History(history)).accepted_by(_refuse_malformed)
+    return (history if isinstance(history, PairedHistory) else PairedHistory(history)).accepted_by(
+        _refuse_malformed
+    )
 
 
-def _refuse_malformed(operations: Iterable[Operation]) -> None:
+def _refuse_malformed(operations: Iterable[OpPair]) -> None:
     for operation in operations:
         if operation.f != TXN:
             continue

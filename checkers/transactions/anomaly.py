@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, Literal, NamedTuple
 
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.models import Value
 from stormcellar.checkers.transactions.models import IsolationModel
 
@@ -37,13 +37,13 @@ class Dependency(NamedTuple):
     the history has the order of the versions (`Op.position`), and no read does.
     """
 
-    tail: Operation
-    head: Operation
+    tail: OpPair
+    head: OpPair
     label: Label
     key: Value = None
     value: Value = None
     later: Value = None
-    via: Operation | None = None
+    via: OpPair | None = None
     is_unseen: bool = False
     because: tuple[Dependency, ...] = ()
     by_position: bool = False
@@ -61,7 +61,7 @@ class Anomaly(NamedTuple):
 
     name: str
     dependencies: tuple[Dependency, ...] = ()
-    operations: tuple[Operation, ...] = ()
+    operations: tuple[OpPair, ...] = ()
     key: Value = None
     value: Value = None
     expected: Value = None

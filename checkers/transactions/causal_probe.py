@@ -8,7 +8,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from stormcellar.checkers.causal import Causal
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import refuse_others, succeeded
 from stormcellar.checkers.transactions.probe import Finding, invalid
@@ -48,7 +48,7 @@ class CausalReverse:
     def check(self, history: list[Op]) -> Verdict:
         operations = pair(history)
         refuse_others(operations, (), "this test", _NAMES)
-        by_key: dict[str | None, list[Operation]] = {}
+        by_key: dict[str | None, list[OpPair]] = {}
         for operation in operations:
             by_key.setdefault(operation.key, []).append(operation)
         found = [finding for operations in by_key.values() for finding in _gaps(operations)]
@@ -65,14 +65,14 @@ class CausalReverse:
 _NAMES: Final = ("write", "read")
 
 
-def _shown(read: Operation) -> set[Value]:
+def _shown(read: OpPair) -> set[Value]:
     value = frozen(read.answer) or ()
     if not isinstance(value, tuple):
         raise HistoryError(f"event {read.end}: a read of this test returns a list, not {show(value)}")
     return set(value)
 
 
-def _gaps(operations: list[Operation]) -> list[Finding]:
+def _gaps(operations: list[OpPair]) -> list[Finding]:
     """The reads that lack a write which ended before another one that they show began."""
     writes = {frozen(operation.invoke.value): operation for operation in operations if operation.f == "write"}
     done = [(write.end or 0, value) for value, write in writes.items() if write.outcome == "ok"]

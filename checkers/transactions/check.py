@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.limits import ENDED
 from stormcellar.checkers.models.transactions import APPENDS, READS
 from stormcellar.checkers.operations import refuse_others
@@ -77,7 +77,7 @@ class Transactions:
         verdict = self._judge(operations, findings)
         return replace(verdict, parts=tuple(self._kinds(findings))) if self._every else verdict
 
-    def _judge(self, operations: list[Operation], findings: Findings) -> Verdict:
+    def _judge(self, operations: list[OpPair], findings: Findings) -> Verdict:
         found = [
             anomaly for anomaly in findings.anomalies if self._judged.intersection(forbidding(anomaly.name))
         ]
@@ -144,7 +144,7 @@ def _causes(anomalies: Iterable[Anomaly]) -> dict[IsolationModel, Anomaly]:
     return causes
 
 
-def _has_lists(operations: Sequence[Operation]) -> bool:
+def _has_lists(operations: Sequence[OpPair]) -> bool:
     """Whether elements are appended or, if nothing is written, lists are read."""
     verbs = {access[0] for operation in operations for access in operation.value or ()}
     if not verbs <= READS:
@@ -152,7 +152,7 @@ def _has_lists(operations: Sequence[Operation]) -> bool:
     return any(isinstance(value, list) for operation in operations for _, _, value in operation.value or ())
 
 
-def _has_read(operation: Operation) -> bool:
+def _has_read(operation: OpPair) -> bool:
     done = operation.completion
     return operation.outcome == "ok" and any(
         access[0] in READS for access in (done and done.value) or operation.invoke.value or ()

@@ -9,7 +9,7 @@ from itertools import accumulate, chain
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.graph import Graph
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.models import Value
 from stormcellar.checkers.transactions.hubs import NEVER, ORDER, missed, real_time, seen
 from stormcellar.checkers.transactions.models import NO_ORDER, REAL_TIME, SESSIONS
@@ -56,7 +56,7 @@ class Shown(NamedTuple):
 class CyclicCore:
     """Transactions are numbered by their start; `nodes` has their positions among the operations."""
 
-    def __init__(self, operations: Sequence[Operation], versions: Versions) -> None:
+    def __init__(self, operations: Sequence[OpPair], versions: Versions) -> None:
         starts = [operation.start for operation in operations]
         ends = [
             NEVER if operation.end is None or operation.outcome != "ok" else operation.end

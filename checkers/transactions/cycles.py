@@ -25,7 +25,7 @@ from functools import partial
 from itertools import islice
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.limits import ENDED
 from stormcellar.checkers.transactions.anomaly import Anomaly, Dependency, Findings, Label
 from stormcellar.checkers.transactions.conflicts import Conflicts, GaveUp, Pair
@@ -60,7 +60,7 @@ class Found(NamedTuple):
     conflict: Pair | None = None
 
 
-def find_cycles(operations: Sequence[Operation], versions: Versions, every: bool = False) -> Findings:
+def find_cycles(operations: Sequence[OpPair], versions: Versions, every: bool = False) -> Findings:
     """Anomalies for all models that a cycle breaks, the weakest first, with short cycles. `every`: of all
     kinds, also those that break no further model."""
     core = CyclicCore(operations, versions)
@@ -188,7 +188,7 @@ def _lost_updates(core: CyclicCore, order: int) -> list[list[Precedence]]:
 # Anomalies ----------------------------------------------------------------------------------------------
 
 
-def _anomaly(core: CyclicCore, operations: Sequence[Operation], found: Found) -> Anomaly:
+def _anomaly(core: CyclicCore, operations: Sequence[OpPair], found: Found) -> Anomaly:
     keys, values = core.versions.keys, core.versions.values
     dependencies = []
     for tail, head, reason in found.cycle:

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import refuse_others, succeeded
 from stormcellar.checkers.transactions.probe import Finding, anomalies, invalid
@@ -56,7 +56,7 @@ class DirtyReads:
 _NAMES: Final = ("write", "read", "strong-read", "refresh")
 
 
-def _values(read: Operation) -> tuple[Value, ...]:
+def _values(read: OpPair) -> tuple[Value, ...]:
     value = frozen(read.value)
     if isinstance(value, tuple):
         return value
@@ -65,7 +65,7 @@ def _values(read: Operation) -> tuple[Value, ...]:
     return () if value is None else (value,)
 
 
-def _aborted(reads: Iterable[Operation], writes: dict[Value, Operation]) -> Iterable[Finding]:
+def _aborted(reads: Iterable[OpPair], writes: dict[Value, OpPair]) -> Iterable[Finding]:
     for read in reads:
         failed = [value for value in _values(read) if value in writes and writes[value].outcome == "fail"]
         if failed:
@@ -73,9 +73,7 @@ def _aborted(reads: Iterable[Operation], writes: dict[Value, Operation]) -> Iter
             yield Finding("G1a", text, (writes[failed[0]], read))
 
 
-def _lost(
-    writes: dict[Value, Operation], reads: Iterable[Operation], last: Iterable[Operation]
-) -> Iterable[Finding]:
+def _lost(writes: dict[Value, OpPair], reads: Iterable[OpPair], last: Iterable[OpPair]) -> Iterable[Finding]:
     """The strong reads without a record that had been acknowledged or read before."""
     known = {value: write for value, write in writes.items() if write.outcome == "ok"}
     for read in reads:

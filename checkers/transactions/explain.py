@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Sequence
 from itertools import takewhile
 from typing import Any, Final, NamedTuple
 
-from stormcellar.checkers.history import Operation, duration, span
+from stormcellar.checkers.history import OpPair, duration, span
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import operation_details
 from stormcellar.checkers.transactions.anomaly import CONTRADICTED, LOST_WRITE, Anomaly, Dependency
@@ -120,7 +120,7 @@ class _Named:
         self.operations = list({operation.start: operation for operation in found}.values())
         self._names = {operation.start: f"T{number}" for number, operation in enumerate(self.operations, 1)}
 
-    def __call__(self, operation: Operation) -> str:
+    def __call__(self, operation: OpPair) -> str:
         return self._names[operation.start]
 
 
@@ -200,7 +200,7 @@ def _counted(dependency: Dependency) -> tuple[Dependency, ...]:
     return dependency.because if len(dependency.because) > EVIDENCE_MAX else ()
 
 
-def _change(writer: Operation, key: Value) -> str:
+def _change(writer: OpPair, key: Value) -> str:
     """`append` or `write`."""
     is_list = any(access.verb == "append" and access.key == key for access in accesses(writer.value))
     return "append" if is_list else "write"
@@ -380,7 +380,7 @@ def _fitting(found: Sequence[TxnAccess], count: int, chars: int) -> str:
     return ", ".join(shown) + (f" and {left_out} more" if left_out else "")
 
 
-def _described(operation: Operation, keys: set[Value]) -> str:
+def _described(operation: OpPair, keys: set[Value]) -> str:
     """`process 3 at n2 (1.201 s to 1.204 s): r x [1 2], append y 5`"""
     invoke = operation.invoke
     where = "" if invoke.node is None else f" at {invoke.node}"

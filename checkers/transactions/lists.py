@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from stormcellar.checkers.history import HistoryError, Operation
+from stormcellar.checkers.history import HistoryError, OpPair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.models.transactions import READS
 from stormcellar.checkers.transactions.anomaly import Anomaly, Findings
@@ -29,13 +29,13 @@ class _Read(NamedTuple):
     own: int
 
 
-def infer(operations: Sequence[Operation], every: bool = False) -> Findings:
+def infer(operations: Sequence[OpPair], every: bool = False) -> Findings:
     """`operations`: those named `txn`, by invocation. `every`: see `find_cycles`."""
     return _Lists(operations).infer(every)
 
 
 class _Lists:
-    def __init__(self, operations: Sequence[Operation]) -> None:
+    def __init__(self, operations: Sequence[OpPair]) -> None:
         self._operations = operations
         self._writers: dict[Value, dict[Value, int]] = defaultdict(dict)
         """By key and element, for appends that may have taken effect."""
@@ -57,7 +57,7 @@ class _Lists:
 
     # Accesses -----------------------------------------------------------------------------------------
 
-    def _add(self, number: int, operation: Operation) -> None:
+    def _add(self, number: int, operation: OpPair) -> None:
         done = operation.completion
         accesses = operation.invoke.value
         is_known = False

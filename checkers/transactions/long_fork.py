@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from stormcellar.checkers.graph import Edge, Graph
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.models.transactions import READS, WRITES
 from stormcellar.checkers.operations import refuse_others
@@ -59,7 +59,7 @@ Seen = dict[Value, Value]
 """The values that a transaction read, by key."""
 
 
-def _accesses(operation: Operation, value: Any) -> list[tuple[bool, Value, Value]]:
+def _accesses(operation: OpPair, value: Any) -> list[tuple[bool, Value, Value]]:
     """Whether it is a read, the key and the value, for each access."""
     accesses = frozen(value) or ()
     if not isinstance(accesses, tuple) or not all(map(_is_access, accesses)):
@@ -74,7 +74,7 @@ def _is_access(value: Value) -> bool:
     return isinstance(value, tuple) and len(value) == 3 and value[0] in READS | WRITES
 
 
-def _read(operation: Operation) -> Seen:
+def _read(operation: OpPair) -> Seen:
     return {key: value for is_read, key, value in _accesses(operation, operation.answer) if is_read}
 
 
@@ -82,7 +82,7 @@ def _written(seen: Seen) -> Iterable[bool]:
     return (value is not None for value in seen.values())
 
 
-def _refuse_second_writes(operations: Iterable[Operation]) -> None:
+def _refuse_second_writes(operations: Iterable[OpPair]) -> None:
     written: set[Value] = set()
     for operation in operations:
         for is_read, key, _ in _accesses(operation, operation.invoke.value):
@@ -95,7 +95,7 @@ def _refuse_second_writes(operations: Iterable[Operation]) -> None:
                 written.add(key)
 
 
-def _forks(reads: list[tuple[Operation, Seen]]) -> list[Finding]:
+def _forks(reads: list[tuple[OpPair, Seen]]) -> list[Finding]:
     """One shortest cycle of each group of keys whose writes were seen in opposite orders."""
     keys = {key: number for number, key in enumerate(dict.fromkeys(key for _, seen in reads for key in seen))}
     graph = Graph(len(keys) + len(reads))
@@ -115,7 +115,7 @@ def _forks(reads: list[tuple[Operation, Seen]]) -> list[Finding]:
     return findings
 
 
-def _fork(operations: list[Operation], edges: list[Edge], names: list[Value]) -> Finding:
+def _fork(operations: list[OpPair], edges: list[Edge], names: list[Value]) -> Finding:
     """`edges` lead from a key to the read that saw it, and from there to one that it did not see."""
     orders = [
         f"process {read.process} saw the write of key {show(names[seen.tail][1])} without that of key "

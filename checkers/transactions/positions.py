@@ -14,7 +14,7 @@ from itertools import accumulate, pairwise
 from math import inf
 from typing import Any, Final
 
-from stormcellar.checkers.history import HistoryError, Operation
+from stormcellar.checkers.history import HistoryError, OpPair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.transactions.anomaly import CONTRADICTED, Anomaly, Dependency, Findings
 from stormcellar.checkers.transactions.cycles import find_cycles
@@ -122,7 +122,7 @@ def _guess(registers: Registers, places: dict[Version, Place]) -> set[Version]:
     return missing
 
 
-def _positions(operation: Operation) -> Iterator[tuple[str, Value, Place]]:
+def _positions(operation: OpPair) -> Iterator[tuple[str, Value, Place]]:
     """The accesses of a transaction with a known position. A number is that of all writes."""
     given = None if operation.completion is None else operation.completion.position
     if given is None:
@@ -140,7 +140,7 @@ def _positions(operation: Operation) -> Iterator[tuple[str, Value, Place]]:
                 yield verb, key, (_number(operation, position), 0)
 
 
-def _number(operation: Operation, given: Any) -> Number:
+def _number(operation: OpPair, given: Any) -> Number:
     """Numbers with more digits than a double has are written as text."""
     if type(given) is int:
         return given

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.operations import counterexample
 from stormcellar.checkers.transactions.models import forbidding, weakest
 from stormcellar.checkers.verdict import Status, Verdict
@@ -17,7 +17,7 @@ class Finding(NamedTuple):
 
     anomaly: str
     explanation: str
-    operations: Sequence[Operation]
+    operations: Sequence[OpPair]
 
 
 def anomalies(findings: Iterable[Finding]) -> dict[str, int]:

@@ -10,7 +10,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.limits import ENDED
 from stormcellar.checkers.transactions.anomaly import Anomaly, Findings
 from stormcellar.checkers.transactions.dynamic_order import TooLong
@@ -40,7 +40,7 @@ VISITS_UNASKED: Final = 5_000_000
 
 
 def infer(
-    operations: Sequence[Operation], expect: IsolationModel | None = None, has_times: bool = True
+    operations: Sequence[OpPair], expect: IsolationModel | None = None, has_times: bool = True
 ) -> Findings:
     """`operations`: those named `txn`, by invocation. `expect`: the model to decide first. `has_times`:
     whether the events are in the order of real time. HistoryError if a value is written to a key twice."""
@@ -53,7 +53,7 @@ def infer(
     return Findings((*anomalies, *known.anomalies), known.undecided)
 
 
-def infer_every(operations: Sequence[Operation], has_times: bool = True) -> Findings:
+def infer_every(operations: Sequence[OpPair], has_times: bool = True) -> Findings:
     """As `infer`, with anomalies that break no further model: those that remain without the transactions of
     the ones found before. In long histories only those are added that need no search for an order."""
     first = infer(operations, None, has_times)

@@ -6,7 +6,7 @@ from collections import defaultdict, deque
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.models import Value
 from stormcellar.checkers.transactions.anomaly import Anomaly, Dependency
 from stormcellar.checkers.transactions.dynamic_order import TooLong
@@ -99,14 +99,14 @@ def explained(registers: Registers, anomaly: Anomaly, holding: Collection[Isolat
     return Anomaly(anomaly.name, cycle)
 
 
-def _operations(anomaly: Anomaly) -> list[Operation]:
+def _operations(anomaly: Anomaly) -> list[OpPair]:
     found = [*anomaly.operations]
     for dependency in anomaly.dependencies:
         found += [dependency.tail, dependency.head, *([dependency.via] if dependency.via else [])]
     return list({operation.start: operation for operation in found}.values())
 
 
-def _near(registers: Registers, operations: Iterable[Operation]) -> Registers:
+def _near(registers: Registers, operations: Iterable[OpPair]) -> Registers:
     """The operations, and the closest ones by way of reads and sessions."""
     if len(registers.operations) <= NEAR_MAX:
         return registers

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.history import HistoryError, Operation
+from stormcellar.checkers.history import HistoryError, OpPair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.models.transactions import READS as VERBS
 from stormcellar.checkers.transactions.accesses import begins_as_nil
@@ -36,7 +36,7 @@ class Registers(NamedTuple):
     `beginnings`: the values of keys that do not begin as nil.
     `again`: the transactions that read another version of a key after their own first access to it."""
 
-    operations: list[Operation]
+    operations: list[OpPair]
     reads: list[dict[Value, int]]
     seen: list[dict[int, Value]]
     writes: list[dict[Value, Value]]
@@ -77,7 +77,7 @@ whether there were none to the key; and whether the transaction had not written 
 class _Accesses:
     """The reads and writes of all operations, by their position in `operations`."""
 
-    def __init__(self, operations: Sequence[Operation]) -> None:
+    def __init__(self, operations: Sequence[OpPair]) -> None:
         self.operations = operations
         self.writer: dict[tuple[Value, Value], int] = {}
         self.writes: list[dict[Value, Value]] = []
@@ -86,7 +86,7 @@ class _Accesses:
         for number, operation in enumerate(operations):
             self._add(number, operation, operation.outcome == "ok")
 
-    def _add(self, number: int, operation: Operation, is_known: bool) -> None:
+    def _add(self, number: int, operation: OpPair, is_known: bool) -> None:
         """`is_known`: whether the answers of the reads are known."""
         last: dict[Value, Value] = {}
         """By key, the value that the transaction read or wrote last."""
@@ -129,7 +129,7 @@ class _Accesses:
             )
 
 
-def read_registers(operations: Sequence[Operation]) -> tuple[Registers, list[Anomaly]]:
+def read_registers(operations: Sequence[OpPair]) -> tuple[Registers, list[Anomaly]]:
     """The transactions, and the reads that contradict every order of them. HistoryError if a value is written
     to a key twice."""
     accesses = _Accesses(operations)
@@ -236,7 +236,7 @@ def order_edges(registers: Registers, order: int) -> tuple[list[int], list[int]]
     return [previous[number] for number in heads], heads
 
 
-def previous_in_sessions(operations: Sequence[Operation]) -> list[int]:
+def previous_in_sessions(operations: Sequence[OpPair]) -> list[int]:
     """By transaction, the last one before it in its session that ended; -1: none."""
     last: dict[int | str, int] = {}
     found = []

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.models import show
 from stormcellar.checkers.operations import refuse_others
 from stormcellar.checkers.transactions.probe import Finding, invalid
@@ -26,7 +26,7 @@ class WriteSkew:
     def check(self, history: list[Op]) -> Verdict:
         operations = pair(history)
         refuse_others(operations, (), "a test of write skew", (_INSERT,))
-        inserts: dict[str | None, list[Operation]] = defaultdict(list)
+        inserts: dict[str | None, list[OpPair]] = defaultdict(list)
         for operation in operations:
             inserts[operation.key].append(operation)
         contested = {key: rows for key, rows in inserts.items() if len(rows) > 1}
@@ -44,7 +44,7 @@ class WriteSkew:
 _INSERT: Final = "insert"
 
 
-def _skew(key: str | None, done: list[Operation]) -> Finding:
+def _skew(key: str | None, done: list[OpPair]) -> Finding:
     rows = " and ".join(show(insert.invoke.value) for insert in done[:2])
     explanation = (
         f"{len(done)} inserts of key {show(key)} succeeded ({rows}), and neither saw the other's row"

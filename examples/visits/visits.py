@@ -1,8 +1,8 @@
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.calls import Call
+from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.generators import numbered
-from stormcellar.harness.workload import Workload
+from stormcellar.harness.interfaces.workload import Workload
 
 
 class Visits(Workload):

@@ -11,12 +11,11 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.availability import Availability
 from stormcellar.checkers.compose import check_all
-from stormcellar.checkers.history import History, Op
+from stormcellar.checkers.history import Op, PairedHistory
 from stormcellar.checkers.read_back import ReadBack
 from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.stats import Stats
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness import fault_ledger, moved
 from stormcellar.harness.analysis import liveness
 from stormcellar.harness.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.analysis.expected_availability import should_serve
@@ -27,18 +26,20 @@ from stormcellar.harness.analysis.recovery import coordinator, crashes, fault_fr
 from stormcellar.harness.analysis.slowness import overload, slow_recovery
 from stormcellar.harness.analysis.stuck import waiting_places, with_quiet_phase
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.fault import RequestedFault
-from stormcellar.harness.plan import SIMULATED, Plan
-from stormcellar.harness.run_dir import RunDir, read_lines
+from stormcellar.harness.interfaces import fault_ledger
+from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import SIMULATED, Plan
+from stormcellar.harness.records.run_dir import RunDir, read_lines
 from stormcellar.harness.runner.observer import Observer
 from stormcellar.harness.runner.processors import describe_shortages, united
 from stormcellar.harness.runner.quiet_phase import has_own_clients, served_by
 from stormcellar.harness.runner.run import RecordedRun
 from stormcellar.harness.runner.stalls import Stall, describe_stalls
-from stormcellar.harness.workload import Workload
+from stormcellar.old_names import keep_attributes
 from stormcellar.store.core.ownership.layout import Placement, first_layout
 
-__getattr__ = moved.names(save="report.save")
+keep_attributes(__name__)
 
 
 def analyze(
@@ -52,7 +53,7 @@ def analyze(
 ) -> RunSummary:
     """The workload's checkers judge the history first, then those of availability, recovery, reads after a
     crash, completed operations, and faults."""
-    history = History(recorded.history)
+    history = PairedHistory(recorded.history)
     entries = fault_ledger.ledger(history, requested)
     checkers = checkers_of(plan, workload)
     if plan.repair != "all":

@@ -31,8 +31,8 @@ from stormcellar.checkers.verdict import Verdict, worst
 from stormcellar.duration import TIMES, parse_seconds
 from stormcellar.harness.analysis.history_file import FileCheck
 from stormcellar.harness.analysis.own_model import model_of
-from stormcellar.harness.plan import SETTINGS
-from stormcellar.harness.settings import PlanError, demand
+from stormcellar.harness.planning.plan import SETTINGS
+from stormcellar.harness.planning.settings import PlanError, demand
 
 NilReads = Literal["value", "unknown"]
 File = str | os.PathLike[str]

@@ -24,8 +24,8 @@ from stormcellar.checkers.stats import (
 )
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.expected_availability import SETTLING_NS
-from stormcellar.harness.calls import MISTAKE_PREFIX, RETURNED_FALSE, AmbiguousResult
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX, RETURNED_FALSE, AmbiguousResult
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 
 RETURN_NONE: Final = "if the key does not exist, return None"
 CHECK_ADDRESS: Final = "it never found a value, so its address is probably wrong"

@@ -17,7 +17,7 @@ from stormcellar.checkers.operations import counted
 from stormcellar.checkers.stats import Stats
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.summary import RunSummary, reason_for
-from stormcellar.harness.workload import Workload
+from stormcellar.harness.interfaces.workload import Workload
 
 NAME: Final = "search"
 OF_SIZE: Final = (Stats.name, "faults")

@@ -31,7 +31,7 @@ from stormcellar.checkers.hints import (
     steps_of_hint,
     weaker_checker,
 )
-from stormcellar.checkers.history import NEMESIS, History, HistoryError, Op
+from stormcellar.checkers.history import NEMESIS, HistoryError, Op, PairedHistory
 from stormcellar.checkers.limits import ENDED, limited, reason
 from stormcellar.checkers.linear import Linearizable, Progress
 from stormcellar.checkers.locks import Locks
@@ -65,8 +65,8 @@ from stormcellar.checkers.verdict import Status, Verdict, worst
 from stormcellar.escape import brief
 from stormcellar.harness.analysis.limits import Limits, memory_room
 from stormcellar.harness.analysis.own_model import ModelSpec, blamed_on, is_own, model_of
-from stormcellar.harness.atomic_write import write_atomically
-from stormcellar.harness.run_dir import LATEST, ROOT
+from stormcellar.harness.records.atomic_write import write_atomically
+from stormcellar.harness.records.run_dir import LATEST, ROOT
 
 LINEARIZABLE: Final = Linearizable.name
 SERIALIZABLE: Final = "serializable"
@@ -142,11 +142,11 @@ class FileCheck:
                 )
         except ENDED as ended:
             raise HistoryError(f"{file}: {reason(ended)} before the file was read") from None
-        history = History(recording.history)
+        history = PairedHistory(recording.history)
         try:
             with limited(limits.over), blamed_on(self.model), naming_all() if self.every else nullcontext():
                 if not is_own(self.model):
-                    history = History(renamed(history, self._model_name or self.checker))
+                    history = PairedHistory(renamed(history, self._model_name or self.checker))
                 verdict = self._judge(history, recording, progress, limits)
         except HistoryError as error:
             raise HistoryError(f"{file}: {error}") from None
@@ -162,7 +162,7 @@ class FileCheck:
             self._draw(verdict, history, path.name if isinstance(path, Path) else file)
         return verdict
 
-    def _draw(self, verdict: Verdict, history: History, title: str) -> None:
+    def _draw(self, verdict: Verdict, history: PairedHistory, title: str) -> None:
         from stormcellar.checkers.linear.draw import html, svg  # few checks draw anything
         from stormcellar.checkers.transactions import draw_svg
 

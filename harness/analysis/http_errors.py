@@ -15,7 +15,7 @@ from stormcellar.checkers.history import NEMESIS, Op, pair
 from stormcellar.checkers.operations import counted, operation_details
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.node_errors import ALL
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
 
 NAME: Final = "http-errors"
 ALLOWED_BY: Final = frozenset({"500", ALL})

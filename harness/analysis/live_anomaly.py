@@ -22,10 +22,10 @@ from stormcellar.checkers.sessions import Sessions
 from stormcellar.checkers.unique_ids import UniqueIds
 from stormcellar.checkers.verdict import Checker, Status
 from stormcellar.harness.analysis.promises import is_linearizable
-from stormcellar.harness.catalog import assemble
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
-from stormcellar.harness.workload import Workload
+from stormcellar.harness.assembly.catalog import assemble
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.store.die_with_parent import die_with_parent
 
 LOOK_S: Final = 0.2

@@ -1,4 +1,5 @@
-"""Checks that a majority served without the other nodes, in a run that ends with one (`harness/majority.py`).
+"""Checks that a majority served without the other nodes, in a run that ends with one
+(`harness/runner/majority.py`).
 
 Soon after the repair each kind of operation must succeed at each of its nodes. In the end each key must be
 answered, and have equal copies. Single operations may fail, as clients compete for keys.
@@ -14,7 +15,7 @@ from typing import Any, Final
 from stormcellar.checkers.availability import SMALLEST_GROUP, answered
 from stormcellar.checkers.convergence import COPIES, all_equal
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import NEMESIS, Op, Operation, pair
+from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.operations import SHOWN, counterexample
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.expected_availability import (
@@ -23,10 +24,10 @@ from stormcellar.harness.analysis.expected_availability import (
     Timeline,
     with_linked_keys,
 )
-from stormcellar.harness.fault import AWAY, Effect, RequestedFault
-from stormcellar.harness.majority import SERVE_S, nodes_away, owed_without
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.workload import Workload
+from stormcellar.harness.interfaces.fault import AWAY, Effect, RequestedFault
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.runner.majority import SERVE_S, nodes_away, owed_without
 from stormcellar.store.core.ownership.layout import Placement, first_layout
 
 NAME: Final = "liveness"
@@ -90,10 +91,10 @@ def _takes_away(op: Op) -> bool:
     return str(value.get("target", value.get("shape"))).rpartition("@")[2] == AWAY
 
 
-def _stuck(workload: Workload, owed: Sequence[Operation], asked_ns: int) -> list[Operation]:
+def _stuck(workload: Workload, owed: Sequence[OpPair], asked_ns: int) -> list[OpPair]:
     """The last of those operations that never succeeded: until `asked_ns` of a kind at a node, and then of a
     question that was repeated."""
-    groups: dict[Hashable, list[Operation]] = defaultdict(list)
+    groups: dict[Hashable, list[OpPair]] = defaultdict(list)
     for operation in owed:
         invoke = operation.invoke
         if invoke.time < asked_ns:
@@ -109,12 +110,12 @@ def _stuck(workload: Workload, owed: Sequence[Operation], asked_ns: int) -> list
     ]
 
 
-def _succeeded(operation: Operation) -> bool:
+def _succeeded(operation: OpPair) -> bool:
     done = operation.completion
     return done is not None and answered(done) and (done.f != COPIES or all_equal(done.value))
 
 
-def _describe(operation: Operation) -> str:
+def _describe(operation: OpPair) -> str:
     invoke, done = operation.invoke, operation.completion
     of = "" if invoke.key is None else f" of {invoke.key}"
     if done is not None and done.type == "ok":

@@ -18,9 +18,9 @@ from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief
 from stormcellar.harness.analysis.log_errors import LoggedError, errors_in
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir, read_lines
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir, read_lines
 from stormcellar.harness.runner.client_exceptions import IO_NAMES, MESSAGE_CHARS_MAX
 from stormcellar.harness.runner.node_logs import LogSizes, logs_of, name_of_log
 from stormcellar.harness.simulator.inside.sharing import targets_of_pip

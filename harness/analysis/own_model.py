@@ -10,7 +10,7 @@ from typing import Any, Final
 from stormcellar.checkers.history import HistoryError
 from stormcellar.checkers.models import Model, model_named
 from stormcellar.checkers.models.adapter import adapted
-from stormcellar.harness.user_class import user_class
+from stormcellar.harness.planning.user_class import user_class
 
 ModelSpec = str | Model | type[Model]
 """The name of a built-in model, MODULE:CLASS, or a model or its class."""

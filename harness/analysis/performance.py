@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.history import NEMESIS, Op, Operation, pair
+from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.stats import latencies_ms, quantile
 
 OUTCOMES: Final = ("ok", "fail", "info")
@@ -56,7 +56,7 @@ class Throughput(NamedTuple):
 
 def operation_stats(history: Iterable[Op], total: str = "all") -> list[OperationStats]:
     """Client operations by `f`, in alphabetical order, and their sum named `total` if there are several."""
-    operations: dict[str, list[Operation]] = {}
+    operations: dict[str, list[OpPair]] = {}
     for operation in pair(history):
         operations.setdefault(operation.invoke.f, []).append(operation)
     found = [stats_of(f, own) for f, own in sorted(operations.items())]
@@ -90,7 +90,7 @@ def usual_peak(counts: Iterable[float]) -> float:
     return max((count for count in busy if count <= limit), default=0)
 
 
-def stats_of(f: str, operations: Sequence[Operation]) -> OperationStats:
+def stats_of(f: str, operations: Sequence[OpPair]) -> OperationStats:
     outcomes = Counter(operation.outcome for operation in operations)
     latencies = tuple(latencies_ms(operations))
     return OperationStats(f, len(operations), outcomes["ok"], outcomes["fail"], outcomes["info"], latencies)

@@ -14,8 +14,8 @@ from stormcellar.checkers.sessions import Sessions
 from stormcellar.checkers.staleness import Staleness
 from stormcellar.checkers.transactions.check import Transactions
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.plan import Plan, PlanError
-from stormcellar.harness.workload import Workload
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import Plan, PlanError
 
 OF_REGISTERS: Final = (Promises, Convergence, Staleness, Sessions, Durability)
 

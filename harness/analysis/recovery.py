@@ -11,9 +11,9 @@ from collections.abc import Callable, Sequence
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.read_back import Crash
 from stormcellar.checkers.recovery import FaultFreePeriod
-from stormcellar.harness.fault import RequestedFault
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import Plan
 
 
 def fault_free_periods(

@@ -16,17 +16,17 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.stats import SET_TIMEOUT
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.node_errors import fault_in_words, node_of, short_path
-from stormcellar.harness.fault import RequestedFault
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.backlog import DRAIN_MAX_NS, largest_backlog
 from stormcellar.harness.runner.node_logs import logs_of, name_of_log
 from stormcellar.harness.runner.processors import describe_shortages, united
 from stormcellar.harness.runner.quiet_phase import ANY, Owed, has_own_clients, owed_after, owed_by, served_by
 from stormcellar.harness.runner.run import RecordedRun
 from stormcellar.harness.stacks.sitecustomize import PREFIX
-from stormcellar.harness.workload import Workload
 
 SHOWN_MAX: Final = 3
 FRAMES_MAX: Final = 4

@@ -15,8 +15,8 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.promises import Promises
 from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.harness.analysis import performance
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import SIMULATED, Plan, replay_command
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import SIMULATED, Plan, replay_command
 from stormcellar.harness.runner.processors import Shortage
 from stormcellar.harness.runner.stalls import Stall
 

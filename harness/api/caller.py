@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
-from stormcellar.harness.definition import as_name
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import ROOT, RunDir, create_run_dir, point_latest
+from stormcellar.harness.assembly.definition import as_name
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import ROOT, RunDir, create_run_dir, point_latest
 
 
 @dataclass

@@ -17,9 +17,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from stormcellar.errors import Failed
-from stormcellar.harness.definition import NAMES_ONLY, Definition
-from stormcellar.harness.plan import SERVICE, Plan, PlanError, replay_command
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.planning.plan import SERVICE, Plan, PlanError, replay_command
+from stormcellar.harness.records.run_dir import RunDir
 
 LINES_SHOWN: Final = 6
 _waiting: dict[int, Callable[[Definition], None]] = {}

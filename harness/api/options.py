@@ -12,16 +12,17 @@ from typing import Any, TypedDict
 from stormcellar.checkers.models import Model, model_named
 from stormcellar.checkers.verdict import Checker
 from stormcellar.duration import parse_seconds
-from stormcellar.harness.catalog import FAULTS
-from stormcellar.harness.definition import Definition
+from stormcellar.harness.assembly.catalog import FAULTS
+from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.plan import PlanError
-from stormcellar.harness.plan_file import FIELDS, read_plan_file, read_settings
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import PlanError
+from stormcellar.harness.planning.plan_file import FIELDS, read_plan_file, read_settings
 from stormcellar.harness.scenario.declarations import Scenario, class_of, is_scenario
 from stormcellar.harness.service.description import Service
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.function_session import Function
-from stormcellar.harness.workload import Workload
+from stormcellar.old_names import KEYWORDS, current_keywords
 
 Time = float | str
 """Seconds, or a text such as `"500ms"` or `"2m"`."""
@@ -31,7 +32,18 @@ Names = str | Sequence[str]
 Operations = Mapping[str, Function] | Scenario | type[Scenario]
 
 
-class RunOptions(TypedDict, total=False):
+class _OldOptions(TypedDict, total=False):
+    """Lets type checkers accept the keywords in `old_names.KEYWORDS`."""
+
+    time_limit_s: Time
+    op_timeout_s: Time
+    fault_interval_s: Time
+    recovery_limit_s: Time
+    analysis_limit_s: Time
+    heal_after_s: Time
+
+
+class RunOptions(_OldOptions, total=False):
     """The keyword arguments of `run` and `chaos_run`, except those for the place of the nodes. See
     docs/reference/api.md."""
 
@@ -48,7 +60,7 @@ class RunOptions(TypedDict, total=False):
     jobs: int | None
     dask: str | None
     shrink: bool | Time | None
-    # The options of `harness run`. A time may be named with or without `_s`.
+    # The options of `harness run`.
     plan: File
     check_determinism: bool
     level: str
@@ -57,22 +69,16 @@ class RunOptions(TypedDict, total=False):
     world: Mapping[str, object] | Names
     faults: Names
     time_limit: Time
-    time_limit_s: Time
     concurrency: int
     rate: float
     op_timeout: Time
-    op_timeout_s: Time
     fault_interval: Time
-    fault_interval_s: Time
     max_skew: Time
-    max_skew_s: Time
     repair: str
     recovery_limit: Time
-    recovery_limit_s: Time
     allow_errors: Names | Sequence[str | int]
     forbid_errors: Names
     analysis_limit: Time
-    analysis_limit_s: Time
     min_ok: float
     schedule: File
     stop_on_violation: bool
@@ -91,7 +97,6 @@ class Options(RunOptions, total=False):
     nodes_file: File
     lab: str
     heal_after: Time
-    heal_after_s: Time
     compose: File | Sequence[File]
     services: Names
     profile: Names
@@ -124,6 +129,10 @@ def read_arguments(
     system: System | None, operations: Operations | None, options: Mapping[str, Any]
 ) -> tuple[dict[str, Any], Definition]:
     """Returns the settings by the field of `Plan`, and the objects. Raises `PlanError`."""
+    try:
+        options = current_keywords(options)
+    except ValueError as error:
+        raise PlanError(str(error)) from None
     rest = {name: value for name, value in options.items() if not (value is None or value == "")}
     if isinstance(allowed := rest.get("allow_errors"), list | tuple):  # a status of HTTP may be a number
         rest["allow_errors"] = [str(each) if type(each) is int else each for each in allowed]
@@ -163,7 +172,7 @@ def _settings(options: Mapping[str, Any]) -> dict[str, Any]:
     seen: dict[str, str] = {}
     for option in options:
         if (name := FIELDS.get(option.replace("_", "-").removesuffix("-s"))) is None:
-            known = ", ".join(name for name in Options.__annotations__ if not name.endswith("_s"))
+            known = ", ".join(name for name in Options.__annotations__ if name not in KEYWORDS)
             raise PlanError(f"there is no argument {option!r}; there are {known}")
         if seen.setdefault(name, option) != option:
             raise PlanError(f"{seen[name]} and {option} are the same argument, so give only one of them")

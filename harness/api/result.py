@@ -15,12 +15,12 @@ from stormcellar.harness.analysis.evidence import Evidence
 from stormcellar.harness.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.options import seconds_of
-from stormcellar.harness.definition import Definition
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import Plan, replay_command
+from stormcellar.harness.assembly.definition import Definition
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import Plan, replay_command
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.checked_file import render_check
 from stormcellar.harness.report.fault_table import ledger_table
-from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.shrink.smallest import STATEMENTS_FILE, Shrinking, shrink
 from stormcellar.terminal import Console
 

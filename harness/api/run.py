@@ -21,13 +21,13 @@ from stormcellar.harness.api.caller import Caller, current_caller
 from stormcellar.harness.api.options import Operations, Options, System, read_arguments, seconds_of
 from stormcellar.harness.api.result import SHRINK_S, Result, with_notes
 from stormcellar.harness.api.search import DEFAULT_RUNS, DEFAULT_S, Limits, Search, shrunk
-from stormcellar.harness.definition import Definition
-from stormcellar.harness.plan import SIMULATED, Plan, PlanError
-from stormcellar.harness.plan_defaults import complete
-from stormcellar.harness.plan_file import SCHEDULE
-from stormcellar.harness.repetition import first_difference
-from stormcellar.harness.run_dir import RunDir
-from stormcellar.harness.run_plan import prepare, run_plan
+from stormcellar.harness.assembly.definition import Definition
+from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.one_run.repetition import first_difference
+from stormcellar.harness.one_run.run_plan import prepare, run_plan
+from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.planning.plan_file import SCHEDULE
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 
 OF_SEARCH: Final = ("runs", "search_time", "jobs", "dask")

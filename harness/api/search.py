@@ -27,22 +27,21 @@ import msgspec
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status, Verdict, worst
 from stormcellar.errors import Failed, InvalidInput
-from stormcellar.harness import catalog
 from stormcellar.harness.analysis.evidence import AllEvidence
 from stormcellar.harness.analysis.tolerated import notes_of_search
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.result import Result, with_notes
-from stormcellar.harness.definition import Definition
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.definition import Definition
+from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.fuzz.campaign import Campaign, InThisProcess, on_dask, processes
 from stormcellar.harness.fuzz.services import STAGES, applicable
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.plan_defaults import complete
-from stormcellar.harness.plan_file import SCHEDULE, read_plan_file
-from stormcellar.harness.run_plan import prepare
+from stormcellar.harness.one_run.run_plan import prepare
+from stormcellar.harness.one_run.trial import FAILURES, Trial, play
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.planning.plan_file import SCHEDULE, read_plan_file
 from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.runner.virtual import HasClients
-from stormcellar.harness.trial import FAILURES, play
-from stormcellar.harness.trial import Result as Trial
 
 DEFAULT_RUNS: Final = 50
 DEFAULT_S: Final = 20.0

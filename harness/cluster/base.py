@@ -19,8 +19,8 @@ from typing import Any, Final, Literal, Protocol, runtime_checkable
 from msgspec import Struct, field
 
 from stormcellar.errors import Failed
-from stormcellar.harness.calls import Caller
-from stormcellar.harness.fault import ASKED
+from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.fault import ASKED
 from stormcellar.store.core.messages import Body, Response
 
 Grudge = Mapping[str, frozenset[str]]

@@ -7,9 +7,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, cast
 
-from stormcellar.harness.calls import Call, Caller, CallerWrapper, Refused, Siblings, Undecided, UnfitResult
 from stormcellar.harness.cluster.base import NotSent, Session
 from stormcellar.harness.cluster.store_library import OF_LIBRARY, LibraryCalls
+from stormcellar.harness.interfaces.calls import (
+    Call,
+    Caller,
+    CallerWrapper,
+    Refused,
+    Siblings,
+    Undecided,
+    UnfitResult,
+)
 from stormcellar.store.client import streams
 from stormcellar.store.client.errors import NotServed, refusal
 from stormcellar.store.client.operations import TIMEOUT_S, Operations, R

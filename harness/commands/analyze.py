@@ -13,17 +13,17 @@ import msgspec
 from stormcellar.checkers.formats import read_history
 from stormcellar.checkers.formats.jsonl import upgraded
 from stormcellar.checkers.history import Op
-from stormcellar.harness import catalog
-from stormcellar.harness import plan as plans
 from stormcellar.harness.analysis import performance
 from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.api.handover import with_definition
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.commands.output import add_report_flags, report_run
-from stormcellar.harness.definition import NAMES_ONLY, Definition
 from stormcellar.harness.demo import catalog as demos
-from stormcellar.harness.plan import PlanError
+from stormcellar.harness.planning import plan as plans
+from stormcellar.harness.planning.plan import PlanError
+from stormcellar.harness.records.run_dir import ROOT, RunDir, find_run_dir, read_lines
 from stormcellar.harness.report.save import save
-from stormcellar.harness.run_dir import ROOT, RunDir, find_run_dir, read_lines
 from stormcellar.harness.runner.processors import Shortage
 from stormcellar.harness.runner.run import RecordedRun
 from stormcellar.harness.runner.stalls import Stall

@@ -36,7 +36,7 @@ from stormcellar.harness.analysis.history_file import initial_value
 from stormcellar.harness.analysis.own_model import model_of
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_REFUSED
 from stormcellar.harness.commands.output import EXIT, print_json, print_line
-from stormcellar.harness.plan import SETTINGS, PlanError
+from stormcellar.harness.planning.plan import SETTINGS, PlanError
 from stormcellar.harness.report import ci
 from stormcellar.whole_number import whole
 

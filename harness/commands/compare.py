@@ -10,21 +10,22 @@ import msgspec
 from rich import box
 from rich.table import Table
 
-from stormcellar.harness import moved
 from stormcellar.harness.commands.output import print_json
 from stormcellar.harness.compare import runs
 from stormcellar.harness.compare.runs import Comparison
 from stormcellar.harness.compare.words import rows, sentences
+from stormcellar.harness.records.run_dir import ROOT, find_run_dir
 from stormcellar.harness.report.checked_file import STYLES
-from stormcellar.harness.run_dir import ROOT, find_run_dir
+from stormcellar.old_names import keep_attributes
 from stormcellar.terminal import Console, Text
+
+keep_attributes(__name__)
+
 
 EPILOG: Final = """examples:
   harness compare runs/register/20260101T120000.000Z latest
   harness compare before/ after/ --json
 """
-
-__getattr__ = moved.names(SIGNIFICANCE="compare.words")
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:

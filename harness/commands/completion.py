@@ -35,7 +35,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
 
 def _faults(prefix: str) -> Mapping[str, str]:
     """Names, with commas between; after a colon the kinds or targets of that fault."""
-    from stormcellar.harness.catalog import FAULTS  # takes a while to import
+    from stormcellar.harness.assembly.catalog import FAULTS  # takes a while to import
 
     before, comma, last = prefix.rpartition(",")
     name, colon, _ = last.partition(":")

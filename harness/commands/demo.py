@@ -18,7 +18,7 @@ from stormcellar.harness.commands.output import print_json
 from stormcellar.harness.demo import systems
 from stormcellar.harness.demo.base import WIDTH, Claim, Conditions, Demo, DemoError
 from stormcellar.harness.demo.catalog import DEMOS
-from stormcellar.harness.plan import SETTINGS, Plan, check_host_options
+from stormcellar.harness.planning.plan import SETTINGS, Plan, check_host_options
 from stormcellar.harness.systems import lookup
 from stormcellar.terminal import Console
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from stormcellar.harness import catalog, plan
+from stormcellar.harness.assembly import catalog
 from stormcellar.harness.cluster.hosts.host_providers import OwnLab
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
 from stormcellar.harness.commands.output import print_json
@@ -21,9 +21,10 @@ from stormcellar.harness.doctor.system import (
     install_libraries,
     install_programs,
 )
-from stormcellar.harness.fault import FaultSpec, HostNeed
+from stormcellar.harness.interfaces.fault import FaultSpec, HostNeed
 from stormcellar.harness.netns import lab
-from stormcellar.harness.plan import PlanError
+from stormcellar.harness.planning import plan
+from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.ssh.host import Host
 from stormcellar.harness.ssh.hosts_file import read_hosts

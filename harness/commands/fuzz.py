@@ -20,9 +20,9 @@ from stormcellar.errors import Failed
 from stormcellar.harness.commands.run import USAGE, add_settings, given_settings
 from stormcellar.harness.fuzz.campaign import Campaign, on_dask, processes
 from stormcellar.harness.fuzz.draw import drawn
-from stormcellar.harness.plan import PlanError
+from stormcellar.harness.planning.plan import PlanError
+from stormcellar.harness.records.run_dir import ROOT, create_run_dir
 from stormcellar.harness.report.checked_file import STYLES
-from stormcellar.harness.run_dir import ROOT, create_run_dir
 from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.terminal import Console, Text
 from stormcellar.whole_number import whole

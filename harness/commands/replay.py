@@ -16,18 +16,18 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.duration import parse_seconds
-from stormcellar.harness import catalog
 from stormcellar.harness.api.handover import with_definition
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED
 from stormcellar.harness.commands.output import EXIT, print_line
-from stormcellar.harness.definition import Definition
-from stormcellar.harness.plan import SERVICE, SIMULATED, Plan, PlanError, replay_command
-from stormcellar.harness.plan_file import SCHEDULE
-from stormcellar.harness.repetition import first_difference
+from stormcellar.harness.one_run.repetition import first_difference
+from stormcellar.harness.one_run.run_plan import run_plan
+from stormcellar.harness.planning.plan import SERVICE, SIMULATED, Plan, PlanError, replay_command
+from stormcellar.harness.planning.plan_file import SCHEDULE
+from stormcellar.harness.records.run_dir import ROOT, RunDir, find_run_dir, start_run_dir
 from stormcellar.harness.report.counterexample import Counterexample, counterexamples
 from stormcellar.harness.report.messages import Window, account, messages
-from stormcellar.harness.run_dir import ROOT, RunDir, find_run_dir, start_run_dir
-from stormcellar.harness.run_plan import run_plan
 from stormcellar.harness.runner.observer import Observer
 
 EXAMPLES: Final = """examples:

@@ -10,20 +10,20 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from stormcellar.harness import catalog
-from stormcellar.harness import plan as plans
 from stormcellar.harness.analysis.live_anomaly import is_followed
 from stormcellar.harness.api.handover import with_definition
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.commands.exit_codes import CODES
 from stormcellar.harness.commands.output import add_report_flags, report_run
-from stormcellar.harness.definition import NAMES_ONLY, Definition
-from stormcellar.harness.plan import Plan, PlanError
-from stormcellar.harness.plan_defaults import complete
-from stormcellar.harness.plan_file import read_plan_file
-from stormcellar.harness.repetition import repeated
+from stormcellar.harness.one_run.repetition import repeated
+from stormcellar.harness.one_run.run_plan import prepare, run_plan
+from stormcellar.harness.planning import plan as plans
+from stormcellar.harness.planning.plan import Plan, PlanError
+from stormcellar.harness.planning.plan_file import read_plan_file
+from stormcellar.harness.records.run_dir import RunDir, start_run_dir
 from stormcellar.harness.report.live import Live
-from stormcellar.harness.run_dir import RunDir, start_run_dir
-from stormcellar.harness.run_plan import prepare, run_plan
 from stormcellar.harness.runner.observer import SILENT
 from stormcellar.terminal import Console
 

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from stormcellar.escape import one_line
-from stormcellar.harness import run_dir
-from stormcellar.harness.plan import PlanError
+from stormcellar.harness.planning.plan import PlanError
+from stormcellar.harness.records import run_dir
 from stormcellar.harness.serve.server import Server
 from stormcellar.store.net.address import is_loopback
 

@@ -10,11 +10,11 @@ from typing import Final
 from stormcellar.duration import parse_seconds
 from stormcellar.errors import Failed
 from stormcellar.harness.api.handover import with_definition
+from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.commands.output import print_line
 from stormcellar.harness.commands.replay import find_recorded
-from stormcellar.harness.definition import Definition
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir, start_run_dir
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir, start_run_dir
 from stormcellar.harness.shrink.smallest import PAGE_FILE, TEST_FILE, Shrinking, shrink, size_of
 
 EPILOG: Final = """The exit code is 0 if a small run was found. Its directory contains a report,

@@ -18,9 +18,9 @@ from stormcellar.checkers.history import Op
 from stormcellar.harness.analysis.performance import QUANTILES, OperationStats, duration_s, operation_stats
 from stormcellar.harness.compare import significance
 from stormcellar.harness.compare.significance import Batch
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 
 PROVENANCE: Final = ("argv", "versions")
 """Fields of a plan that do not affect the run."""

@@ -13,7 +13,7 @@ from math import log, sqrt
 from statistics import fmean, variance
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.harness.analysis.performance import OperationStats, stats_of
 
 ALL: Final = "all"
@@ -57,7 +57,7 @@ def batches(history: Sequence[Op], span_s: float) -> dict[str, list[Batch]]:
     """Batches by `f`, and for `all` operations; empty without recorded times."""
     if span_s <= 0:
         return {}
-    by_f: dict[str, list[list[Operation]]] = {}
+    by_f: dict[str, list[list[OpPair]]] = {}
     for operation in pair(history):
         if operation.completion is not None and operation.completion.time >= 0:
             at = min(BATCHES - 1, int(operation.completion.time / 1e9 / span_s * BATCHES))

@@ -12,8 +12,8 @@ from typing import Any, Final, NamedTuple
 
 from rich.console import RenderableType
 
-from stormcellar.harness.catalog import Pieces
-from stormcellar.harness.plan import Plan, PlanError, node_names, versions
+from stormcellar.harness.assembly.catalog import Pieces
+from stormcellar.harness.planning.plan import Plan, PlanError, node_names, versions
 from stormcellar.harness.ssh.hosts_file import read_hosts
 
 WIDTH: Final = 100

@@ -21,13 +21,12 @@ from rich.text import Text
 from stormcellar.checkers.carts import CartAnalysis, analyze_carts, cart_figures, out_of_order
 from stormcellar.checkers.convergence import COPIES, CopiesAgree
 from stormcellar.checkers.final_reads import FinalReads
-from stormcellar.checkers.history import NEMESIS, Op, Operation, pair
+from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import Set
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness import catalog
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.calls import Call
+from stormcellar.harness.assembly import catalog
 from stormcellar.harness.demo.base import Claim, DemoError
 from stormcellar.harness.demo.runs import DemoOfRuns, OnSchedule, Part, holds
 from stormcellar.harness.demo.table import Row, Rows, Served, legend, served, table
@@ -43,9 +42,10 @@ from stormcellar.harness.generators import (
 )
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import fork, shuffled
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.calls import Call
+from stormcellar.harness.interfaces.workload import Steps
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.report.timeline import UNICODE, sparkline
-from stormcellar.harness.workload import Steps
 from stormcellar.nemesis.base import nemesis_op
 from stormcellar.nemesis.grudge import complete, to_json
 from stormcellar.nemesis.partition import PartitionFault
@@ -184,11 +184,11 @@ def measure(labels: Row, run: RunSummary) -> list[Row]:
     return [row]
 
 
-def _ended(operation: Operation) -> int:
+def _ended(operation: OpPair) -> int:
     return NEVER if operation.completion is None else operation.completion.time
 
 
-def _served(operations: Sequence[Operation], nodes: Sequence[str], first: int, last: int) -> Served:
+def _served(operations: Sequence[OpPair], nodes: Sequence[str], first: int, last: int) -> Served:
     """Of the operations of these nodes' clients that started and ended between the times."""
     return served(
         [op for op in operations if op.node in nodes and first < op.invoke.time and _ended(op) <= last]
@@ -202,7 +202,7 @@ def _detect_s(detected: Sequence[Op], nodes: Sequence[str], cut: int, heal: int)
 
 
 def _timeline(
-    operations: Sequence[Operation],
+    operations: Sequence[OpPair],
     detected: Sequence[Op],
     carts: CartAnalysis,
     sides: Mapping[str, Sequence[str]],
@@ -228,9 +228,7 @@ def _timeline(
     return dict(counts)
 
 
-def _converge_s(
-    history: Sequence[Op], operations: Sequence[Operation], heal: int, healed: int
-) -> float | None:
+def _converge_s(history: Sequence[Op], operations: Sequence[OpPair], heal: int, healed: int) -> float | None:
     """Compares the copies without newer items."""
     early = {
         (add.key, add.invoke.value["item"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from stormcellar.harness.catalog import Pieces
+from stormcellar.harness.assembly.catalog import Pieces
 from stormcellar.harness.demo import (
     cap,
     events,
@@ -18,9 +18,9 @@ from stormcellar.harness.demo import (
     transactions,
 )
 from stormcellar.harness.demo.base import Demo, DemoError
-from stormcellar.harness.fault import RequestedFault
-from stormcellar.harness.plan import Plan, PlanError
-from stormcellar.harness.workload import Workload
+from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import Plan, PlanError
 
 DEMOS: Final[Mapping[str, Demo]] = {
     demo.name: demo

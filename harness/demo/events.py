@@ -28,7 +28,7 @@ from rich.console import RenderableType
 from stormcellar.harness.cluster.base import Session
 from stormcellar.harness.demo.base import Claim, Conditions, Demo, Shown
 from stormcellar.harness.demo.table import Row, Rows, legend, table
-from stormcellar.harness.plan import node_names
+from stormcellar.harness.planning.plan import node_names
 from stormcellar.harness.simulator.world.clock import EPOCH_NS
 from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.harness.simulator.world.world import MS, SECOND

@@ -23,17 +23,17 @@ from stormcellar.checkers.final_reads import FinalReads
 from stormcellar.checkers.history import NEMESIS, Op, pair
 from stormcellar.checkers.staleness import stale_reads
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness import catalog
 from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.assembly import catalog
 from stormcellar.harness.cluster.base import Distances, Evidence
 from stormcellar.harness.demo.base import Claim, DemoError
 from stormcellar.harness.demo.runs import DemoOfRuns, OnSchedule, Part
 from stormcellar.harness.demo.table import Row, Rows, served, table
-from stormcellar.harness.fault import Effect
 from stormcellar.harness.generators import any_of, on_threads, once, sequence, sleep
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import fork, mix64
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.fault import Effect
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.systems.store import Store
 from stormcellar.workloads.kv import KvWorkload

@@ -28,7 +28,7 @@ from stormcellar.harness.demo.base import Claim
 from stormcellar.harness.demo.runs import DemoOfRuns, Part, details_of, holds
 from stormcellar.harness.demo.table import Row, Rows, legend, served, table
 from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.workloads.final_reads import AwaitConvergence, keys_of
 from stormcellar.workloads.kv import KvWorkload
 from stormcellar.workloads.level_workload import quorums_overlap

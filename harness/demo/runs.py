@@ -14,17 +14,17 @@ import msgspec
 from rich.console import RenderableType
 
 from stormcellar.checkers.verdict import Checker, Status, Verdict
-from stormcellar.harness import catalog
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.catalog import Pieces
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.catalog import Pieces
 from stormcellar.harness.demo.base import Claim, Conditions, Demo, DemoError, Shown
 from stormcellar.harness.demo.table import Row, Rows
 from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import start_run_dir
-from stormcellar.harness.run_plan import run_plan
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.one_run.run_plan import run_plan
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import start_run_dir
 from stormcellar.harness.runner.schedule import Faults
-from stormcellar.harness.workload import Workload
 from stormcellar.nemesis.base import Fault
 from stormcellar.nemesis.compose import Nemesis
 

@@ -18,11 +18,10 @@ from typing import Any, Final
 
 from rich.console import RenderableType
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.calls import Answer, Refused
 from stormcellar.harness.demo.base import Claim
 from stormcellar.harness.demo.runs import DemoOfRuns, Part, details_of
 from stormcellar.harness.demo.shop.parts import PIECES
@@ -32,9 +31,10 @@ from stormcellar.harness.generators import delay, numbered, sequence, sleep
 from stormcellar.harness.generators.final import AskAll
 from stormcellar.harness.generators.generator import Generator, Source
 from stormcellar.harness.generators.seeded import uniform_int
-from stormcellar.harness.plan import Plan, node_names
+from stormcellar.harness.interfaces.calls import Answer, Refused
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import Plan, node_names
 from stormcellar.harness.systems import lookup
-from stormcellar.harness.workload import Workload
 from stormcellar.nemesis.compose import Nemesis, make_faults
 from stormcellar.nemesis.targets import Target
 from stormcellar.systems import Client, Database, Node
@@ -199,7 +199,7 @@ def measure(labels: Row, run: RunSummary) -> Iterator[Row]:
     logs = "".join([log.read_text() for log in run.run_dir.glob("nodes/*.log")])
     handled = {name: [*map(int, re.findall(rf"^{name} (\d+)$", logs, re.MULTILINE))] for name in HANDLED}
     found = {**dict.fromkeys(DEFECTS), **details_of(run, Ledgers), **handled}
-    orders = defaultdict[str, list[Operation]](list)
+    orders = defaultdict[str, list[OpPair]](list)
     for order in pair(run.history):
         before = [entry.fault for entry in run.entries if entry.intended_s * 1e9 <= order.invoke.time]
         if order.f == "order" and order.error != "sold out":

@@ -25,7 +25,7 @@ from stormcellar.checkers.staleness import stale_reads
 from stormcellar.harness.cluster.base import Session
 from stormcellar.harness.demo.base import Claim, Conditions, Demo, Shown
 from stormcellar.harness.demo.table import Row, Rows, legend, served, table
-from stormcellar.harness.plan import node_names
+from stormcellar.harness.planning.plan import node_names
 from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.harness.simulator.world.world import MS
 from stormcellar.store.core.messages import (

@@ -14,15 +14,15 @@ from typing import Any, Final, cast
 
 from rich.table import Table
 
-from stormcellar.harness import catalog
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.demo.base import DemoError
 from stormcellar.harness.demo.table import Row, table
-from stormcellar.harness.plan import Plan, PlanError, last_of_each, replay_command
-from stormcellar.harness.plan_defaults import complete
-from stormcellar.harness.plan_file import read_settings
-from stormcellar.harness.run_dir import start_run_dir
-from stormcellar.harness.run_plan import run_plan
-from stormcellar.harness.settings import flag
+from stormcellar.harness.one_run.run_plan import run_plan
+from stormcellar.harness.planning.plan import Plan, PlanError, last_of_each, replay_command
+from stormcellar.harness.planning.plan_file import read_settings
+from stormcellar.harness.planning.settings import flag
+from stormcellar.harness.records.run_dir import start_run_dir
 from stormcellar.harness.systems import lookup, requirements
 from stormcellar.harness.systems.database import Database
 from stormcellar.terminal import Console, Text

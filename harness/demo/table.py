@@ -17,7 +17,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 from stormcellar.harness.analysis.performance import stats_of
 from stormcellar.harness.demo.base import Claim
 
@@ -49,7 +49,7 @@ class Served(Struct, frozen=True):
         return f"{self.served} of {self.asked}"
 
 
-def served(operations: Sequence[Operation]) -> Served:
+def served(operations: Sequence[OpPair]) -> Served:
     stats = stats_of("", operations)
     latencies_ms = [stats.latency_ms(fraction) for fraction in (0.5, 0.99)]
     return Served(stats.total, stats.ok, *(None if ms is None else round(ms, 3) for ms in latencies_ms))

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from rich.console import RenderableType
 
-from stormcellar.checkers.history import Operation, pair
+from stormcellar.checkers.history import OpPair, pair
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.stale_reads import StaleRead
 from stormcellar.checkers.staleness import stale_reads
@@ -21,8 +21,8 @@ from stormcellar.harness.demo.base import Claim
 from stormcellar.harness.demo.quorum import Writes
 from stormcellar.harness.demo.runs import DemoOfRuns, Part
 from stormcellar.harness.demo.table import Row, Rows, legend, table
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.traces.exchange import Sent, Traced, exchange, read_traces
 from stormcellar.harness.traces.recorder import CLIENTS
 
@@ -62,19 +62,19 @@ def measure(labels: Row, run: RunSummary) -> list[Row]:
     return [{**counts, **worst, "took_effect": all(effects) and bool(effects)}]
 
 
-def _took_ms(answer: Operation) -> float:
+def _took_ms(answer: OpPair) -> float:
     assert answer.completion is not None
     return (answer.completion.time - answer.invoke.time) / 1e6
 
 
-def _slow(answers: Sequence[Operation], run: RunSummary) -> list[Row]:
+def _slow(answers: Sequence[OpPair], run: RunSummary) -> list[Row]:
     """The answers that took long, with the longest time in which nothing happened for them."""
     slow = [operation for operation in answers if _took_ms(operation) > SLOW_MS]
     traces = read_traces(RunDir(run.run_dir).traces, [operation.invoke.index for operation in slow])
     return [_waited(operation, _messages(operation, traces)) for operation in slow]
 
 
-def _waited(answer: Operation, messages: Sequence[Sent]) -> Row:
+def _waited(answer: OpPair, messages: Sequence[Sent]) -> Row:
     times = sorted(
         {time for message in messages for time in (message.sent_ns, message.arrived_ns) if time is not None}
     )
@@ -122,7 +122,7 @@ def _missed(found: StaleRead, traces: dict[int, list[Traced]]) -> Row:
     }
 
 
-def _messages(operation: Operation, traces: dict[int, list[Traced]]) -> list[Sent]:
+def _messages(operation: OpPair, traces: dict[int, list[Traced]]) -> list[Sent]:
     assert operation.completion is not None
     return exchange(traces[operation.invoke.index], operation.invoke.time, operation.completion.time)
 

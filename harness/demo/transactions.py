@@ -25,10 +25,9 @@ from msgspec.structs import replace
 from rich.console import RenderableType
 
 from stormcellar.checkers.bank import Bank
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.verdict import Checker, Verdict
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.calls import Call, Refused
 from stormcellar.harness.demo.base import Claim
 from stormcellar.harness.demo.runs import DemoOfRuns, Part, details_of
 from stormcellar.harness.demo.table import Row, Rows, legend, served, table
@@ -37,8 +36,9 @@ from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.final import AskAll
 from stormcellar.harness.generators.generator import PENDING, Answer, Generator
 from stormcellar.harness.generators.seeded import mix64
-from stormcellar.harness.plan import Plan, node_names
-from stormcellar.harness.workload import Steps, Workload
+from stormcellar.harness.interfaces.calls import Call, Refused
+from stormcellar.harness.interfaces.workload import Steps, Workload
+from stormcellar.harness.planning.plan import Plan, node_names
 from stormcellar.store.core.messages import DEFINITE
 from stormcellar.store.core.ownership.layout import Placement, first_layout
 
@@ -254,7 +254,7 @@ def workload(labels: Row, plan: Plan) -> Transfers:
 
 def measure(labels: Row, run: RunSummary) -> list[Row]:
     """The figures of `LEGEND`. `effects`: injections that took effect."""
-    by_f: defaultdict[str, list[Operation]] = defaultdict(list)
+    by_f: defaultdict[str, list[OpPair]] = defaultdict(list)
     for operation in pair(run.history):
         by_f[operation.f].append(operation)
     refunds = by_f["refund"]
@@ -288,9 +288,9 @@ def doubt_times(answers: Sequence[Sequence[dict[str, Any]]]) -> dict[Any, float]
     return {transaction: age_s for age_s, transaction in ages}
 
 
-def saga_times(steps: Sequence[Operation]) -> dict[Any, float]:
+def saga_times(steps: Sequence[OpPair]) -> dict[Any, float]:
     """The duration in seconds of each saga with a failed step."""
-    sagas: defaultdict[int, list[Operation]] = defaultdict(list)
+    sagas: defaultdict[int, list[OpPair]] = defaultdict(list)
     for step in steps:
         sagas[step.invoke.value["id"]].append(step)
     return {

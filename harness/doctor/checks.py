@@ -9,9 +9,9 @@ from typing import Any, Final, Literal, NamedTuple
 
 from stormcellar.harness.agent.command import PACKAGES
 from stormcellar.harness.agent.undo import LOG
-from stormcellar.harness.agent_bundle import STATE_DIR
+from stormcellar.harness.cluster.agent_bundle import STATE_DIR
 from stormcellar.harness.doctor.probe import Facts
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed
 
 SPACE_MIB_MIN: Final = 512
 MEMORY_MIB_MIN: Final = 256

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from importlib.machinery import EXTENSION_SUFFIXES
 from typing import Final, Literal, NamedTuple
 
-from stormcellar.harness.agent_bundle import (
+from stormcellar.harness.cluster.agent_bundle import (
     Machine,
     current_bundle,
     sharing_a_kernel,
@@ -17,7 +17,7 @@ from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.doctor.checks import HOST_CHECKS, Check, Finding
 from stormcellar.harness.doctor.probe import Facts, ask
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed
 from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.ssh.errors import (
     CommandNotRun,

@@ -11,7 +11,7 @@ from stormcellar.harness.agent.command import PATH
 from stormcellar.harness.agent.faults.kernel_clock import TIME_SERVICE_PROGRAMS
 from stormcellar.harness.agent.lock import LOCK
 from stormcellar.harness.agent.undo import LOG
-from stormcellar.harness.agent_bundle import PROGRAM, STATE_DIR
+from stormcellar.harness.cluster.agent_bundle import PROGRAM, STATE_DIR
 from stormcellar.harness.ssh.connection import Connection
 
 LIMIT_S: Final = 60.0

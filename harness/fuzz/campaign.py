@@ -1,7 +1,7 @@
 """The runs of many seeds, and the folder of their results:
 
 runs/fuzz/<time>/  options.json         the settings that are not drawn, with the first seed
-                   runs.jsonl           a `Result` for each finished run
+                   runs.jsonl           a `Trial` for each finished run
                    failures/            the plan of each failed run, which pytest --chaos repeats
 """
 
@@ -20,20 +20,20 @@ from typing import Any, Final
 
 import msgspec
 
-from stormcellar.harness import recorded_plan
 from stormcellar.harness.analysis.summary import FAILED
 from stormcellar.harness.analysis.tolerated import notes_of_search
-from stormcellar.harness.atomic_write import ArtifactsError, write_atomically
-from stormcellar.harness.definition import NAMES_ONLY, Definition
+from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.fuzz.draw import drawn
 from stormcellar.harness.fuzz.single_run import run_timed
 from stormcellar.harness.generators.seeded import choice, fork
-from stormcellar.harness.plan import Plan, PlanError, replay_command
-from stormcellar.harness.plan_file import read_plan_file
+from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.planning.plan import Plan, PlanError, replay_command
+from stormcellar.harness.planning.plan_file import read_plan_file
+from stormcellar.harness.records import recorded_plan
+from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.runner.signals import SIGNALS
 from stormcellar.harness.simulator.programs import templates
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts_for_ever
-from stormcellar.harness.trial import Result
 from stormcellar.install_command import EXTRAS, install_command
 
 POLL_S: Final = 0.5
@@ -49,7 +49,7 @@ class Coverage:
     def __init__(self) -> None:
         self.seeds: dict[str, list[int]] = {}
 
-    def add(self, result: Result) -> None:
+    def add(self, result: Trial) -> None:
         for mark, is_reached in result.marks.items():
             seeds = self.seeds.setdefault(mark, [])
             if is_reached:
@@ -92,22 +92,22 @@ class Campaign:
         for result in self.results.values():
             self.coverage.add(result)
 
-    def _recorded(self) -> list[Result]:
+    def _recorded(self) -> list[Trial]:
         """Removes the end of a line that was cut off when the campaign was killed."""
         if not self._runs.exists():
             return []
         lines = [line for line in self._runs.read_bytes().splitlines(keepends=True) if line.endswith(b"\n")]
         write_atomically(self._runs, b"".join(lines))
-        return [msgspec.json.decode(line, type=Result) for line in lines]
+        return [msgspec.json.decode(line, type=Trial) for line in lines]
 
     def play(
         self, executor: Executor, workers: int, seeds: Iterable[int], ends: Callable[[], bool]
-    ) -> Iterator[Result]:
+    ) -> Iterator[Trial]:
         """Runs those of the consecutive `seeds` that have no result yet, until `ends`; then finishes the ones
         that have begun."""
         missing = (seed for seed in seeds if seed not in self.results)
         seed = next(missing, None)
-        running: dict[Future[tuple[Result, float]], int] = {}
+        running: dict[Future[tuple[Trial, float]], int] = {}
         while running or (seed is not None and not ends()):
             while seed is not None and len(running) < workers and not ends():
                 if min(running.values(), default=seed) < self._learns_below(seed):
@@ -120,7 +120,7 @@ class Campaign:
                 self._keep(result)
                 yield result
 
-    def _result(self, seed: int, future: Future[tuple[Result, float]]) -> Result:
+    def _result(self, seed: int, future: Future[tuple[Trial, float]]) -> Trial:
         """Dask gives up on a run after it has killed several workers, which counts as a failure of that
         run."""
         if type(future.exception()).__name__ != "KilledWorker":
@@ -128,7 +128,7 @@ class Campaign:
             self.spent_s += took_s
             return result
         summary = "the run was repeated on several of Dask's workers, and each of them died"
-        return Result(seed, FAILED, "workers died", summary, 0, "", replay_command(self.plan(seed)))
+        return Trial(seed, FAILED, "workers died", summary, 0, "", replay_command(self.plan(seed)))
 
     def _learns_below(self, seed: int) -> int:
         """The run of `seed` depends on those below this seed. The others can be played at the same time: a
@@ -144,7 +144,7 @@ class Campaign:
     def plan(self, seed: int) -> Plan:
         return drawn(self.given, seed, self.model(seed), self._definition)[0]
 
-    def _keep(self, result: Result) -> None:
+    def _keep(self, result: Trial) -> None:
         if result.is_failure:
             self.failures.mkdir(exist_ok=True)
             recorded_plan.save(self.plan(result.seed), self.failures / f"{result.seed}{PLAN_SUFFIX}")
@@ -156,9 +156,9 @@ class Campaign:
         self.results[result.seed] = result
         self.coverage.add(result)
 
-    def causes(self) -> list[list[Result]]:
+    def causes(self) -> list[list[Trial]]:
         """The failures by their cause, the most frequent first, each in the order of seeds."""
-        groups: dict[str, list[Result]] = {}
+        groups: dict[str, list[Trial]] = {}
         for _, result in sorted(self.results.items()):
             if result.is_failure:
                 groups.setdefault(result.cause, []).append(result)

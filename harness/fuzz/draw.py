@@ -14,13 +14,13 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from stormcellar.checkers.ladder import LINEARIZABLE
-from stormcellar.harness import catalog
 from stormcellar.harness.analysis.promises import check_expectation, is_linearizable
-from stormcellar.harness.definition import NAMES_ONLY, Definition
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.fuzz import services
 from stormcellar.harness.generators.seeded import choice, fork, shuffled, uniform_int
-from stormcellar.harness.plan import SIMULATED, Plan, PlanError, node_names
-from stormcellar.harness.plan_defaults import complete
+from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError, node_names
 from stormcellar.harness.runner.run import Pieces
 from stormcellar.harness.runner.virtual import HasClients
 from stormcellar.store.core.data.levels import SLOPPY

@@ -28,8 +28,8 @@ from typing import Any, Final
 import msgspec
 
 from stormcellar.encoding import encoding_of
-from stormcellar.harness.plan import PlanError
-from stormcellar.harness.plan_file import read_settings
+from stormcellar.harness.planning.plan import PlanError
+from stormcellar.harness.planning.plan_file import read_settings
 
 CACHE: Final = "__pycache__"
 

@@ -19,11 +19,11 @@ from stormcellar.harness.fuzz.draw import drawn
 from stormcellar.harness.fuzz.mutants import Mutant
 from stormcellar.harness.fuzz.single_run import run_seed
 from stormcellar.harness.generators.recorded import invocations
-from stormcellar.harness.plan_file import read_plan_file
+from stormcellar.harness.one_run.trial import Trial, summarized
+from stormcellar.harness.planning.plan_file import read_plan_file
 from stormcellar.harness.shrink import search as shrink
 from stormcellar.harness.shrink.edits import Case
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
-from stormcellar.harness.trial import Result, summarized
 
 TRIES: Final = 5
 
@@ -49,7 +49,7 @@ class Search(msgspec.Struct, frozen=True):
 
     runs: int
     cpu_s: float
-    failure: Result | None
+    failure: Trial | None
 
 
 class Found(msgspec.Struct, frozen=True):
@@ -83,12 +83,14 @@ def search_all(given: dict[str, Any], effort: Effort) -> Found:
     return Found(tuple(searches), None if first is None else _smallest(given, first, effort.shrink_s))
 
 
-def _smallest(given: Mapping[str, Any], failure: Result, limit_s: float) -> Small | None:
+def _smallest(given: Mapping[str, Any], failure: Trial, limit_s: float) -> Small | None:
     plan, pieces = drawn(given, failure.seed)
     summary = summarized(plan, pieces)
     counterexample = shrink.counterexample_of(summary.verdict)
     whole = Case(plan, invocations(summary.history, plan.concurrency))
-    shrinking = shrink.Search(failure.reason or failure.cause, TRIES, limit_s, clock=shrink.processor_time_s)
+    shrinking = shrink.Shrinker(
+        failure.reason or failure.cause, TRIES, limit_s, clock=shrink.processor_time_s
+    )
     case = shrinking.smallest(whole, counterexample.steps if counterexample else ())
     if case is None:
         return None

@@ -11,11 +11,11 @@ import inspect
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final, NamedTuple
 
-from stormcellar.harness.catalog import FAULTS
-from stormcellar.harness.definition import Definition
-from stormcellar.harness.fault import FaultSpec
+from stormcellar.harness.assembly.catalog import FAULTS
+from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.generators.seeded import choice, fork
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.fault import FaultSpec
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.scenario.declarations import class_of, is_scenario
 from stormcellar.harness.service.description import Service
 

@@ -5,26 +5,26 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from stormcellar.harness import moved
-from stormcellar.harness.definition import NAMES_ONLY, Definition
+from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.fuzz.draw import drawn
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.one_run.trial import Trial, play
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.shrink.search import processor_time_s
-from stormcellar.harness.trial import Result, play
+from stormcellar.old_names import keep_attributes
 
-__getattr__ = moved.names(FAILURES="trial", summarized="trial", violation="trial")
+keep_attributes(__name__)
 
 
 def run_seed(
     given: Mapping[str, Any], seed: int, like: Plan | None = None, definition: Definition = NAMES_ONLY
-) -> Result:
+) -> Trial:
     """Draws and plays the plan of `seed`. The arguments are those of `drawn`."""
     return play(*drawn(given, seed, like, definition))
 
 
 def run_timed(
     given: Mapping[str, Any], seed: int, like: Plan | None, definition: Definition
-) -> tuple[Result, float]:
+) -> tuple[Trial, float]:
     """Like `run_seed`, but also returns the seconds of processor time that the run took."""
     began_s = processor_time_s()
     return run_seed(given, seed, like, definition), processor_time_s() - began_s

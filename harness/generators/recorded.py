@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.base import chosen
-from stormcellar.harness.fault import ASKED, asked_by
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.generator import PENDING, Answer, Steady
+from stormcellar.harness.interfaces.fault import ASKED, asked_by
 
 
 class Recorded(Steady, frozen=True):

@@ -19,7 +19,7 @@ from stormcellar.harness.cluster.local.child_process import NodePrograms
 from stormcellar.harness.cluster.local.process_cluster import ProcessCluster
 from stormcellar.harness.cluster.real_nodes import Background
 from stormcellar.harness.maelstrom.messages import Body, Malformed, Message, encode, parse, shown
-from stormcellar.harness.maelstrom.operations import INIT, OPERATIONS, TOPOLOGY, Operation
+from stormcellar.harness.maelstrom.operations import INIT, OPERATIONS, TOPOLOGY, RequestKind
 from stormcellar.harness.maelstrom.process import MaelstromProcess
 from stormcellar.harness.maelstrom.real_time import RealTimeWorld
 from stormcellar.harness.maelstrom.requests import ErrorAnswer, MaelstromClient, Requests
@@ -134,7 +134,7 @@ class MaelstromCluster(ProcessCluster, NetworkFaults):
         for node in nodes:
             await self._ask(node, TOPOLOGY, {"topology": topology})
 
-    async def _ask(self, node: str, operation: Operation, body: Body) -> None:
+    async def _ask(self, node: str, operation: RequestKind, body: Body) -> None:
         """Raises `ClusterError` if the node does not answer."""
         try:
             request = {"type": operation.type, **body}

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from stormcellar.harness.calls import Call
+from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.maelstrom.messages import Body
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
-class Operation(NamedTuple):
+class RequestKind(NamedTuple):
     """`arguments`: the fields of the request for the arguments of a call; `result`: the field of the answer
     that has its result. The answer's type is that of the request with `_ok`."""
 
@@ -17,40 +20,40 @@ class Operation(NamedTuple):
     result: str | None = None
 
 
-_COUNTER: Final = {"increment": Operation("add", ("delta",)), "read": Operation("read", (), "value")}
-_TRANSACTIONS: Final = {"txn": Operation("txn", ("txn",), "txn")}
+_COUNTER: Final = {"increment": RequestKind("add", ("delta",)), "read": RequestKind("read", (), "value")}
+_TRANSACTIONS: Final = {"txn": RequestKind("txn", ("txn",), "txn")}
 
-OPERATIONS: Final[dict[str, dict[str, Operation]]] = {
+OPERATIONS: Final[dict[str, dict[str, RequestKind]]] = {
     "lin-kv": {
-        "read": Operation("read", ("key",), "value"),
-        "write": Operation("write", ("key", "value")),
-        "cas": Operation("cas", ("key", "from", "to")),
+        "read": RequestKind("read", ("key",), "value"),
+        "write": RequestKind("write", ("key", "value")),
+        "cas": RequestKind("cas", ("key", "from", "to")),
     },
     "broadcast": {
-        "broadcast": Operation("broadcast", ("message",)),
-        "read": Operation("read", (), "messages"),
+        "broadcast": RequestKind("broadcast", ("message",)),
+        "read": RequestKind("read", (), "messages"),
     },
-    "g-set": {"add": Operation("add", ("element",)), "read": Operation("read", (), "value")},
+    "g-set": {"add": RequestKind("add", ("element",)), "read": RequestKind("read", (), "value")},
     "g-counter": _COUNTER,
     "pn-counter": _COUNTER,
-    "unique-ids": {"generate": Operation("generate", (), "id")},
-    "echo": {"echo": Operation("echo", ("echo",), "echo")},
+    "unique-ids": {"generate": RequestKind("generate", (), "id")},
+    "echo": {"echo": RequestKind("echo", ("echo",), "echo")},
     "txn-list-append": _TRANSACTIONS,
     "txn-rw-register": _TRANSACTIONS,
     "kafka": {
-        "send": Operation("send", ("key", "msg"), "offset"),
-        "poll": Operation("poll", ("offsets",), "msgs"),
-        "commit_offsets": Operation("commit_offsets", ("offsets",)),
-        "list_committed_offsets": Operation("list_committed_offsets", ("keys",), "offsets"),
+        "send": RequestKind("send", ("key", "msg"), "offset"),
+        "poll": RequestKind("poll", ("offsets",), "msgs"),
+        "commit_offsets": RequestKind("commit_offsets", ("offsets",)),
+        "list_committed_offsets": RequestKind("list_committed_offsets", ("keys",), "offsets"),
     },
 }
 """By workload and method."""
 
-INIT: Final = Operation("init", ("node_id", "node_ids"))
-TOPOLOGY: Final = Operation("topology", ("topology",))
+INIT: Final = RequestKind("init", ("node_id", "node_ids"))
+TOPOLOGY: Final = RequestKind("topology", ("topology",))
 
 
-def request(operation: Operation, call: Call) -> Body:
+def request(operation: RequestKind, call: Call) -> Body:
     """Keys of registers are numbers, as many programs expect. Only nodes of registers and logs get
     the key."""
     key = (int(call.key),) if call.key and "key" in operation.arguments else ()

@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import trio
 
-from stormcellar.harness.calls import Call, Refused, Undecided
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.base import Lost
+from stormcellar.harness.interfaces.calls import Call, Refused, Undecided
 from stormcellar.harness.maelstrom.messages import (
     CRASH,
     ERRORS,
@@ -23,7 +23,7 @@ from stormcellar.harness.maelstrom.messages import (
     Message,
     encode,
 )
-from stormcellar.harness.maelstrom.operations import Operation, request
+from stormcellar.harness.maelstrom.operations import RequestKind, request
 from stormcellar.trace_context import headers
 
 COPIES: Final = "copies"
@@ -45,7 +45,7 @@ class ErrorAnswer(Exception):
 @dataclass(slots=True)
 class _Waiting:
     node: str
-    operation: Operation
+    operation: RequestKind
     ended: trio.Event = field(default_factory=trio.Event)
     answer: Body | None = None
     reason: str = ""
@@ -72,7 +72,7 @@ class Requests:
     def is_client(self, name: str) -> bool:
         return name in self._clients
 
-    async def ask(self, client: str, node: str, operation: Operation, body: Body, timeout_s: float) -> Any:
+    async def ask(self, client: str, node: str, operation: RequestKind, body: Body, timeout_s: float) -> Any:
         """The result of the operation. Raises `Lost` without an answer, and `ErrorAnswer`."""
         number = next(self._numbers)
         waiting = self._waiting[number] = _Waiting(node, operation)
@@ -108,7 +108,7 @@ class Requests:
                 waiting.ended.set()
 
 
-def _check(operation: Operation, answer: Body) -> None:
+def _check(operation: RequestKind, answer: Body) -> None:
     """Raises `Malformed` if it is no answer to the operation."""
     expected = f"{operation.type}_ok"
     if answer.get("type") not in (expected, "error"):
@@ -124,7 +124,7 @@ class MaelstromClient:
     `copies` reads from all `nodes`."""
 
     def __init__(
-        self, requests: Requests, node: str, nodes: tuple[str, ...], operations: dict[str, Operation]
+        self, requests: Requests, node: str, nodes: tuple[str, ...], operations: dict[str, RequestKind]
     ) -> None:
         self._requests = requests
         self._name = requests.client()

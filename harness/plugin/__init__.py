@@ -6,7 +6,7 @@ terminal_summary    a line for each run at the end of pytest's output
 plan_files          the plans of failed runs as tests
 """
 
-from stormcellar.harness.calls import Answer, Refused
+from stormcellar.harness.interfaces.calls import Answer, Refused
 from stormcellar.harness.systems.node import Node
 
 __all__ = ["Answer", "Node", "Refused"]

@@ -11,9 +11,9 @@ from typing import Any, cast
 import pytest
 
 from stormcellar.harness.api.options import File, Names, Placed, Time
+from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.cluster.base import ClusterError, check_nodes
-from stormcellar.harness.definition import Definition
-from stormcellar.harness.plan import PlanError
+from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.scenario.declarations import class_of
 from stormcellar.harness.service.arguments import time_limit
 from stormcellar.harness.service.description import READY_S, Program, Service, names_of_nodes

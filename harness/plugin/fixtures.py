@@ -16,17 +16,21 @@ from typing import Any, Final, Unpack
 import pytest
 
 from stormcellar.errors import InvalidInput
-from stormcellar.harness import run_dir
 from stormcellar.harness.api.caller import Caller, calling
 from stormcellar.harness.api.options import Operations, Placed, RunOptions
 from stormcellar.harness.api.result import Result, is_ignored, reason_of, with_notes
 from stormcellar.harness.api.run import run
-from stormcellar.harness.plan_file import read_plan_file
+from stormcellar.harness.planning.plan_file import read_plan_file
 from stormcellar.harness.plugin.clusters import MakeCluster as MakeCluster
 from stormcellar.harness.plugin.terminal_summary import RUNS, WIDTH
+from stormcellar.harness.records import run_dir
 from stormcellar.harness.runner.recorder import RecorderError
 from stormcellar.harness.shrink.smallest import PAGE_FILE
 from stormcellar.harness.systems.database import Database
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
 
 PASSED: Final = pytest.StashKey[bool]()
 SEARCH_FLAGS: Final = {"runs": "runs", "search_time": "time", "jobs": "jobs", "dask": "dask"}

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from stormcellar.errors import InvalidInput
-from stormcellar.harness import catalog
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.fuzz.campaign import PLAN_SUFFIX
-from stormcellar.harness.plan_defaults import complete
-from stormcellar.harness.plan_file import read_plan_file
-from stormcellar.harness.trial import play
+from stormcellar.harness.one_run.trial import play
+from stormcellar.harness.planning.plan_file import read_plan_file
 
 
 class PlanFile(pytest.File):

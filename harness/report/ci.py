@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from stormcellar.harness.atomic_write import ArtifactsError, write_atomically
+from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
 
 if TYPE_CHECKING:
     from stormcellar.harness.report.suites import Suite

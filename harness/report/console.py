@@ -22,7 +22,7 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief
 from stormcellar.harness.analysis.performance import OUTCOMES, QUANTILES, OperationStats, operation_stats
 from stormcellar.harness.analysis.summary import RunSummary, judged
-from stormcellar.harness.plan import replay_command
+from stormcellar.harness.planning.plan import replay_command
 from stormcellar.harness.report import counterexample, timeline
 from stormcellar.harness.report.checked_file import PANELS_MAX, STYLES
 from stormcellar.harness.report.fault_table import ledger_table

@@ -8,7 +8,7 @@ from typing import Any, Final
 from rich.console import Group, RenderableType
 from rich.table import Table
 
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.terminal import Text
 
 ROWS_MAX: Final = 8

@@ -29,11 +29,11 @@ from stormcellar.harness.analysis.analyze import FunctionChecker
 from stormcellar.harness.analysis.live_anomaly_process import Follower
 from stormcellar.harness.analysis.performance import OUTCOMES
 from stormcellar.harness.cluster.base import NodeState, by_step
-from stormcellar.harness.fault import RequestedFault
-from stormcellar.harness.fault_ledger import FaultEntry, ledger
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry, ledger
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.fault_table import describe
-from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.observer import CHECKING, RUNNING, Observer
 from stormcellar.terminal import Text
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from stormcellar.checkers.history import NEMESIS, Op, Operation, pair
+from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.models import show
 from stormcellar.escape import one_line
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report import statements
 from stormcellar.harness.report.counterexample import Counterexample
 from stormcellar.harness.report.fault_table import describe
-from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.traces.exchange import Sent, Traced, exchange, exchange_since, read_traces
 from stormcellar.harness.traces.otlp import KINDS
 from stormcellar.harness.traces.recorder import BACKGROUND, CLIENTS
@@ -75,7 +75,7 @@ def _faults(entries: Sequence[FaultEntry], window: Window) -> Iterator[Sent]:
             yield Sent("faults", "faults", f"{fault.fault}, {describe(fault.value)}", first_ns, last_ns)
 
 
-def _of_operation(operation: Operation, spans: Sequence[Traced], last_ns: int) -> Iterator[Sent]:
+def _of_operation(operation: OpPair, spans: Sequence[Traced], last_ns: int) -> Iterator[Sent]:
     """Messages from and to clients have the operation and its result as names."""
     invoke, result = operation.invoke, operation.value if operation.outcome == "ok" else operation.error
     question = " ".join([invoke.f, *[str(part) for part in (invoke.key, invoke.value) if part is not None]])

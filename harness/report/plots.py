@@ -14,12 +14,12 @@ from importlib import resources
 from itertools import groupby
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.stats import quantile
 from stormcellar.escape import for_html
 from stormcellar.harness.analysis.performance import OUTCOMES, throughput, usual_peak
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.report.html.data import clock_moves
 from stormcellar.harness.runner.node_status import StatusSample
 
@@ -62,7 +62,7 @@ def plots(run: RunSummary, status_samples: Sequence[StatusSample] = ()) -> dict[
     return made
 
 
-def latency(operations: Iterable[Operation], entries: Sequence[FaultEntry], span_s: float) -> str:
+def latency(operations: Iterable[OpPair], entries: Sequence[FaultEntry], span_s: float) -> str:
     """All completed operations, with the median and the 99th percentile of ok ones."""
     timed = [
         (operation.invoke.time / 1e9, max(took_ns, 1000) / 1e6, operation.outcome)

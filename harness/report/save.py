@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from stormcellar.harness.analysis.summary import RunSummary, as_json
-from stormcellar.harness.atomic_write import write_atomically
+from stormcellar.harness.records.atomic_write import write_atomically
+from stormcellar.harness.records.run_dir import ArtifactsError, RunDir, read_lines
 from stormcellar.harness.report.counterexample import counterexamples
 from stormcellar.harness.report.html import page
 from stormcellar.harness.report.plots import plots
-from stormcellar.harness.run_dir import ArtifactsError, RunDir, read_lines
 from stormcellar.harness.runner.node_status import StatusSample
 from stormcellar.harness.traces.exchange import read_traces
 

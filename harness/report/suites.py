@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.harness.analysis.summary import FAILED, RunSummary
-from stormcellar.harness.plan import replay_command
+from stormcellar.harness.planning.plan import replay_command
 
 RUN: Final = "run"
 """The case for the run itself, which fails if the run was not completed."""

@@ -14,7 +14,7 @@ from rich.console import Console
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.analysis import performance
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.terminal import Text, joined
 
 LABEL_CHARS: Final = 10

@@ -6,9 +6,9 @@ import trio
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Cluster, client_nodes
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.connection import ClientConnection
 from stormcellar.harness.runner.operation import perform
-from stormcellar.harness.workload import Workload
 
 
 class ClientThreads:

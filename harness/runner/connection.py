@@ -15,9 +15,9 @@ from typing import Any, Final
 import trio
 
 from stormcellar.checkers.stats import RAISE_OP_TIMEOUT
-from stormcellar.harness.calls import Call, Caller, CallerWrapper, Refused, Undecided
 from stormcellar.harness.cluster.base import Cluster, NotSent
 from stormcellar.harness.cluster.store_calls import as_caller
+from stormcellar.harness.interfaces.calls import Call, Caller, CallerWrapper, Refused, Undecided
 from stormcellar.harness.runner.missing_key import missing_key
 from stormcellar.harness.runner.operation import UNREACHABLE_PAUSE_S
 

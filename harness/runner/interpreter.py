@@ -22,10 +22,10 @@ from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.base import Cluster
 from stormcellar.harness.generators.context import Thread
 from stormcellar.harness.generators.generator import Generator
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.runner.connection import CLOSE_S
 from stormcellar.harness.runner.scheduler import Dispatch, Finished, Scheduler
-from stormcellar.harness.workload import Workload
 
 GRACE_S: Final = 1.0
 """The time after its timeout in which an operation may still complete by itself."""

@@ -13,16 +13,16 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.calls import Call, Caller, Refused, Undecided
 from stormcellar.harness.cluster.base import NotSent
 from stormcellar.harness.cluster.store_calls import as_caller
 from stormcellar.harness.generators.context import Thread
 from stormcellar.harness.generators.generator import Generator
+from stormcellar.harness.interfaces.calls import Call, Caller, Refused, Undecided
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.operation import UNREACHABLE_PAUSE_S, perform
 from stormcellar.harness.runner.scheduler import Dispatch, Finished, Scheduler
 from stormcellar.harness.runner.virtual import HasClients, VirtualCluster
 from stormcellar.harness.simulator.world.world import SECOND
-from stormcellar.harness.workload import Workload
 
 EVENTS_PER_CHECK: Final = 500
 """The approximate number of simulated events between two calls of `on_progress` and `should_stop`."""

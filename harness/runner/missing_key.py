@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from stormcellar.harness.calls import Call, Refused
+from stormcellar.harness.interfaces.calls import Call, Refused
 from stormcellar.harness.runner.client_exceptions import code_of, translated
 
 FOUND: Final[dict[str, Any]] = {

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from stormcellar.harness.run_dir import RunDir, append_lines
+from stormcellar.harness.records.run_dir import RunDir, append_lines
 
 
 class LogSizes(NamedTuple):

@@ -16,9 +16,9 @@ from typing import Any, Final, Literal
 import trio
 from msgspec import Struct
 
-from stormcellar.harness.calls import Call
 from stormcellar.harness.cluster.base import Cluster, NodeState
-from stormcellar.harness.run_dir import append_lines
+from stormcellar.harness.interfaces.calls import Call
+from stormcellar.harness.records.run_dir import append_lines
 from stormcellar.harness.runner.connection import ClientConnection
 from stormcellar.harness.runner.virtual import HasStatus, VirtualCluster
 

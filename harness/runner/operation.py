@@ -13,12 +13,20 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op, Type
 from stormcellar.checkers.stats import GARBLED_PREFIX, NO_VALUE_PREFIX, REFUSED
-from stormcellar.harness.calls import CHANGES, RETURNED_FALSE, Call, Caller, Refused, Undecided, UnfitResult
 from stormcellar.harness.cluster.base import NotSent
+from stormcellar.harness.interfaces.calls import (
+    CHANGES,
+    RETURNED_FALSE,
+    Call,
+    Caller,
+    Refused,
+    Undecided,
+    UnfitResult,
+)
+from stormcellar.harness.interfaces.workload import Garbled, Workload
 from stormcellar.harness.runner.client_exceptions import described, recorded
 from stormcellar.harness.runner.missing_key import FOUND, NEED_KEY, missing_key
 from stormcellar.harness.traces.recorder import enter
-from stormcellar.harness.workload import Garbled, Workload
 
 NOT_FOUND: Final = "not-found"
 """The start of the error of a change that needed an existing key."""

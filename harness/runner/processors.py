@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from stormcellar.harness.agent.linux.proc import processor_ticks
 from stormcellar.harness.cluster.base import ClusterError, TooSlow
-from stormcellar.harness.run_dir import append_lines
+from stormcellar.harness.records.run_dir import append_lines
 from stormcellar.harness.runner.stalls import Stall
 
 SHORT: Final = 0.9

@@ -15,15 +15,15 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, QUIET, Op
 from stormcellar.checkers.stats import ANSWERS, REFUSAL_PREFIX
-from stormcellar.harness.fault import Effect, RequestedFault
-from stormcellar.harness.fault_ledger import ledger
 from stormcellar.harness.generators import sequence
 from stormcellar.harness.generators.context import Context, Thread
 from stormcellar.harness.generators.generator import Answer, Generator, Pending, Steady, Wrapper
 from stormcellar.harness.generators.soonest import earlier
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.fault import Effect, RequestedFault
+from stormcellar.harness.interfaces.fault_ledger import ledger
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.runner.backlog import was_abandoned
-from stormcellar.harness.workload import Workload
 
 ANY: Final = "any operation"
 """What a node owes if it has not served anything yet."""

@@ -1,7 +1,7 @@
 """The generator of a whole run: clients and faults side by side, then the undoing of all faults, then the
 final operations of the clients, and last the quiet phase (`quiet_phase.py`). Before each of the last two, a
-slow service may work off its backlog (`backlog.py`). `harness/majority.py` describes a run that ends with a
-majority."""
+slow service may work off its backlog (`backlog.py`). `harness/runner/majority.py` describes a run that ends
+with a majority."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from typing import Final, Protocol, runtime_checkable
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Cluster
-from stormcellar.harness.fault import RequestedFault
 from stormcellar.harness.generators import (
     clients,
     clients_of,
@@ -31,9 +30,11 @@ from stormcellar.harness.generators.recorded import Recorded
 from stormcellar.harness.generators.seeded import fork
 from stormcellar.harness.generators.transform import AtLevels
 from stormcellar.harness.generators.warm_up import WarmUp
-from stormcellar.harness.majority import ANSWER_S, SERVE_S, nodes_away, owed_without
-from stormcellar.harness.plan import SIMULATED, Plan
+from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.runner.backlog import DRAIN_MAX_NS, largest_backlog, timed, usual_latencies
+from stormcellar.harness.runner.majority import ANSWER_S, SERVE_S, nodes_away, owed_without
 from stormcellar.harness.runner.quiet_phase import (
     Bookmark,
     UntilServed,
@@ -41,7 +42,6 @@ from stormcellar.harness.runner.quiet_phase import (
     owed_after,
     served_by,
 )
-from stormcellar.harness.workload import Workload
 
 RUSH_S: Final = 0.02
 """The time before each fault in which clients send as fast as they can (`harness/generators/rush.py`)."""

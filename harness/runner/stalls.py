@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from stormcellar.harness.run_dir import append_lines
+from stormcellar.harness.records.run_dir import append_lines
 
 STALL_MIN_S: Final = 0.5
 """The loop of a run calls `tick` every tenth of a second."""

@@ -14,11 +14,11 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import ASSERTION_PREFIX, Op
 from stormcellar.checkers.stats import DECLINED_PREFIX, EXCEPTION_PREFIX, REFUSAL_PREFIX
-from stormcellar.harness.calls import MISTAKE_PREFIX
 from stormcellar.harness.generators.context import Context, Thread
 from stormcellar.harness.generators.final import SILENCE_NS
 from stormcellar.harness.generators.generator import PENDING, Answer, Generator, Pending
 from stormcellar.harness.generators.seeded import choice, fork, mix64
+from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX
 from stormcellar.harness.scenario.declarations import Declared
 
 RETRY_NS: Final = 100_000_000

@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import QUIET, Incident, Op, Operation, pair
+from stormcellar.checkers.history import QUIET, Incident, Op, OpPair, pair
 from stormcellar.checkers.linear.draw.text import shortened
 from stormcellar.checkers.operations import counted, operation_details
 from stormcellar.checkers.stats import DECLINED_PREFIX
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief
-from stormcellar.harness.calls import MISTAKE_PREFIX
 from stormcellar.harness.generators.final import SILENCE_NS
+from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX
 from stormcellar.harness.scenario.declarations import Declared
 from stormcellar.harness.scenario.generators import is_unanswered
 
@@ -33,7 +33,7 @@ class Violation(NamedTuple):
     """`what` is the beginning of its sentence, and `kind` tells it from the other violations of a
     scenario."""
 
-    failed: Operation
+    failed: OpPair
     incident: Incident
     what: str
     kind: str
@@ -66,7 +66,7 @@ class Rules:
         summary = ", ".join(held) or "the scenario has no rules, and no operation failed an assertion"
         return Verdict(self.name, Status.VALID, summary, {"held": counts})
 
-    def _failed_assertions(self, operations: Sequence[Operation]) -> Iterator[Violation]:
+    def _failed_assertions(self, operations: Sequence[OpPair]) -> Iterator[Violation]:
         for each in operations:
             if each.assertion and self.declared[each.f].kind != "eventually":
                 yield Violation(
@@ -80,7 +80,7 @@ class Rules:
                 what = f"{name} did not come true within {within_s:g} s after the faults"
                 yield Violation(decided[-1], failed, what, name)
 
-    def _raising(self, operations: Sequence[Operation]) -> Iterator[Violation]:
+    def _raising(self, operations: Sequence[OpPair]) -> Iterator[Violation]:
         """The rules and final reads whose last tries all raised an exception or timed out."""
         for (name, node), tries in _final(operations).items():
             last, declared = tries[-1], self.declared[tries[0].f]
@@ -101,7 +101,7 @@ class Rules:
                 "if that response is correct, raise Refused instead" if raised and last.key else "",
             )
 
-    def _gaps(self, rules: Sequence[str], operations: Sequence[Operation]) -> Iterator[str]:
+    def _gaps(self, rules: Sequence[str], operations: Sequence[OpPair]) -> Iterator[str]:
         """Sentences on what was left unchecked at the end."""
         final = _final(operations)
         for name in rules:
@@ -114,7 +114,7 @@ class Rules:
             elif self.declared[last.f].reads and not (last.outcome == "ok" or _is_refused(last)):
                 yield f"{name} could not be evaluated at {node} after the faults had ended: {last.error}"
 
-    def _explained(self, found: Violation, operations: Sequence[Operation], faults: FaultTimeline) -> Verdict:
+    def _explained(self, found: Violation, operations: Sequence[OpPair], faults: FaultTimeline) -> Verdict:
         failed, incident, what = found.failed, found.incident, found.what
         place = incident.place and f" ({incident.place})"
         before = [each for each in operations if each.key is not None and each.start <= (failed.end or 0)]
@@ -162,21 +162,21 @@ class FirstBroken:
         return Verdict(Rules.name, Status.INVALID, f"{op.f} failed: {brief(op.assertion.message)}")
 
 
-def _span_ns(tries: Sequence[Operation]) -> int:
+def _span_ns(tries: Sequence[OpPair]) -> int:
     return tries[-1].invoke.time - tries[0].invoke.time
 
 
-def _is_refused(operation: Operation) -> bool:
+def _is_refused(operation: OpPair) -> bool:
     """Whether a read has raised `Refused`, which is an answer. A rule must be evaluated."""
     return operation.key is not None and str(operation.error).startswith(DECLINED_PREFIX)
 
 
-def _is_decided(operation: Operation) -> bool:
+def _is_decided(operation: OpPair) -> bool:
     is_mistake = str(operation.error).startswith(MISTAKE_PREFIX)
     return operation.outcome == "ok" or bool(operation.assertion) or _is_refused(operation) or is_mistake
 
 
-def _has_responded(last: Operation, first: Operation, operations: Sequence[Operation]) -> bool:
+def _has_responded(last: OpPair, first: OpPair, operations: Sequence[OpPair]) -> bool:
     """Whether the node worked while a rule got no response from it, from its `first` to its `last` try: it
     answered something else in that time or right afterwards, or it answered the rule with HTTP 500. It does
     not count if the rule held again in the quiet phase."""
@@ -191,30 +191,30 @@ def _has_responded(last: Operation, first: Operation, operations: Sequence[Opera
     return got_500 or not all(map(is_unanswered, ends))
 
 
-def _final(operations: Sequence[Operation]) -> dict[tuple[str, str | None], list[Operation]]:
+def _final(operations: Sequence[OpPair]) -> dict[tuple[str, str | None], list[OpPair]]:
     """The operations after the faults, by their name with the id, and by node."""
-    found: dict[tuple[str, str | None], list[Operation]] = {}
+    found: dict[tuple[str, str | None], list[OpPair]] = {}
     for each in operations:
         if each.invoke.final and each.invoke.final != QUIET:
             found.setdefault((f"{each.f} {each.key or ''}".strip(), each.node), []).append(each)
     return found
 
 
-def _first_and_last_attempts(attempts: Sequence[Operation]) -> tuple[list[Operation], int]:
+def _first_and_last_attempts(attempts: Sequence[OpPair]) -> tuple[list[OpPair], int]:
     """Returns the first and the last attempts of each operation, and the number of the others."""
-    by_id: dict[str | None, list[Operation]] = {}
+    by_id: dict[str | None, list[OpPair]] = {}
     for each in attempts:
         by_id.setdefault(each.key, []).append(each)
     between = {each.start for own in by_id.values() for each in own[ATTEMPTS_SHOWN:-ATTEMPTS_SHOWN]}
     return [each for each in attempts if each.start not in between], len(between)
 
 
-def _title(operation: Operation) -> str:
+def _title(operation: OpPair) -> str:
     attempt = ((operation.completion.value if operation.completion else None) or {}).get("attempt")
     return f"{operation.f} {operation.key or ''}".strip() + (f" (attempt {attempt})" if attempt else "")
 
 
-def _details(operation: Operation, faults: FaultTimeline) -> dict[str, Any]:
+def _details(operation: OpPair, faults: FaultTimeline) -> dict[str, Any]:
     value = (operation.completion.value if operation.completion else None) or {}
     label = _title(operation)
     label += "".join(f" of {id}" for id in (operation.invoke.value or {}).values())

@@ -14,11 +14,12 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Incident, Op, pair
 from stormcellar.checkers.stats import DECLINED_PREFIX
 from stormcellar.checkers.verdict import Checker, Status, Verdict
-from stormcellar.harness.calls import MISTAKE_PREFIX, Refused
 from stormcellar.harness.generators import any_of, each_node, phases, sequence
 from stormcellar.harness.generators.final import SILENCE_NS, AskAll, Later
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import fork, uniform_int
+from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX, Refused
+from stormcellar.harness.interfaces.workload import Target, Watcher, Workload
 from stormcellar.harness.scenario.abbreviations import abbreviated
 from stormcellar.harness.scenario.declarations import Scenario, class_of, declarations
 from stormcellar.harness.scenario.generators import Operations, UntilTrue, is_unanswered
@@ -26,7 +27,6 @@ from stormcellar.harness.scenario.history import Journal
 from stormcellar.harness.scenario.performer import Context, Performer, Request
 from stormcellar.harness.scenario.rules import FirstBroken, Rules
 from stormcellar.harness.systems.node import Node
-from stormcellar.harness.workload import Target, Watcher, Workload
 
 Perform = Callable[[Request, Node, Context], Any]
 """A function such as `Performer.call`."""

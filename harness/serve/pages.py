@@ -15,8 +15,8 @@ from stormcellar.escape import for_html
 from stormcellar.harness.analysis.summary import describe_plan
 from stormcellar.harness.compare import runs
 from stormcellar.harness.compare.words import rows, sentences
-from stormcellar.harness.plan import Plan, PlanError, replay_command
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.planning.plan import Plan, PlanError, replay_command
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.serve.paths import FILES_MAX, Name
 
 IN_PROGRESS_S: Final = 5.0

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import IO, Final
 
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.records.run_dir import RunDir
 
 FILES_MAX: Final = 500
 """The longest list of files of a run."""

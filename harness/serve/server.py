@@ -11,7 +11,7 @@ from socket import AF_INET, AF_INET6
 from typing import IO, Final
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.serve import pages, paths
 
 TYPES: Final = {".html": "text/html", ".svg": "image/svg+xml"}

@@ -15,7 +15,7 @@ from io import BufferedRWPair
 from pathlib import Path
 from typing import Any
 
-from stormcellar.harness.calls import Refused, Undecided
+from stormcellar.harness.interfaces.calls import Refused, Undecided
 from stormcellar.harness.scenario.performer import Context, Request
 from stormcellar.harness.service.frames import SECRET_FILE, receive, send
 from stormcellar.harness.systems.cancellation import current

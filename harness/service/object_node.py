@@ -26,7 +26,7 @@ from io import BufferedRWPair
 from pathlib import Path
 from typing import Any
 
-from stormcellar.harness.calls import Call, Refused, Undecided
+from stormcellar.harness.interfaces.calls import Call, Refused, Undecided
 from stormcellar.harness.runner.client_exceptions import recorded
 from stormcellar.harness.runner.missing_key import FOUND, missing_key
 from stormcellar.harness.scenario.abbreviations import abbreviated

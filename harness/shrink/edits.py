@@ -8,8 +8,8 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness import catalog
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.planning.plan import Plan
 
 PAUSES_NS: Final = (5_000_000, 50_000_000, 500_000_000)
 

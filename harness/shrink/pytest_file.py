@@ -7,7 +7,7 @@ from string import Template
 from typing import Final
 
 from stormcellar.escape import one_line
-from stormcellar.harness.plan import Plan, changed_settings
+from stormcellar.harness.planning.plan import Plan, changed_settings
 
 TEST: Final = Template('''"""Fails until this is fixed:
 

@@ -14,13 +14,17 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.transactions.accesses import is_transaction
 from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
-from stormcellar.harness import catalog
-from stormcellar.harness.definition import NAMES_ONLY, Definition
-from stormcellar.harness.plan import PlanError
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.one_run.trial import play
+from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.report.counterexample import Counterexample, Step, counterexamples
 from stormcellar.harness.shrink.edits import Case, sooner, with_needed_faults, with_nodes
 from stormcellar.harness.simulator.programs.warm_starts import kept_processor_time_s
-from stormcellar.harness.trial import play
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
 
 ROUNDS_MAX: Final = 4
 RACES_MAX: Final = 3
@@ -55,7 +59,7 @@ def counterexample_of(verdict: Verdict) -> Counterexample | None:
     return next(counterexamples(parts[0]), None) if parts else None
 
 
-class Search:
+class Shrinker:
     """`cause`: that of the failure. `tries`: how often a smaller run is repeated until it fails; in the
     simulator each time with another seed. `on_smaller` is called after each round of the search. `clock`:
     measures `limit_s`."""

@@ -13,21 +13,21 @@ from stormcellar.checkers.formats.jsonl import encode_line
 from stormcellar.checkers.history import NEMESIS
 from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.verdict import Cause
-from stormcellar.harness import catalog
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.atomic_write import write_atomically
-from stormcellar.harness.definition import Definition
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.generators.recorded import read_invocations
-from stormcellar.harness.plan import SIMULATED, Plan, PlanError
-from stormcellar.harness.plan_file import SCHEDULE
+from stormcellar.harness.one_run.run_plan import run_plan
+from stormcellar.harness.one_run.trial import cause_of
+from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.planning.plan_file import SCHEDULE
+from stormcellar.harness.records.atomic_write import write_atomically
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.messages import Window, account, messages
-from stormcellar.harness.run_dir import RunDir
-from stormcellar.harness.run_plan import run_plan
 from stormcellar.harness.shrink.edits import Case
 from stormcellar.harness.shrink.pytest_file import pytest_file
-from stormcellar.harness.shrink.search import Search, counterexample_of, processor_time_s
+from stormcellar.harness.shrink.search import Shrinker, counterexample_of, processor_time_s
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
-from stormcellar.harness.trial import cause_of
 
 TEST_FILE: Final = "test_reproduction.py"
 PAGE_FILE: Final = "reproduction.txt"
@@ -38,7 +38,7 @@ failure."""
 
 
 class Shrinking(NamedTuple):
-    """`tries` and `limit_s` are those of `Search`. `new_directory` makes the directory for a plan."""
+    """`tries` and `limit_s` are those of `Shrinker`. `new_directory` makes the directory for a plan."""
 
     definition: Definition
     tries: int
@@ -64,7 +64,7 @@ def shrink(run: RunDir, how: Shrinking) -> RunSummary | None:
         operations = [op for op in operations if not op.final]
     found = counterexample_of(verdict)
     clock = processor_time_s if plan.cluster in SIMULATED else time.monotonic  # so that load changes nothing
-    search = Search(cause, how.tries, how.limit_s, how.on_smaller, clock, how.definition)
+    search = Shrinker(cause, how.tries, how.limit_s, how.on_smaller, clock, how.definition)
     case = search.smallest(Case(plan, operations), found.steps if found else ())
     recorded = (_record(case, cause, how) for _ in range(how.tries) if case is not None)
     return next(filter(None, recorded), None)

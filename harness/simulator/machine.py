@@ -16,8 +16,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from stormcellar.harness.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
 
 PYTHON_LIBRARY: Final = Path(__file__).with_name("inside")
 SERVER_LIBRARY: Final = Path(__file__).with_name("native") / "library"

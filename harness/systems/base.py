@@ -13,8 +13,8 @@ from typing import Final, Protocol, runtime_checkable
 
 import trio
 
-from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import ClusterError, NotSent, Session
+from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.ssh.errors import RemoteError
 from stormcellar.harness.ssh.shell import Completed

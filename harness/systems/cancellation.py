@@ -16,8 +16,8 @@ from random import Random
 from types import coroutine
 from typing import Any, Final, NamedTuple
 
-from stormcellar.harness.calls import Undecided
 from stormcellar.harness.cluster.base import Evidence, listed
+from stormcellar.harness.interfaces.calls import Undecided
 
 AWAITS_EXPONENT: Final = 3.5
 """The most `await`s that an operation passes before it is cancelled, as a power of 2."""

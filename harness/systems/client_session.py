@@ -15,8 +15,8 @@ from typing import Any, Final, NamedTuple
 import trio
 
 from stormcellar.checkers.stats import EXCEPTION_PREFIX
-from stormcellar.harness.calls import Call, Results
 from stormcellar.harness.cluster.base import NotSent
+from stormcellar.harness.interfaces.calls import Call, Results
 from stormcellar.harness.runner.client_exceptions import never_connected, recorded
 from stormcellar.harness.systems.clients import Client
 from stormcellar.harness.systems.late_calls import LateCalls, gave_up

@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, contextmanager
 from inspect import isawaitable
 from typing import Any
 
-from stormcellar.harness.calls import Answer, Refused
+from stormcellar.harness.interfaces.calls import Answer, Refused
 from stormcellar.harness.systems.node import Node
 
 Steps = Sequence[Sequence[Any]]

@@ -9,8 +9,8 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import Session
+from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.ssh.host import Dial
 from stormcellar.harness.systems.base import Daemon, Site
 from stormcellar.harness.systems.cancellation import Cancellations

@@ -15,8 +15,8 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from stormcellar.harness.calls import MISTAKE_PREFIX, Call, Refused, Results
 from stormcellar.harness.cluster.base import Lost, NotSent
+from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX, Call, Refused, Results
 from stormcellar.harness.runner.client_exceptions import never_connected, place
 from stormcellar.harness.systems.cancellation import Cancellations, cancelling, current
 from stormcellar.harness.systems.client_session import ClientThread

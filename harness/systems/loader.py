@@ -13,9 +13,9 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import ClusterError, Lost, NotSent, Session
-from stormcellar.harness.settings import PlanError
+from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.planning.settings import PlanError
 from stormcellar.harness.systems.base import Daemon, Site, System, TellsTime
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.database_system import HostedDatabase

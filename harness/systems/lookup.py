@@ -19,12 +19,12 @@ from typing import Any, Final, Literal, NamedTuple, get_args, get_origin, get_ty
 import msgspec
 
 import stormcellar.systems as gallery
+from stormcellar.harness.planning.settings import PlanError
+from stormcellar.harness.planning.user_class import add_current_directory
 from stormcellar.harness.runner.client_exceptions import place
-from stormcellar.harness.settings import PlanError
 from stormcellar.harness.systems.clients import Client
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.requirements import check_libraries
-from stormcellar.harness.user_class import add_current_directory
 
 _KINDS: Final = {bool: "true or false", int: "a whole number", float: "a number"}
 

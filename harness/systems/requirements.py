@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from stormcellar.harness.agent.command import PATH
-from stormcellar.harness.settings import PlanError
+from stormcellar.harness.planning.settings import PlanError
 from stormcellar.install_command import install_command
 
 _DISTRIBUTION: Final = re.compile(r"[A-Za-z0-9._-]+")

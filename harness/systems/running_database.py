@@ -13,9 +13,9 @@ from typing import Any, Final, TypeVar, cast, get_type_hints
 import msgspec
 import trio
 
-from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import ClusterError, Session, TooSlow, listed
 from stormcellar.harness.cluster.membership import ROLES, roles_of
+from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.runner.client_exceptions import recorded
 from stormcellar.harness.systems.cancellation import Cancellations
 from stormcellar.harness.systems.client_session import ClientSession, ClientThread

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
-from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import Cluster, Session
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.systems.node import Node
 from stormcellar.store.client.connection import Dial
 

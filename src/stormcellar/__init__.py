@@ -5,6 +5,10 @@ used, because simulated processes import this package before they replace the st
 find it imported already, so it does not rewrite its assertions: PYTEST_DONT_REWRITE
 """
 
+from stormcellar import old_names
+
+old_names.install()
+
 TYPE_CHECKING = False  # `typing` takes milliseconds to import
 if TYPE_CHECKING:
     from stormcellar.checkers.history import Op
@@ -14,8 +18,8 @@ if TYPE_CHECKING:
     from stormcellar.harness.analysis.check import check
     from stormcellar.harness.api.result import Result
     from stormcellar.harness.api.run import run
-    from stormcellar.harness.calls import Answer, Refused
     from stormcellar.harness.generators import numbered
+    from stormcellar.harness.interfaces.calls import Answer, Refused
     from stormcellar.harness.scenario.declarations import Scenario, eventually, invariant, operation
     from stormcellar.harness.scenario.history import History, Operation
     from stormcellar.harness.service.description import Service
@@ -56,7 +60,7 @@ __all__ = [
 ]
 
 _HOMES = {
-    "Answer": "harness.calls",
+    "Answer": "harness.interfaces.calls",
     "Client": "harness.systems.clients",
     "Database": "harness.systems.database",
     "Failed": "errors",
@@ -67,7 +71,7 @@ _HOMES = {
     "Node": "harness.systems.node",
     "Op": "checkers.history",
     "Operation": "harness.scenario.history",
-    "Refused": "harness.calls",
+    "Refused": "harness.interfaces.calls",
     "Result": "harness.api.result",
     "Scenario": "harness.scenario.declarations",
     "Service": "harness.service.description",

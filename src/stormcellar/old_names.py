@@ -1,9 +1,13 @@
-"""Import names of earlier releases: `harness.plugin` for `stormcellar.harness.plugin`, and so on, with the
-same objects.
+"""The names of earlier releases, which give the same objects as today's: modules, their attributes, and
+keywords.
 
-`_stormcellar_old_names.py` loads this module when any program of the environment imports one of these names,
-even a program that never uses stormcellar. So this module imports little, a module or folder of the user's
-always wins, and the name of a folder alone (`import store`) is not found.
+The rest of the code uses only the current names. When you move or rename something, add its old name to a
+table here.
+
+`_stormcellar_old_names.py` loads this module when any program of the environment imports `harness.plugin` or
+the like, even a program that never uses stormcellar. Simulated processes import it before the standard
+library is replaced. So it imports little, a module or folder of the user's always wins, and the name of a
+folder alone (`import store`) is not found.
 """
 
 from __future__ import annotations
@@ -15,23 +19,117 @@ from importlib.machinery import ModuleSpec
 
 TYPE_CHECKING = False  # `typing` takes milliseconds to import
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
     from types import CodeType, ModuleType
+    from typing import Any
 
+ROOT = "stormcellar."
+"""The names in the tables are relative to this."""
 OLD_NAMES = frozenset({"store", "harness", "nemesis", "checkers", "workloads"})
+"""The folders that were once packages of their own."""
+MODULES = {
+    "harness.agent_bundle": "harness.cluster.agent_bundle",
+    "harness.analysis.fault_ledger": "harness.interfaces.fault_ledger",
+    "harness.atomic_write": "harness.records.atomic_write",
+    "harness.calls": "harness.interfaces.calls",
+    "harness.catalog": "harness.assembly.catalog",
+    "harness.client_functions": "harness.assembly.client_functions",
+    "harness.cluster.hosts.agent_bundle": "harness.cluster.agent_bundle",
+    "harness.cluster.programs": "harness.simulator.programs",
+    "harness.cluster.sim": "harness.simulator.world",
+    "harness.cluster.store_session": "harness.systems.store_session",
+    "harness.commands.repetition": "harness.one_run.repetition",
+    "harness.defined_workload": "harness.assembly.defined_workload",
+    "harness.definition": "harness.assembly.definition",
+    "harness.fault": "harness.interfaces.fault",
+    "harness.fault_ledger": "harness.interfaces.fault_ledger",
+    "harness.janitor": "harness.records.janitor",
+    "harness.majority": "harness.runner.majority",
+    "harness.moved": "old_names",
+    "harness.own_workload": "harness.assembly.own_workload",
+    "harness.plan": "harness.planning.plan",
+    "harness.plan_defaults": "harness.assembly.plan_defaults",
+    "harness.plan_file": "harness.planning.plan_file",
+    "harness.plugin.chaos_run": "harness.plugin.fixtures",
+    "harness.plugin.client_functions": "harness.assembly.client_functions",
+    "harness.plugin.session": "harness.systems.function_session",
+    "harness.recorded_plan": "harness.records.recorded_plan",
+    "harness.repetition": "harness.one_run.repetition",
+    "harness.report.performance": "harness.analysis.performance",
+    "harness.report.summary": "harness.analysis.summary",
+    "harness.run_dir": "harness.records.run_dir",
+    "harness.run_plan": "harness.one_run.run_plan",
+    "harness.settings": "harness.planning.settings",
+    "harness.simulated": "harness.simulator.inside",
+    "harness.systems.python_programs": "harness.simulator.python_programs",
+    "harness.trial": "harness.one_run.trial",
+    "harness.user_class": "harness.planning.user_class",
+    "harness.workload": "harness.interfaces.workload",
+}
+"""The new name of each module or package that has moved, by its old name."""
+ATTRIBUTES = {
+    "checkers.history": {"History": "checkers.history:PairedHistory", "Operation": "checkers.history:OpPair"},
+    "checkers.linear.search": {"Search": "checkers.linear.search:MemoizedSearch"},
+    "harness.analysis.analyze": {"save": "harness.report.save"},
+    "harness.cluster.containers.engine": {"COMPOSE": "harness.cluster.containers.compose"},
+    "harness.cluster.containers.nodes": {"SERVE_LIMIT_S": "harness.cluster.containers.cluster"},
+    "harness.cluster.containers.project": {
+        "of_file": "harness.cluster.containers.running_project",
+        "running_project": "harness.cluster.containers.running_project",
+    },
+    "harness.commands.compare": {"SIGNIFICANCE": "harness.compare.words"},
+    "harness.fuzz.single_run": {
+        "FAILURES": "harness.one_run.trial",
+        "summarized": "harness.one_run.trial",
+        "violation": "harness.one_run.trial",
+    },
+    "harness.maelstrom.operations": {"Operation": "harness.maelstrom.operations:RequestKind"},
+    "harness.one_run.trial": {"Result": "harness.one_run.trial:Trial"},
+    "harness.plugin.fixtures": {
+        "ChaosCluster": "harness.api.options:Placed",
+        "ChaosRun": "harness.api.result:Result",
+    },
+    "harness.shrink.search": {"Search": "harness.shrink.search:Shrinker"},
+    "harness.simulator.inside.files": {
+        "keep_all": "harness.simulator.inside.durable",
+        "lose_unsynced": "harness.simulator.inside.durable",
+    },
+    "harness.simulator.programs.process": {
+        "START_NS": "harness.simulator.programs.member",
+        "PATIENT": "harness.simulator.programs.member",
+        "PATIENCE_NS": "harness.simulator.programs.member",
+        "SERVICE_US": "harness.simulator.programs.member",
+        "computed_line": "harness.simulator.programs.member",
+    },
+}
+"""By the current name of a module, what it no longer has. Each entry names the new module, followed by the
+new name if that has changed, too. The module must call `keep_attributes`."""
+KEYWORDS = {
+    f"{name}_s": name
+    for name in (
+        "time_limit",
+        "op_timeout",
+        "fault_interval",
+        "recovery_limit",
+        "analysis_limit",
+        "heal_after",
+    )
+}
+"""The new name of each keyword of `stormcellar.run`, by its old one."""
 TRIGGER = "_stormcellar_old_names"
 IMPORT_SYSTEM = ("importlib", "importlib.util", "importlib._bootstrap", "_frozen_importlib")
 
 
 class Finder:
-    """Finds `stormcellar.X.Y` where a program imports `X.Y`, unless another finder knows that name."""
+    """Finds the modules that have moved. It also finds `stormcellar.X.Y` where a program imports `X.Y`,
+    unless another finder knows that name."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        if name.partition(".")[0] not in OLD_NAMES or not self._is_ours(name, path):
-            return None
-        return alias_spec(name, f"stormcellar.{name}")
+        if name.partition(".")[0] in OLD_NAMES and self._is_ours(name, path):
+            return alias_spec(name, _current(ROOT + name))
+        return alias_spec(name, new) if name.startswith(ROOT) and (new := _current(name)) != name else None
 
     def _is_ours(self, name: str, path: Sequence[str] | None) -> bool:
         parent = sys.modules.get(name.rpartition(".")[0])
@@ -44,6 +142,38 @@ class Finder:
         if other is not None:
             return parent is None and _is_our_folder(other, name)
         return parent is not None or _is_for_submodule(name)
+
+
+def _current(module: str) -> str:
+    """Today's name of a module, also if only its package has moved."""
+    old = module.removeprefix(ROOT)
+    while old and old not in MODULES:
+        old = old.rpartition(".")[0]
+    return _current(ROOT + MODULES[old] + module.removeprefix(ROOT + old)) if old else module
+
+
+def keep_attributes(module: str) -> None:
+    """Lets a module still have its entries in `ATTRIBUTES`. Call it with `__name__`."""
+    moved = ATTRIBUTES.get(module.removeprefix(ROOT), {})
+
+    def find(name: str) -> Any:
+        if name not in moved:
+            raise AttributeError(f"module {module!r} has no attribute {name!r}")
+        home, _, new = moved[name].partition(":")
+        return getattr(import_module(ROOT + home), new or name)
+
+    vars(sys.modules[module])["__getattr__"] = find
+
+
+def current_keywords(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Raises ValueError if a keyword has a value under both of its names."""
+    found = {name: value for name, value in given.items() if name not in KEYWORDS}
+    for old, new in KEYWORDS.items():
+        if given.get(old) not in (None, ""):
+            if found.get(new) not in (None, ""):
+                raise ValueError(f"{new} and {old} are the same argument, so give only one of them")
+            found[new] = given[old]
+    return found
 
 
 def alias_spec(old: str, new: str) -> ModuleSpec | None:
@@ -105,6 +235,6 @@ def _is_for_submodule(name: str) -> bool:
 
 
 def install() -> None:
-    """Called by the `.pth` file of older editable installs, possibly twice."""
+    """Called when the package is imported, and by the `.pth` file of older editable installs."""
     if not any(isinstance(finder, Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, Finder())

@@ -17,7 +17,7 @@ from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.cluster.base import Evidence, Grudge
 from stormcellar.harness.generators import limit, map_ops
 from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.plan import Plan, node_names
+from stormcellar.harness.planning.plan import Plan, node_names
 from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.workloads.register import RegisterWorkload
 from tests.support.judged import judged

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from stormcellar.checkers.carts import CartChecker, analyze_carts, out_of_order
 from stormcellar.checkers.formats import encode_line, read_history
-from stormcellar.checkers.history import HistoryError, Op, Operation, Type, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, Type, pair
 from stormcellar.checkers.verdict import Status, Verdict
 from tests.support.seeds import examples
 
@@ -327,7 +327,7 @@ def test_lost_and_returned_items_against_oracle(events: list[Op]) -> None:
     assert {removal.invoke.value["item"] for removal in found.returned} == returned
 
 
-def _span(change: Operation, operations: list[Operation]) -> Span:
+def _span(change: OpPair, operations: list[OpPair]) -> Span:
     """An add took effect before the end of a read that returned its item."""
     ends = [change.end] if change.outcome == "ok" else []
     if change.invoke.f == "add":

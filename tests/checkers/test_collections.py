@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.linear.fast_paths import FAST_PATHS
 from stormcellar.checkers.linear.fast_paths.decision import Decision, FastPath
@@ -21,7 +21,7 @@ from stormcellar.checkers.linear.fast_paths.sets import set_of_elements
 from stormcellar.checkers.linear.fast_paths.stacks import stack
 from stormcellar.checkers.linear.minimize import cut
 from stormcellar.checkers.linear.problem import Call, Problem, calls_of
-from stormcellar.checkers.linear.search import Search, SearchResult
+from stormcellar.checkers.linear.search import MemoizedSearch, SearchResult
 from stormcellar.checkers.models import (
     MODELS,
     UNSEEN,
@@ -110,7 +110,7 @@ def test_fast_path_agrees_with_search(path: FastPath, model: Model, fs: str, cra
             assert verify(decision.order, calls, model) is None
             continue
         compared += 1
-        answer = Search(Problem(calls, model)).run(50_000)
+        answer = MemoizedSearch(Problem(calls, model)).run(50_000)
         assert answer is not SearchResult.LINEARIZABLE
     assert compared or model.name == "set"
 
@@ -184,7 +184,7 @@ def outcomes(call: Call, there: frozenset[Any]) -> list[frozenset[Any]]:
 
 def call(f: str, value: Any, start: int, end: int | None) -> Call:
     return Call(
-        f, value, start, end, Operation(Op(start, -1, start, "invoke", f, None, value), None, start, end)
+        f, value, start, end, OpPair(Op(start, -1, start, "invoke", f, None, value), None, start, end)
     )
 
 

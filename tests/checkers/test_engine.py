@@ -15,7 +15,7 @@ from stormcellar.checkers.linear.lookahead import Lookahead
 from stormcellar.checkers.linear.minimize import cut
 from stormcellar.checkers.linear.problem import Call, Problem, calls_of
 from stormcellar.checkers.linear.refutation import blocked_of_search
-from stormcellar.checkers.linear.search import Search, SearchResult
+from stormcellar.checkers.linear.search import MemoizedSearch, SearchResult
 from stormcellar.checkers.linear.sweep import Sweep
 from stormcellar.checkers.linear.witness import linearization
 from stormcellar.checkers.models import FailedCas, Kv, Model, Register
@@ -47,7 +47,7 @@ def test_witness_is_linearization(model: Model, failed_cas: FailedCas, alphabet:
     @given(histories(*alphabet, size=8))
     def check(events: list[Op]) -> None:
         calls = seen_by(model, failed_cas, events)
-        search = Search(Problem(calls, model))
+        search = MemoizedSearch(Problem(calls, model))
         if search.run(100_000) is SearchResult.LINEARIZABLE:
             assert verify(linearization(search.problem, search.path), calls, model) is None
 
@@ -81,7 +81,7 @@ def test_sweep_agrees_with_brute_force(
 def test_lookahead_is_sound(events: list[Op]) -> None:
     calls = calls_of(pair(events), Kv(), "observe")
     problem = Problem(calls, Kv())
-    plain, looking = Search(problem), Search(problem, ahead=Lookahead(problem))
+    plain, looking = MemoizedSearch(problem), MemoizedSearch(problem, ahead=Lookahead(problem))
     assert plain.run(100_000) is looking.run(100_000)
 
 
@@ -94,7 +94,7 @@ def test_search_continues_sweep(events: list[Op], until: int) -> None:
     sweep = Sweep(problem, until=until)
     answer = sweep.run(100_000)
     if answer is SearchResult.LINEARIZABLE:
-        answer = Search(problem, sweep.ends).run(100_000)
+        answer = MemoizedSearch(problem, sweep.ends).run(100_000)
     assert (answer is SearchResult.LINEARIZABLE) == can_be_linearized(calls, Register())
 
 

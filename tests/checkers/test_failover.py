@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar.checkers.compose import check_all
-from stormcellar.checkers.history import NEMESIS, Op, Operation
+from stormcellar.checkers.history import NEMESIS, Op, OpPair
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import Register
 from stormcellar.checkers.operations import counterexample
@@ -101,7 +101,7 @@ def test_faults_are_those_of_answering_node() -> None:
         name = "mine"
 
         def check(self, history: list[Op]) -> Verdict:
-            read = Operation(history[1], history[2], 1, 2)
+            read = OpPair(history[1], history[2], 1, 2)
             return Verdict(self.name, Status.INVALID, "no", {"operations": counterexample([read])})
 
     asked = Op(process=1, f="read", node="n2", time=1)

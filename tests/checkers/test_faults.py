@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from stormcellar.checkers.faults import FaultTimeline, with_faults
-from stormcellar.checkers.history import NEMESIS, Op, Operation
+from stormcellar.checkers.history import NEMESIS, Op, OpPair
 from stormcellar.checkers.sets import SetAtEnd
 from stormcellar.checkers.verdict import Status, Verdict
 
@@ -23,7 +23,7 @@ def after(*events: tuple[str, Any], node: str = "n1", ago_s: float = 0.5) -> str
         history += [Op(-1, second * S + S // 10, NEMESIS, "info", f, None, value)]
     at = len(history)
     asked = Op(-1, history[-1].time + round(ago_s * S), 0, "invoke", "read")
-    return FaultTimeline(history).situation(node, Operation(asked, None, at, at + 1))
+    return FaultTimeline(history).situation(node, OpPair(asked, None, at, at + 1))
 
 
 @pytest.mark.parametrize(
@@ -94,7 +94,7 @@ def test_recent_restart_beside_another_fault() -> None:
 
 def test_single_events_of_several_nodes() -> None:
     killed = [Op(-1, S, NEMESIS, "info", "kill", None, {"nodes": [node]}) for node in ("n1", "n2", "n3")]
-    told = [FaultTimeline(killed).situation(node, Operation(Op(), None, 3, 4)) for node in ("n1", "n2", "n3")]
+    told = [FaultTimeline(killed).situation(node, OpPair(Op(), None, 3, 4)) for node in ("n1", "n2", "n3")]
     assert told == ["killed at 1.0 s"] * 3
 
 
@@ -105,7 +105,7 @@ def test_partition_replaces_previous_one() -> None:
 def test_completion_replaces_invocation() -> None:
     def told(completion: Op) -> str:
         history = [Op(-1, S, NEMESIS, "info", "kill", None, {"role": "leader", "seed": 1}), completion]
-        return FaultTimeline(history).situation("n1", Operation(Op(time=2 * S), None, 2, 3))
+        return FaultTimeline(history).situation("n1", OpPair(Op(time=2 * S), None, 2, 3))
 
     done = Op(-1, S, NEMESIS, "info", "kill", None, {"target": "leader", **ONE})
     assert told(done) == "killed at 1.0 s"
@@ -120,7 +120,7 @@ def test_injection_without_nodes() -> None:
 
 def test_fault_begins_with_its_completion() -> None:
     history = [Op(-1, s * S, NEMESIS, "info", f, None, ONE) for f in ("pause", "resume") for s in (1, 3)]
-    during = [Operation(Op(time=2 * S), None, start, start + 1) for start in (0, 1, 3)]
+    during = [OpPair(Op(time=2 * S), None, start, start + 1) for start in (0, 1, 3)]
     told = [FaultTimeline(history).situation("n1", operation) for operation in during]
     assert told == ["", "paused since 3.0 s", "paused until just before"]
 
@@ -131,7 +131,7 @@ def test_clock_fault_without_effect() -> None:
 
 def test_fault_events_without_times() -> None:
     history = [Op(process=NEMESIS, type="info", f="partition", value=ISOLATED)]
-    assert FaultTimeline(history).situation("n1", Operation(Op(), None, 1, 2)) == "cut off from n2 and n3"
+    assert FaultTimeline(history).situation("n1", OpPair(Op(), None, 1, 2)) == "cut off from n2 and n3"
 
 
 def test_first_crash_in_span() -> None:
@@ -177,4 +177,4 @@ def test_damaged_faults_are_ignored(value: Any) -> None:
 
 def test_killed_node_is_never_paused() -> None:
     steps = [Op(process="nemesis", type="info", f=f, value={"nodes": ["n1"]}) for f in ("kill", "pause")]
-    assert FaultTimeline(steps).situation("n1", Operation(Op(), None, 2, 3)) == "killed"
+    assert FaultTimeline(steps).situation("n1", OpPair(Op(), None, 2, 3)) == "killed"

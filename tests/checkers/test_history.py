@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from stormcellar.checkers.history import NEMESIS, History, HistoryError, Op, pair, seconds
+from stormcellar.checkers.history import NEMESIS, HistoryError, Op, PairedHistory, pair, seconds
 from tests.support.histories import history
 
 
@@ -25,15 +25,15 @@ def test_value_of_ok_completion(invoked: object, kind: str, answered: object, va
 
 
 def test_copies_share_the_operations() -> None:
-    recorded = History(history("0(w1 0)w1 1(r"))
+    recorded = PairedHistory(history("0(w1 0)w1 1(r"))
     found = pair(recorded)
     assert found == pair(list(recorded))
-    assert all(one is other for one, other in zip(found, pair(History(recorded)), strict=True))
+    assert all(one is other for one, other in zip(found, pair(PairedHistory(recorded)), strict=True))
 
 
 def test_changed_copy_is_paired_anew() -> None:
-    recorded = History(history("0(w1 0)w1 1(r 1)r1"))
-    changed = History(recorded)
+    recorded = PairedHistory(history("0(w1 0)w1 1(r 1)r1"))
+    changed = PairedHistory(recorded)
     before = pair(recorded)
     changed[2:] = [changed[3], changed[2]]
     with pytest.raises(HistoryError, match="event 2"):

@@ -13,7 +13,7 @@ from stormcellar.checkers.history import Op, pair
 from stormcellar.checkers.linear import minimize
 from stormcellar.checkers.linear.minimize import Minimizer, cut, may_go, quiet_positions
 from stormcellar.checkers.linear.problem import Call, Problem, calls_of
-from stormcellar.checkers.linear.search import Search, SearchResult
+from stormcellar.checkers.linear.search import MemoizedSearch, SearchResult
 from stormcellar.checkers.linear.sweep import Sweep
 from stormcellar.checkers.models import CasRegister, FailedCas, Kv, Model, Mutex, Register
 from tests.support.histories import can_be_linearized, histories, history
@@ -49,8 +49,8 @@ EXAMPLES = 200
 IDS = [f"{model.name}-{failed_cas}-{number}" for number, (model, failed_cas, _) in enumerate(CASES)]
 
 
-def decided(calls: Sequence[Call], model: Model, slice_steps: int = 3) -> tuple[SearchResult, Search]:
-    search = Search(Problem(calls, model))
+def decided(calls: Sequence[Call], model: Model, slice_steps: int = 3) -> tuple[SearchResult, MemoizedSearch]:
+    search = MemoizedSearch(Problem(calls, model))
     answer = search.run(slice_steps)
     while answer is SearchResult.UNDECIDED:
         answer = search.run(slice_steps)

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.set_full import SetFull
 from stormcellar.checkers.sets import SetAtEnd
 from stormcellar.checkers.verdict import Status
@@ -233,7 +233,7 @@ def naive(history: list[Op], demand: str) -> dict[str, Any]:
     return found
 
 
-def _after(lacks: list[Operation], position: int | None) -> list[Operation]:
+def _after(lacks: list[OpPair], position: int | None) -> list[OpPair]:
     return [look for look in lacks if position is not None and look.start > position]
 
 

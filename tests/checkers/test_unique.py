@@ -16,7 +16,7 @@ from stormcellar.checkers.linear.fast_paths.unique import unique_values
 from stormcellar.checkers.linear.minimize import cut
 from stormcellar.checkers.linear.problem import Call, Problem, calls_of
 from stormcellar.checkers.linear.refutation import blocked_of_path
-from stormcellar.checkers.linear.search import Search, SearchResult
+from stormcellar.checkers.linear.search import MemoizedSearch, SearchResult
 from stormcellar.checkers.models import ILLEGAL, CasRegister, FailedCas, Kv, Model, Register
 from tests.support.histories import can_be_linearized, history
 from tests.support.linearization import verify
@@ -116,7 +116,7 @@ def test_unique_path_agrees_with_brute_force(model: Model, failed_cas: FailedCas
 def test_fast_path_agrees_with_search(seed: int, defect: Defect, failed_cas: FailedCas) -> None:
     model = CasRegister()
     calls = seen(recorded(Store(Random(seed), defect), 200, 5, 1, crashes=0.03), model, failed_cas)
-    search = Search(Problem(calls, model))
+    search = MemoizedSearch(Problem(calls, model))
     decision = unique_values(calls, model)
     assert decision is not None or failed_cas == "observe"
     if decision is None:
@@ -128,7 +128,7 @@ def test_fast_path_agrees_with_search(seed: int, defect: Defect, failed_cas: Fai
         assert decision.order is None
         assert blocked_of_path(decision, calls, model) == search.problem.required[search.deepest]
         assert (
-            Search(Problem(decision.core, model, decision.begins_as)).run(2_000_000)
+            MemoizedSearch(Problem(decision.core, model, decision.begins_as)).run(2_000_000)
             is SearchResult.IMPOSSIBLE
         )
 
@@ -372,7 +372,8 @@ def test_large_register_history(defect: Defect) -> None:
         assert decision.order is None
         assert blocked_of_path(decision, calls, model).end is not None
         assert (
-            Search(Problem(decision.core, model, decision.begins_as)).run(100_000) is SearchResult.IMPOSSIBLE
+            MemoizedSearch(Problem(decision.core, model, decision.begins_as)).run(100_000)
+            is SearchResult.IMPOSSIBLE
         )
 
 

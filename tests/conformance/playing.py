@@ -17,7 +17,7 @@ from stormcellar.harness.cluster.hosts.host_providers import HostProvider
 from stormcellar.harness.cluster.local.cluster import LocalCluster
 from stormcellar.harness.cluster.membership import StoreMembership
 from stormcellar.harness.cluster.node_config import PACE
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed
 from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
 from stormcellar.store.core.options import Options
 from tests.support import stores

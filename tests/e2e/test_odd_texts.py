@@ -14,9 +14,9 @@ from stormcellar.checkers.history import Op
 from stormcellar.harness.analysis.summary import as_json
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.result import Result
+from stormcellar.harness.assembly.definition import NAMES_ONLY
 from stormcellar.harness.commands.output import print_json
-from stormcellar.harness.definition import NAMES_ONLY
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.report.console import render
 from stormcellar.harness.report.html import page
 from stormcellar.harness.report.plots import plots

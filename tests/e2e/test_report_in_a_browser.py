@@ -12,7 +12,7 @@ import pytest
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.report.html import page
 from stormcellar.harness.runner.node_status import StatusSample
 from tests.harness.report.html.test_page import HOSTILE, hostile_run, summary, wrong_run

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from stormcellar.checkers.history import Op, Type
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.report.html import page
 from stormcellar.harness.runner.node_status import StatusSample
 from tests.e2e.test_report_in_a_browser import DRAWN, box, painted, show, text

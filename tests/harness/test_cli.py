@@ -92,8 +92,8 @@ def test_ctrl_c_with_silent_host(words: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("words", "not_needed"),
     [
-        ("--version", {"msgspec", "rich", "stormcellar.checkers", "stormcellar.harness.plan"}),
-        ("--help", {"msgspec", "rich", "stormcellar.checkers", "stormcellar.harness.plan"}),
+        ("--version", {"msgspec", "rich", "stormcellar.checkers", "stormcellar.harness.planning.plan"}),
+        ("--help", {"msgspec", "rich", "stormcellar.checkers", "stormcellar.harness.planning.plan"}),
         (
             "check good.jsonl",
             {"rich", "trio", "xml", "multiprocessing", "importlib.metadata", "stormcellar.checkers.ladder"}

@@ -12,11 +12,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness import catalog
-from stormcellar.harness.fault import FaultSpec
-from stormcellar.harness.fault_ledger import ledger
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.interfaces.fault import FaultSpec
+from stormcellar.harness.interfaces.fault_ledger import ledger
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.run import execute
 from stormcellar.nemesis.amounts import Amount, Measure, parse_amount
 from stormcellar.nemesis.compose import AMOUNTS, make_faults

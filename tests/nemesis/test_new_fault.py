@@ -8,13 +8,13 @@ import pytest
 import trio
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import Op, Operation
-from stormcellar.harness import catalog
+from stormcellar.checkers.history import Op, OpPair
 from stormcellar.harness.analysis.expected_availability import Timeline
+from stormcellar.harness.assembly import catalog
 from stormcellar.harness.cluster.base import Cluster, Evidence, Pause
-from stormcellar.harness.fault import Effect, FaultSpec, HostNeed
-from stormcellar.harness.fault_ledger import ledger
-from stormcellar.harness.plan import Plan, replay_command
+from stormcellar.harness.interfaces.fault import Effect, FaultSpec, HostNeed
+from stormcellar.harness.interfaces.fault_ledger import ledger
+from stormcellar.harness.planning.plan import Plan, replay_command
 from stormcellar.harness.report.live import LiveState
 from stormcellar.nemesis.amounts import FRACTION
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
@@ -74,10 +74,8 @@ def test_declared_fault_in_analysis() -> None:
     for op in history[:2]:
         live.on_op(op)
     assert set(live.active) == {"heat"}
-    during = Operation(Op(time=S), None, 2, 3)
+    during = OpPair(Op(time=S), None, 2, 3)
     assert FaultTimeline(history[:2]).situation("n2", during) == "overheated"
     assert (
-        FaultTimeline(history)
-        .situation("n2", Operation(Op(time=S), None, 5, 6))
-        .startswith("overheated until")
+        FaultTimeline(history).situation("n2", OpPair(Op(time=S), None, 5, 6)).startswith("overheated until")
     )

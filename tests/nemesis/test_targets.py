@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Cluster, ClusterError, Evidence
-from stormcellar.harness.fault import FaultSpec
+from stormcellar.harness.interfaces.fault import FaultSpec
 from stormcellar.nemesis.base import nemesis_op
 from stormcellar.nemesis.compose import Nemesis, make_faults
 from stormcellar.nemesis.targets import (

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 import pytest
 import yaml
 
-from stormcellar.harness import catalog
+from stormcellar.harness.assembly import catalog
 from stormcellar.harness.cli import _parser
 from stormcellar.harness.commands import run
 from stormcellar.systems.store import Store

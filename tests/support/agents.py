@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from stormcellar.harness import agent_bundle
+from stormcellar.harness.cluster import agent_bundle
 from stormcellar.harness.netns import state
 from stormcellar.harness.netns.lab import Lab
 from tests.support.machine import family

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.sessions.order import Rule
 
 
@@ -107,12 +107,12 @@ def renamings(history: Sequence[Op]) -> Iterator[list[Op]]:
         yield events
 
 
-def _read_by(op: Operation) -> Any:
+def _read_by(op: OpPair) -> Any:
     assert op.completion is not None or op.invoke.f == "cas"
     return op.invoke.value[0] if op.completion is None or op.invoke.f == "cas" else op.completion.value
 
 
-def _left_by(op: Operation) -> Any:
+def _left_by(op: OpPair) -> Any:
     return op.invoke.value[1] if op.invoke.f == "cas" else op.invoke.value
 
 

@@ -6,8 +6,8 @@ from typing import Any
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.store_calls import StoreCalls, message
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.operation import perform
-from stormcellar.harness.workload import Workload
 from stormcellar.store.core.messages import Body, Response
 
 

@@ -6,8 +6,8 @@ from random import Random
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import Plan
 
 S = 1_000_000_000
 

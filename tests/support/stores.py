@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from stormcellar.harness.cluster.local.cluster import LocalCluster
 from stormcellar.harness.cluster.store_calls import operations_at
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.systems.database_system import HostedDatabase
 from stormcellar.systems.store import Store
 from stormcellar.workloads import by_name

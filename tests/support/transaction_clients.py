@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op, Operation, Type, pair
+from stormcellar.checkers.history import Op, OpPair, Type, pair
 from stormcellar.checkers.transactions.check import Transactions
 from stormcellar.checkers.verdict import Status
 from stormcellar.store.core.messages import (
@@ -141,12 +141,12 @@ def _plain(accesses: list[Access]) -> Body:
     return Cas(expect.key, expect.value, (expect.value or b"") + (append.value or b""), LIN)
 
 
-def _appended(operation: Operation) -> dict[int, str]:
+def _appended(operation: OpPair) -> dict[int, str]:
     """The key of each number that the operation appends."""
     return {number: key for verb, key, number in operation.invoke.value if verb == "append"}
 
 
-def _wrong_values(operations: list[Operation], final: dict[str, list[int]]) -> str | None:
+def _wrong_values(operations: list[OpPair], final: dict[str, list[int]]) -> str | None:
     """The first transaction that `final` has twice or by half, or lacks, or has although it failed."""
     counts = Counter([number for values in final.values() for number in values])
     for each in operations:

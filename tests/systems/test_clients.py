@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from stormcellar.harness.calls import Refused
+from stormcellar.harness.interfaces.calls import Refused
 from stormcellar.harness.systems import lookup
 from stormcellar.systems import Node
 

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 from stormcellar.checkers.carts import CartChecker
 from stormcellar.checkers.history import Op, Type, pair
 from stormcellar.checkers.verdict import Checker, Status
-from stormcellar.harness import catalog
+from stormcellar.harness.assembly import catalog
 from stormcellar.harness.cluster.node_config import PACE
 from stormcellar.harness.generators import clients
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.generator import Generator, Wrapper
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.simulator.world.cluster import SimOptions
 from stormcellar.store.core.messages import (
     Body,

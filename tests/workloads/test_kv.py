@@ -15,7 +15,7 @@ from stormcellar.checkers.verdict import Status
 from stormcellar.harness.cluster.node_config import PACE
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.generator import Generator, Pending
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.simulator.world.cluster import SimOptions
 from stormcellar.store.core.messages import Delete, Done, Found, FoundCopies, Get, Inspect, Put
 from stormcellar.store.core.options import QUIET

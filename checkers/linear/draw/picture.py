@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import HistoryError, Op, Operation, Type, duration, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, Type, duration, pair
 from stormcellar.checkers.linear.describe import describe_event
 from stormcellar.checkers.linear.draw.orders import CONFIGURATIONS_MAX, Order, Partial, Step, partial_orders
 from stormcellar.checkers.linear.draw.text import named, refusal, sentence
@@ -70,7 +70,7 @@ class OperationRecord(msgspec.Struct, frozen=True):
         done = None
         if self.end is not None:
             done = msgspec.structs.replace(invoke, type=self.outcome, value=self.value, error=self.error)
-        found = calls_of([Operation(invoke, done, self.start, self.end)], model, "observe")
+        found = calls_of([OpPair(invoke, done, self.start, self.end)], model, "observe")
         return found[0]._replace(end=self.last) if found else None
 
     def caption(self, model: Model | None) -> str:
@@ -333,7 +333,7 @@ def _chosen(found: Mapping[str | None, Sequence[int]]) -> dict[str | None, Seque
     return chosen
 
 
-def _record(operation: Operation, model: Model, faults: FaultTimeline) -> OperationRecord:
+def _record(operation: OpPair, model: Model, faults: FaultTimeline) -> OperationRecord:
     (call,) = calls_of([operation], model, "observe")
     return msgspec.convert(describe_event(call, faults), OperationRecord)
 

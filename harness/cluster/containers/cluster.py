@@ -20,7 +20,6 @@ from typing import Any, Final
 import trio
 
 from stormcellar.escape import one_line
-from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import (
     ClusterError,
     Evidence,
@@ -50,7 +49,8 @@ from stormcellar.harness.cluster.containers.recovery import Guard, undo
 from stormcellar.harness.cluster.containers.target import Private, Running
 from stormcellar.harness.cluster.deaths import Deaths
 from stormcellar.harness.cluster.real_nodes import Background, RealNodes, late_nodes
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.fault import HostNeed
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import RunningDatabase

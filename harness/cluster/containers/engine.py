@@ -20,9 +20,12 @@ from urllib.parse import urlsplit
 
 import trio
 
-from stormcellar.harness import moved
 from stormcellar.harness.cluster.base import ClusterError, TooSlow
 from stormcellar.harness.cluster.containers.container import Container, parse
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
 
 ENGINE: Final = "STORMCELLAR_ENGINE"
 """The environment variable with the program to use, such as `podman`."""
@@ -227,6 +230,3 @@ def _failure(words: Sequence[str], done: subprocess.CompletedProcess[bytes]) -> 
     lines = [line.strip() for line in done.stderr.decode(errors="replace").splitlines() if line.strip()]
     said = " / ".join(lines[-LINES:])
     return ClusterError(f"{shlex.join(words)[:SHOWN]}: exit status {done.returncode}: {said}")
-
-
-__getattr__ = moved.names(COMPOSE="cluster.containers.compose")

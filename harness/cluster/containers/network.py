@@ -40,7 +40,7 @@ from stormcellar.harness.cluster.containers.rules import (
     listening_ports,
 )
 from stormcellar.harness.cluster.interference import NO_REQUESTS
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed
 
 PROBE_S: Final = 3.0
 """For the first packet that a fault drops or delays."""

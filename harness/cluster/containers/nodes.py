@@ -8,12 +8,15 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness import moved
 from stormcellar.harness.cluster.base import ClusterError, Evidence, NodeState, check_nodes
 from stormcellar.harness.cluster.containers.container import Container
 from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.deaths import Deaths
 from stormcellar.harness.cluster.real_nodes import effect
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
 
 POLL_S: Final = 0.1
 WATCH_S: Final = 2.0
@@ -207,6 +210,3 @@ async def start_containers(
         if containers:
             await engine.run(*command.split(), *[container.id for container in containers])
     return [container.id for container in (*down, *guests)]
-
-
-__getattr__ = moved.names(SERVE_LIMIT_S="cluster.containers.cluster")

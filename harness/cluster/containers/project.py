@@ -20,7 +20,6 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Final
 
-from stormcellar.harness import moved
 from stormcellar.harness.cluster.base import ClusterError, TooSlow, listed
 from stormcellar.harness.cluster.containers.compose import COMPOSE_S, Compose
 from stormcellar.harness.cluster.containers.container import PROJECT, Container
@@ -28,6 +27,10 @@ from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.helper import Helper
 from stormcellar.harness.cluster.containers.isolation import PrivateModel, is_missing
 from stormcellar.harness.cluster.containers.model import Model
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
 
 OWN: Final = "stormcellar-"
 """The names of the projects that the harness starts begin with this."""
@@ -238,8 +241,3 @@ def _csv(*fields: str) -> str:
     text = io.StringIO()
     csv.writer(text, lineterminator="").writerow(fields)
     return text.getvalue()
-
-
-__getattr__ = moved.names(
-    of_file="cluster.containers.running_project", running_project="cluster.containers.running_project"
-)

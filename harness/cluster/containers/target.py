@@ -21,7 +21,7 @@ from stormcellar.harness.cluster.containers.model import Model, service_of
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.project import new_name
 from stormcellar.harness.cluster.containers.running_project import check_unchanged, running_project
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed
 
 NEED_PRIVATE: Final = frozenset({HostNeed.OWN_CLOCK, HostNeed.OWN_DISK})
 

@@ -17,7 +17,7 @@ import trio
 from msgspec import Struct
 
 from stormcellar.harness.agent.server import GOODBYE, LINE_BYTES_MAX
-from stormcellar.harness.agent_bundle import (
+from stormcellar.harness.cluster.agent_bundle import (
     PROGRAM,
     STATE_DIR,
     deliver,

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 import trio
 
-from stormcellar.harness.agent_bundle import this_machine
+from stormcellar.harness.cluster.agent_bundle import this_machine
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.base import ClusterError, Evidence, Lost, NotSent
 from stormcellar.harness.cluster.hosts.clock_evidence import (
@@ -38,7 +38,7 @@ from stormcellar.harness.cluster.hosts.clock_evidence import (
     was_wrong,
 )
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed
 from stormcellar.harness.systems.base import TellsTime
 
 TELL_LIMIT_S: Final = 1.0

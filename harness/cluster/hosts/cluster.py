@@ -17,8 +17,8 @@ from stormcellar.harness.cluster.hosts.requests import RequestFaults
 from stormcellar.harness.cluster.hosts.stress import StressFaults
 from stormcellar.harness.cluster.membership import StoreMembership
 from stormcellar.harness.doctor.examine import preflight
-from stormcellar.harness.fault import HostNeed
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.fault import HostNeed
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.systems.base import System
 
 

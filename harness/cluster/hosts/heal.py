@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from stormcellar.harness.agent_bundle import PROGRAM, STATE_DIR, deliver, inspect_host
+from stormcellar.harness.cluster.agent_bundle import PROGRAM, STATE_DIR, deliver, inspect_host
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.hosts.agent_client import format_undone
 from stormcellar.harness.ssh.connection import Connection

@@ -14,7 +14,7 @@ from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.base import ClusterError, NodeState, check_nodes
 from stormcellar.harness.cluster.hosts.addresses import Interface
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed
 from stormcellar.harness.ssh.host import Host
 from stormcellar.harness.systems.base import Site, System
 

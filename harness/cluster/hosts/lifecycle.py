@@ -10,8 +10,7 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.agent_bundle import sharing_a_kernel
-from stormcellar.harness.calls import Caller
+from stormcellar.harness.cluster.agent_bundle import sharing_a_kernel
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.base import ClusterError, NotSent, Session, TooSlow, listed
 from stormcellar.harness.cluster.hosts.addresses import Choice, choices, interfaces
@@ -20,7 +19,8 @@ from stormcellar.harness.cluster.hosts.host_providers import VAGRANT, HostProvid
 from stormcellar.harness.cluster.hosts.hosted_nodes import knock
 from stormcellar.harness.cluster.hosts.processes import Processes
 from stormcellar.harness.cluster.real_nodes import Background
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.fault import HostNeed
 from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.ssh.errors import RemoteError, Unreachable
 from stormcellar.harness.ssh.host import Host

@@ -22,7 +22,6 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import (
     SILENT_CLIENTS,
     SILENT_NODES,
@@ -57,7 +56,8 @@ from stormcellar.harness.cluster.local.socket_owner import Address, holder
 from stormcellar.harness.cluster.membership import StoreMembership, spare_names
 from stormcellar.harness.cluster.stress import OwnStress
 from stormcellar.harness.cluster.workers import WorkerFaults, needs_runtime_directory, starts_workers
-from stormcellar.harness.janitor import Janitor
+from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.records.janitor import Janitor
 from stormcellar.harness.stacks import sitecustomize as stacks
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.node import Node

@@ -11,7 +11,7 @@ from stormcellar.checkers.linear.draw.axis import Band
 from stormcellar.checkers.linear.draw.text import shortened
 from stormcellar.escape import for_html
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.report.counterexample import Counterexample
 from stormcellar.harness.report.fault_table import describe
 from stormcellar.harness.report.html.data import nodes_of

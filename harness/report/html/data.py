@@ -14,11 +14,11 @@ from typing import Any, Final
 
 import msgspec
 
-from stormcellar.checkers.history import Operation, pair
+from stormcellar.checkers.history import OpPair, pair
 from stormcellar.escape import printable
 from stormcellar.harness.analysis.performance import OUTCOMES
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.report.counterexample import counterexamples
 from stormcellar.harness.report.fault_table import describe, evidence_of
 from stormcellar.harness.runner.node_status import StatusSample
@@ -70,7 +70,7 @@ def page_data(run: RunSummary, status_samples: Sequence[StatusSample]) -> dict[s
     }
 
 
-def columns(operations: Sequence[Operation], marked: frozenset[int] = frozenset()) -> dict[str, Any]:
+def columns(operations: Sequence[OpPair], marked: frozenset[int] = frozenset()) -> dict[str, Any]:
     """Columns by name. `marked` are the positions of invocations that are part of a counterexample."""
     tables = {name: StringTable() for name in ("processes", "fs", "keys", "values", "errors", "servers")}
     processes, fs, keys, values, errors, servers = tables.values()

@@ -20,8 +20,8 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief, for_html
 from stormcellar.harness.analysis.performance import OUTCOMES, QUANTILES, OperationStats
 from stormcellar.harness.analysis.summary import RunSummary, judged
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import replay_command
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import replay_command
 from stormcellar.harness.report import counterexample
 from stormcellar.harness.report.counterexample import Counterexample
 from stormcellar.harness.report.fault_table import describe, effect_of, evidence_of, undone_at

@@ -12,7 +12,7 @@ from stormcellar.checkers.linear.draw.axis import Band
 from stormcellar.checkers.linear.draw.text import shortened
 from stormcellar.escape import for_html, one_line
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.report import statements
 from stormcellar.harness.report.counterexample import Step
 from stormcellar.harness.report.html.active_faults import active_faults

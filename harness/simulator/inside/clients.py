@@ -15,8 +15,9 @@ from typing import Any, Final
 import trio
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import ClusterError, Evidence, Session
+from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.simulator.inside.files import set_clients_working
 from stormcellar.harness.simulator.inside.sharing import inherited
@@ -24,7 +25,6 @@ from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import RunningDatabase
 from stormcellar.harness.traces.recorder import traced_run
-from stormcellar.harness.workload import Workload
 from stormcellar.marks import declare
 
 PORT: Final = 1

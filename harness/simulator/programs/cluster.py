@@ -15,7 +15,6 @@ from typing import Final, cast
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.calls import Caller
 from stormcellar.harness.cluster.base import (
     ClusterError,
     Evidence,
@@ -27,7 +26,9 @@ from stormcellar.harness.cluster.base import (
 from stormcellar.harness.cluster.deaths import Deaths, never_accepted
 from stormcellar.harness.cluster.interference import ConnectionFaults, Interference
 from stormcellar.harness.cluster.workers import needs_runtime_directory, starts_workers
-from stormcellar.harness.janitor import Janitor
+from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.records.janitor import Janitor
 from stormcellar.harness.simulator.inside import program as programs
 from stormcellar.harness.simulator.machine import PYTHON_LIBRARY, preloading
 from stormcellar.harness.simulator.native.launcher import Launcher
@@ -52,12 +53,14 @@ from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_lines
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import TraceRecorder, traced_run
-from stormcellar.harness.workload import Workload
 from stormcellar.store.core.machine import FromPeer
 
 CLIENTS: Final = "clients"
 CLIENTS_MODULE: Final = "stormcellar.harness.simulator.inside.clients"
-WORKLOAD_MODULES: Final = ("stormcellar.harness.client_functions", "stormcellar.harness.scenario.workload")
+WORKLOAD_MODULES: Final = (
+    "stormcellar.harness.assembly.client_functions",
+    "stormcellar.harness.scenario.workload",
+)
 PORT: Final = 8000
 """The port of services that get their port from the command line."""
 DELAYS: Final = NetworkOptions(delay_min_us=100, delay_mean_us=300)
@@ -259,6 +262,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             return replace(
                 op, type="info", error=f"indeterminate: no answer within {timeout_s + GRACE_S:g} s"
             )
+
+    def held_up_s(self) -> float:
+        return max(host.held_up_s for host in self._hosts.values())
 
     def unexpected_deaths(self) -> list[str]:
         return self._deaths.unexpected()

@@ -19,7 +19,7 @@ from tempfile import mkdtemp
 from typing import NamedTuple
 
 from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.janitor import Janitor
+from stormcellar.harness.records.janitor import Janitor
 from stormcellar.harness.simulator.inside.durable import listing
 
 

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from stormcellar.harness.settings import PlanError
+from stormcellar.harness.planning.settings import PlanError
 from stormcellar.harness.simulator.world.cluster import SimOptions
 from stormcellar.harness.simulator.world.disk import DiskOptions
 from stormcellar.harness.simulator.world.network import NetworkOptions

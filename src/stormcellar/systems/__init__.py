@@ -2,7 +2,7 @@
 
 A description of your own database imports these classes, too. See docs/how-to/systems.md."""
 
-from stormcellar.harness.calls import Answer, Refused
+from stormcellar.harness.interfaces.calls import Answer, Refused
 from stormcellar.harness.systems.clients import Client, OptimisticClient, TransactionalClient
 from stormcellar.harness.systems.database import Database, Example, WrongSetting
 from stormcellar.harness.systems.node import Node

@@ -11,7 +11,7 @@ import trio
 from stormcellar.harness.cluster.base import Lost, NotSent
 from stormcellar.harness.cluster.membership import ASK_S
 from stormcellar.harness.cluster.node_config import TIMING, node_config
-from stormcellar.harness.plan import STORE_OFFERS, Plan, PlanError
+from stormcellar.harness.planning.plan import STORE_OFFERS, Plan, PlanError
 from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.harness.simulator.world.conditions import parse_conditions
 from stormcellar.harness.simulator.world.network import NetworkOptions

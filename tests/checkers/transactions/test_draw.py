@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from stormcellar.checkers.history import Op, Operation
+from stormcellar.checkers.history import Op, OpPair
 from stormcellar.checkers.transactions.anomaly import Anomaly, Dependency
 from stormcellar.checkers.transactions.check import Transactions
 from stormcellar.checkers.transactions.draw import BOXES_MAX, Drawing, drawing_of, lay_out
@@ -21,13 +21,13 @@ MS = 1_000_000
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def txn(process: Any, start: int, end: int, *accesses: list[Any]) -> Operation:
+def txn(process: Any, start: int, end: int, *accesses: list[Any]) -> OpPair:
     invoke = Op(time=start * MS, process=process, f="txn", value=list(accesses), node="n1")
     done = Op(time=end * MS, process=process, type="ok", f="txn", value=list(accesses))
-    return Operation(invoke, done, start, end)
+    return OpPair(invoke, done, start, end)
 
 
-def cycle(*transactions: Operation, key: str = "x") -> dict[str, Any]:
+def cycle(*transactions: OpPair, key: str = "x") -> dict[str, Any]:
     """Each missed a write of the next one."""
     after = [*transactions[1:], transactions[0]]
     found = [
@@ -42,7 +42,7 @@ def drawn(details: dict[str, Any]) -> Drawing:
     return found
 
 
-def one_by_one(count: int) -> list[Operation]:
+def one_by_one(count: int) -> list[OpPair]:
     return [txn(i, 20 * i, 20 * i + 9, ["r", "x", [1, 2, 3]], ["append", "x", i]) for i in range(count)]
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op, Operation
+from stormcellar.checkers.history import Op, OpPair
 from stormcellar.checkers.transactions.anomaly import Anomaly, Dependency
 from stormcellar.checkers.transactions.explain import evidence, sentences
 from stormcellar.checkers.transactions.models import ANOMALIES
@@ -15,11 +15,11 @@ from stormcellar.checkers.transactions.models import ANOMALIES
 MS = 1_000_000
 
 
-def txn(process: int, start: int, end: int, *accesses: list[Any], node: str = "n1") -> Operation:
+def txn(process: int, start: int, end: int, *accesses: list[Any], node: str = "n1") -> OpPair:
     """Its events are at the positions `start` and `end`, and as many milliseconds."""
     invoke = Op(time=start * MS, process=process, f="txn", value=list(accesses), node=node)
     done = Op(time=end * MS, process=process, type="ok", f="txn", value=list(accesses), node=node)
-    return Operation(invoke, done, start, end)
+    return OpPair(invoke, done, start, end)
 
 
 READER = txn(1, 0, 30, ["r", "x", [1, 2]], ["append", "y", 5])
@@ -60,7 +60,7 @@ def test_order_that_no_read_shows() -> None:
 
 
 @pytest.mark.parametrize(("readers", "told"), [((READER,), "no later read"), ((LATER, READER), "read by T2")])
-def test_sentence_of_lost_append(readers: tuple[Operation, ...], told: str) -> None:
+def test_sentence_of_lost_append(readers: tuple[OpPair, ...], told: str) -> None:
     lost = sentences(Anomaly("lost-write", (), (WRITER, *readers), "x", 6))
     assert lost[0].startswith("T1's append of 6 to x was acknowledged at 0.0 s")
     assert told in lost[0]

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.transactions.check import Transactions
 from stormcellar.checkers.transactions.models import MODELS, forbidding
 from stormcellar.checkers.transactions.registers import infer
@@ -53,7 +53,7 @@ def with_positions(history: list[Op], rng: Random) -> list[Op]:
     return events
 
 
-def _positions(operation: Operation, places: dict[int, int], writers: dict[Any, int]) -> list[int | None]:
+def _positions(operation: OpPair, places: dict[int, int], writers: dict[Any, int]) -> list[int | None]:
     found, known = [], set[str]()
     for verb, key, value in operation.value:
         own = places[operation.start]

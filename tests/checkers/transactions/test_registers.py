@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from stormcellar.checkers.history import HistoryError, Op, Operation, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.transactions.anomaly import Findings
 from stormcellar.checkers.transactions.models import (
     MODELS,
@@ -220,12 +220,12 @@ def histories(draw: st.DrawFn) -> list[Op]:
     return events
 
 
-def before(one: Operation, other: Operation, order: int) -> bool:
+def before(one: OpPair, other: OpPair, order: int) -> bool:
     is_same = one.invoke.process == other.invoke.process
     return order != NO_ORDER and (one.end or 0) < other.start and (order == REAL_TIME or is_same)
 
 
-def explains(transactions: Sequence[Operation]) -> bool:
+def explains(transactions: Sequence[OpPair]) -> bool:
     """Whether each read returns the last value that was written, if the transactions run one by one."""
     values: dict[str, Any] = {}
     for transaction in transactions:
@@ -236,7 +236,7 @@ def explains(transactions: Sequence[Operation]) -> bool:
     return True
 
 
-def serial_orders(operations: Sequence[Operation], order: int) -> Iterator[Sequence[Operation]]:
+def serial_orders(operations: Sequence[OpPair], order: int) -> Iterator[Sequence[OpPair]]:
     for each in permutations(operations):
         if not any(
             before(later, one, order) for place, one in enumerate(each) for later in each[place + 1 :]

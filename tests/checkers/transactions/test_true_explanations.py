@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import pytest
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.transactions import lists, registers
 from stormcellar.checkers.transactions.explain import evidence
 from stormcellar.checkers.transactions.models import forbidding
@@ -101,7 +101,7 @@ def _read(operation: Step, key: str) -> list[Any]:
     return [each for value in values for each in (value if isinstance(value, list) else [value])]
 
 
-def _alone(operations: Sequence[Operation]) -> list[Operation]:
+def _alone(operations: Sequence[OpPair]) -> list[OpPair]:
     """The operations without reads of what others wrote."""
     written = {(key, value) for each in operations for verb, key, value in each.value if verb != "r"}
     found = []

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.agent_bundle import current_bundle, modules
+from stormcellar.harness.cluster.agent_bundle import current_bundle, modules
 
 OLDEST = (3, 8)
 MODULES = [name for name in modules() if name.endswith(".py") and "agent/" in name]

@@ -13,8 +13,8 @@ from stormcellar.checkers.history import NEMESIS, HistoryError, Op
 from stormcellar.checkers.verdict import Checker, Status
 from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.analysis.history_file import FileCheck
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.observer import Observer
 from stormcellar.harness.runner.processors import Shortage
 from stormcellar.harness.runner.run import RecordedRun

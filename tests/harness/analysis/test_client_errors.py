@@ -10,9 +10,9 @@ from stormcellar.checkers.formats import read_history, write_jsonl
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.stats import client_exceptions
 from stormcellar.harness.analysis.client_errors import SENTENCES_MAX, client_errors, hidden_errors
-from stormcellar.harness.calls import RETURNED_FALSE
 from stormcellar.harness.cli import main
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.calls import RETURNED_FALSE
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 
 BUG = "exception: KeyError: 'value' (client.py, line 12)"
 REFUSAL = "refusal: lib.ReadOnlyError: READONLY (client.py, line 9)"
@@ -133,7 +133,7 @@ def test_missing_key_before_any_write():
 
 
 def test_one_ambiguous_result_fails_run():
-    error = "exception: stormcellar.harness.calls.AmbiguousResult: cas returned 0 and True"
+    error = "exception: stormcellar.harness.interfaces.calls.AmbiguousResult: cas returned 0 and True"
     found = client_errors(history(*[None] * 50, error, f="cas"), [], "raise Refused")
     assert (len(found.failures), found.notes) == (1, [])
 

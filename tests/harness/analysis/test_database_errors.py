@@ -6,9 +6,9 @@ import pytest
 
 from stormcellar.checkers.stats import REFUSAL_PREFIX
 from stormcellar.harness.analysis.node_errors import node_errors
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.client_exceptions import recorded
 
 DEADLOCKS = [

@@ -15,10 +15,10 @@ from stormcellar.checkers.monotonic import Monotonic
 from stormcellar.checkers.sessions import Sessions
 from stormcellar.checkers.unique_ids import UniqueIds
 from stormcellar.checkers.verdict import Checker, Status
-from stormcellar.harness import catalog
 from stormcellar.harness.analysis import live_anomaly as follow
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.workload import Workload
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import Plan
 from tests.support.stores import WORKLOADS
 
 

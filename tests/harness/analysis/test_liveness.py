@@ -9,14 +9,14 @@ import pytest
 
 from stormcellar.checkers.history import NEMESIS
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness import catalog
 from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.analysis.liveness import judge
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.majority import nodes_away
-from stormcellar.harness.plan import Plan, PlanError, node_names
-from stormcellar.harness.plan_defaults import complete
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.planning.plan import Plan, PlanError, node_names
+from stormcellar.harness.records.run_dir import RunDir
+from stormcellar.harness.runner.majority import nodes_away
 from stormcellar.harness.runner.run import execute
 
 SHORT: dict[str, Any] = {

@@ -11,9 +11,9 @@ from stormcellar.checkers.durability import Durability
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.promises import Promises
 from stormcellar.checkers.verdict import Status
-from stormcellar.harness import catalog
 from stormcellar.harness.analysis.promises import check_expectation, checkers_of, is_linearizable
-from stormcellar.harness.plan import Plan, PlanError
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.planning.plan import Plan, PlanError
 
 ETCD = {"linearizable": "linearizable", "serializable": "sequential"}
 

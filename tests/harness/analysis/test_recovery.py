@@ -3,8 +3,8 @@ from __future__ import annotations
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.recovery import FaultFreePeriod
 from stormcellar.harness.analysis.recovery import coordinator, fault_free_periods
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.nemesis.compose import FAULTS, Nemesis
 
 S = 1_000_000_000

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.summary import as_json, describe_plan, judged, reason_for
 from stormcellar.harness.commands import check
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
 from tests.support.sample_run import invalid_verdict, summary, valid_verdict
 
 

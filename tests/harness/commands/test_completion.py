@@ -31,7 +31,8 @@ LINES = {
 COMMANDS = """
 import json, os, sys
 from argcomplete import autocomplete
-from stormcellar.harness import catalog, cli
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness import cli
 from stormcellar.store.cli import main
 for number, line in enumerate(json.loads(sys.argv[1])):
     if os.fork() == 0:

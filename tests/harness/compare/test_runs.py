@@ -16,9 +16,9 @@ from stormcellar.harness import cli
 from stormcellar.harness.analysis.summary import RunSummary, as_json
 from stormcellar.harness.commands import compare
 from stormcellar.harness.compare import runs, words
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.recorded_plan import save
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.recorded_plan import save
+from stormcellar.harness.records.run_dir import RunDir
 from tests.harness.compare.test_significance import some_run
 from tests.support.sample_run import ENTRIES, WRONG_HISTORY, history, valid_verdict
 

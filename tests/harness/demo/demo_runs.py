@@ -16,10 +16,10 @@ from stormcellar.harness.demo import cap, pacelc, quorum, services, traces, tran
 from stormcellar.harness.demo.base import Conditions, Shown
 from stormcellar.harness.demo.runs import DemoOfRuns, Part
 from stormcellar.harness.demo.table import Rows
-from stormcellar.harness.fault import RequestedFault
-from stormcellar.harness.fault_ledger import ledger
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.interfaces.fault_ledger import ledger
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 
 SEED = 1
 

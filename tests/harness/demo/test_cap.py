@@ -9,7 +9,7 @@ import pytest
 from stormcellar.harness import cli
 from stormcellar.harness.demo.cap import CARTS, COLUMNS, carts_of
 from stormcellar.harness.demo.table import Row, Served
-from stormcellar.harness.plan import node_names
+from stormcellar.harness.planning.plan import node_names
 from stormcellar.store.core.ownership.layout import Placement, first_layout
 from tests.harness.demo.demo_runs import Recorded
 

@@ -9,7 +9,7 @@ import pytest
 from stormcellar.checkers.history import NEMESIS, Op, Type, pair
 from stormcellar.harness.demo.cap import measure
 from stormcellar.harness.demo.table import Row, served
-from stormcellar.harness.fault import RequestedFault
+from stormcellar.harness.interfaces.fault import RequestedFault
 from tests.harness.demo.demo_runs import run_of
 
 Event = tuple[int | str, Type, str, Any]

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from stormcellar.checkers.formats import read_history
-from stormcellar.checkers.history import Operation, pair
+from stormcellar.checkers.history import OpPair, pair
 from stormcellar.harness.analysis.performance import stats_of
 from tests.harness.demo.demo_runs import PARTS, SEED
 from tests.support.command import call_harness, result_of
@@ -35,13 +35,13 @@ class Run(NamedTuple):
         return self.result["status"]
 
     @property
-    def operations(self) -> list[Operation]:
+    def operations(self) -> list[OpPair]:
         return pair(read_history(self.path / "history.jsonl"))
 
     def summary(self, checker: str) -> str:
         return next(part["summary"] for part in self.result["verdict"]["parts"] if part["checker"] == checker)
 
-    def during(self, fault: dict[str, Any]) -> list[Operation]:
+    def during(self, fault: dict[str, Any]) -> list[OpPair]:
         """The operations that began and ended while the fault was active."""
         begin, end = fault["applied_s"] * 1e9, fault["healed_s"] * 1e9
         return [

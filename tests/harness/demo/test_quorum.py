@@ -10,7 +10,7 @@ from stormcellar.checkers.convergence import Convergence
 from stormcellar.checkers.history import Op, Type
 from stormcellar.harness.demo.quorum import measure
 from stormcellar.harness.demo.table import Row
-from stormcellar.harness.fault import RequestedFault
+from stormcellar.harness.interfaces.fault import RequestedFault
 from tests.harness.demo.demo_runs import run_of
 
 REQUESTED = (RequestedFault("kill", frozenset({"kill"}), frozenset({"start"})),)

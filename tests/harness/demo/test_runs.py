@@ -7,11 +7,13 @@ import msgspec
 import pytest
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness import catalog, cli, run_plan
+from stormcellar.harness import cli
+from stormcellar.harness.assembly import catalog
 from stormcellar.harness.demo.base import DemoError
 from stormcellar.harness.demo.runs import record
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import LATEST, ROOT, RunDir, find_run_dir
+from stormcellar.harness.one_run import run_plan
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import LATEST, ROOT, RunDir, find_run_dir
 from stormcellar.harness.runner.run import RecordedRun
 
 PLAN = Plan(seed=1, faults=(), demo="it/a-part")

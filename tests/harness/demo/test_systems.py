@@ -13,8 +13,8 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness import cli
 from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.demo import systems
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.systems import requirements
 
 GALLERY = Path(__file__).parents[2] / "support/gallery"

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from stormcellar.harness.catalog import host_needs
+from stormcellar.harness.assembly.catalog import host_needs
 from stormcellar.harness.doctor.checks import HOST_CHECKS, Check, Finding
 from stormcellar.harness.doctor.probe import SNIPPETS, Facts, Offset, Probe
-from stormcellar.harness.fault import FaultSpec
+from stormcellar.harness.interfaces.fault import FaultSpec
 
 BY_NAME = {check.name: check for check in HOST_CHECKS}
 

@@ -17,12 +17,12 @@ import trio
 
 from stormcellar.harness import cli
 from stormcellar.harness.agent.command import PATH
-from stormcellar.harness.agent_bundle import Machine
-from stormcellar.harness.catalog import host_needs
+from stormcellar.harness.assembly.catalog import host_needs
+from stormcellar.harness.cluster.agent_bundle import Machine
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.doctor.examine import CheckRow, examine, preflight
 from stormcellar.harness.doctor.system import examine_hosts
-from stormcellar.harness.fault import FaultSpec, HostNeed
+from stormcellar.harness.interfaces.fault import FaultSpec, HostNeed
 from stormcellar.harness.netns import lab
 from stormcellar.harness.netns.keys import new_key_pair
 from stormcellar.harness.netns.lab import Lab

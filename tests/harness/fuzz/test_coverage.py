@@ -3,13 +3,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from stormcellar.harness.fuzz.campaign import RAREST, Coverage
-from stormcellar.harness.trial import Result
+from stormcellar.harness.one_run.trial import Trial
 
 
 def coverage(by_seed: Iterable[tuple[int, dict[str, bool]]]) -> Coverage:
     found = Coverage()
     for seed, marks in by_seed:
-        found.add(Result(seed, "valid", "", "", 0, "", "", marks))
+        found.add(Trial(seed, "valid", "", "", 0, "", "", marks))
     return found
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from stormcellar.harness.fuzz import campaign as campaigns
 from stormcellar.harness.fuzz.campaign import Campaign, on_dask
-from stormcellar.harness.plan import PlanError
+from stormcellar.harness.planning.plan import PlanError
 from tests.harness.fuzz.test_campaign import SHORT, play
 
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from stormcellar.harness.commands.run import add_settings, plan_of
 from stormcellar.harness.fuzz.draw import _faults, drawn
-from stormcellar.harness.plan import Plan, PlanError, node_names, replay_command
+from stormcellar.harness.planning.plan import Plan, PlanError, node_names, replay_command
 
 SEEDS = range(40)
 

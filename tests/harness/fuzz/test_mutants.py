@@ -11,7 +11,7 @@ from stormcellar.harness import cli
 from stormcellar.harness.fuzz.mutants import Mutant, read_mutants
 from stormcellar.harness.fuzz.searches import Effort, in_process
 from stormcellar.harness.fuzz.single_run import run_seed
-from stormcellar.harness.plan import PlanError
+from stormcellar.harness.planning.plan import PlanError
 
 FILES = sorted((Path(__file__).parents[2] / "mutants").glob("*.toml"))
 SAMPLE = {

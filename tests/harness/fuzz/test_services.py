@@ -6,8 +6,8 @@ import pytest
 
 from stormcellar import InvalidInput, Redis, Service
 from stormcellar.harness.api.options import read_arguments
+from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.fuzz.draw import drawn
-from stormcellar.harness.plan_defaults import complete
 
 CALLS = {"read": lambda node, key: 0, "add": lambda node, key, amount: None}
 ALWAYS = {"power", "reset", "kill", "slow", "pause", "disk", "clock", "restart", "clients", "strobe", "drift"}

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.fault import ASKED
 from stormcellar.harness.generators import any_of, clients, limit, nemesis, stagger
 from stormcellar.harness.generators.recorded import Recorded, invocations
+from stormcellar.harness.interfaces.fault import ASKED
 from tests.support.simulate import S, endless, imperfect, simulate
 
 

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 import trio
 
-from stormcellar.harness.calls import Call, Refused
 from stormcellar.harness.cluster.base import ClusterError, Lost, NotSent, PacketConditions
 from stormcellar.harness.cluster.local.child_process import comes_true
+from stormcellar.harness.interfaces.calls import Call, Refused
 from stormcellar.harness.maelstrom.cluster import MaelstromCluster
 from stormcellar.harness.maelstrom.requests import MaelstromClient
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from stormcellar.harness import recorded_plan
 from stormcellar.harness.fuzz.draw import drawn
+from stormcellar.harness.records import recorded_plan
 from tests.harness.plugin.test_plugin import OURS
 
 pytest_plugins = ["pytester"]

@@ -6,8 +6,8 @@ from xml.etree import ElementTree
 import pytest
 
 from stormcellar.harness.cli import main
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.recorded_plan import save
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.recorded_plan import save
 
 VALID = (
     '{"process":0,"type":"invoke","f":"write","value":1}\n{"process":0,"type":"ok","f":"write","value":1}\n'

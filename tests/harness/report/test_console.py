@@ -11,7 +11,7 @@ from rich.console import Console
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.summary import reason_for
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.report.checked_file import render_check
 from stormcellar.harness.report.console import render
 from stormcellar.harness.report.counterexample import counterexamples

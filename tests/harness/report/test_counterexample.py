@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 from rich.console import Console, Group
 
-from stormcellar.checkers.history import Op, Operation
+from stormcellar.checkers.history import Op, OpPair
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import CasRegister
 from stormcellar.checkers.transactions.anomaly import Anomaly, Dependency
@@ -173,7 +173,7 @@ def test_panel_names_nodes_and_faults():
 def missed_append():
     reader = Op(process=1, f="txn", value=[["r", "x", [1]]], node="n1")
     writer = Op(process=2, f="txn", value=[["append", "x", 2]], node="n2")
-    pairs = [Operation(op, replace(op, type="ok"), at, at + 2) for at, op in enumerate((reader, writer))]
+    pairs = [OpPair(op, replace(op, type="ok"), at, at + 2) for at, op in enumerate((reader, writer))]
     missed = Dependency(pairs[0], pairs[1], "rw", "x", 1, 2)
     cycle = (missed, Dependency(pairs[1], pairs[0], "wr", "x", 2))
     return Verdict("isolation", Status.INVALID, "G-single", evidence(Anomaly("G-single", cycle)))

@@ -5,7 +5,7 @@ import io
 import pytest
 from rich.console import Console
 
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.report.fault_table import ROWS_MAX, describe, ledger_table
 
 

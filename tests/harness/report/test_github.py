@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.escape import printable
-from stormcellar.harness.atomic_write import ArtifactsError
+from stormcellar.harness.records.atomic_write import ArtifactsError
 from stormcellar.harness.report.ci import publish
 from stormcellar.harness.report.github import (
     ANNOTATIONS_MAX,

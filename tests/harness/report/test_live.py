@@ -14,10 +14,10 @@ from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import Register
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness import cli
-from stormcellar.harness.fault import RequestedFault
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.live import Live
-from stormcellar.harness.run_dir import RunDir
 from stormcellar.harness.runner.observer import CHECKING
 from stormcellar.nemesis.partition import PartitionFault
 

@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.report import timeline
 from stormcellar.harness.report.timeline import ASCII, UNICODE, fault_bar, sparkline
 

@@ -4,8 +4,8 @@ import pytest
 import trio
 import trio.testing
 
-from stormcellar.harness.calls import Call
 from stormcellar.harness.cluster.base import NotSent
+from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.runner.connection import ATTEMPTS_MAX, ClientConnection, StillConnecting
 
 READ = Call("read", "k")

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 import trio
 
-from stormcellar.harness.calls import Call
 from stormcellar.harness.cluster.base import NotSent
+from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.runner.connection import ClientConnection
 from stormcellar.harness.runner.interpreter_sim import _Connection
 from stormcellar.harness.simulator.world.cluster import SimCluster

@@ -13,7 +13,6 @@ from trio.testing import MockClock
 from stormcellar.checkers.history import NEMESIS, Op, pair
 from stormcellar.checkers.stats import RAISE_OP_TIMEOUT, client_exceptions
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.calls import Call
 from stormcellar.harness.cluster.base import Lost, NodeState, NotSent, Session
 from stormcellar.harness.generators import (
     any_of,
@@ -30,9 +29,10 @@ from stormcellar.harness.generators import (
     time_limit,
 )
 from stormcellar.harness.generators.generator import Generator, GeneratorError
+from stormcellar.harness.interfaces.calls import Call
+from stormcellar.harness.interfaces.workload import Steps, Workload
 from stormcellar.harness.runner.interpreter import CHECK_S, GRACE_S, interpret
 from stormcellar.harness.runner.scheduler import Scheduler
-from stormcellar.harness.workload import Steps, Workload
 from stormcellar.store.core.messages import Body, Done, Failed, Found, Get, Put, Response
 
 READ = Op(f="read", key="x")

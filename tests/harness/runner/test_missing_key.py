@@ -9,8 +9,8 @@ import trio
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.models import MODELS
 from stormcellar.checkers.stats import client_exceptions
-from stormcellar.harness.calls import Refused
-from stormcellar.harness.client_functions import Functions
+from stormcellar.harness.assembly.client_functions import Functions
+from stormcellar.harness.interfaces.calls import Refused
 from stormcellar.harness.plugin import Node
 from stormcellar.harness.runner.operation import perform
 from stormcellar.harness.systems.function_session import FunctionSession

@@ -11,7 +11,7 @@ import trio.testing
 
 from stormcellar.harness.cluster.base import Lost
 from stormcellar.harness.cluster.node_config import PACE
-from stormcellar.harness.run_dir import read_lines
+from stormcellar.harness.records.run_dir import read_lines
 from stormcellar.harness.runner import node_status
 from stormcellar.harness.runner.node_status import StatusRecorder, StatusSample, sample_of
 from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions

@@ -8,10 +8,10 @@ import pytest
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.stats import GARBLED_PREFIX, client_exceptions
-from stormcellar.harness.calls import Call
 from stormcellar.harness.cluster.base import Lost, NotSent
+from stormcellar.harness.interfaces.calls import Call
+from stormcellar.harness.interfaces.workload import Garbled, Steps
 from stormcellar.harness.runner.operation import outcome_of
-from stormcellar.harness.workload import Garbled, Steps
 from stormcellar.store.core.messages import DEFINITE, Body, Cas, Done, Failed, Found, Get, Response
 from stormcellar.workloads.queue import QueueWorkload
 from stormcellar.workloads.register import RegisterWorkload

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from stormcellar.harness.cluster.base import ClusterError, TooSlow
-from stormcellar.harness.run_dir import read_lines
+from stormcellar.harness.records.run_dir import read_lines
 from stormcellar.harness.runner.processors import (
     ProcessorMonitor,
     Shortage,

@@ -10,12 +10,12 @@ import pytest
 import trio
 
 from stormcellar.checkers.formats import read_history
-from stormcellar.harness import catalog
 from stormcellar.harness.analysis.analyze import analyze
+from stormcellar.harness.assembly import catalog
 from stormcellar.harness.cli import main
 from stormcellar.harness.cluster.base import NodeState, NotSent, Session, TooSlow
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.run import execute
 from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.runner.stalls import STALL_MIN_S, describe_stalls

@@ -8,10 +8,10 @@ from typing import NamedTuple
 import pytest
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness import catalog
-from stormcellar.harness.fault_ledger import FaultEntry, ledger
-from stormcellar.harness.plan import Plan, node_names
-from stormcellar.harness.run_dir import RunDir
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry, ledger
+from stormcellar.harness.planning.plan import Plan, node_names
+from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.observer import Observer
 from stormcellar.harness.runner.run import execute
 from stormcellar.harness.runner.signals import StopRequest

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from stormcellar.harness.run_dir import read_lines
+from stormcellar.harness.records.run_dir import read_lines
 from stormcellar.harness.runner.stalls import Stall, StallDetector, describe_stalls
 
 

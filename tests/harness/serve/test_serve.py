@@ -21,7 +21,7 @@ import pytest
 
 from stormcellar.harness import cli
 from stormcellar.harness.commands import serve as serve_command
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.serve import pages, paths
 from stormcellar.harness.serve.server import Server
 from tests.harness.compare.test_runs import recorded, two

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.plan import Plan, node_names
+from stormcellar.harness.planning.plan import Plan, node_names
 from stormcellar.harness.shrink.edits import Case, sooner, with_needed_faults, with_nodes
 
 GRUDGE = {"n1": ["n2", "n3"], "n2": ["n1"], "n3": ["n1"]}

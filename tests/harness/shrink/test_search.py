@@ -9,10 +9,10 @@ import pytest
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Cause
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.shrink import search
 from stormcellar.harness.shrink.edits import Case
-from stormcellar.harness.shrink.search import Search, is_same
+from stormcellar.harness.shrink.search import Shrinker, is_same
 
 
 @pytest.mark.parametrize(
@@ -44,6 +44,6 @@ def test_local_cause_needs_few_runs(monkeypatch, culprit):
     monkeypatch.setattr(search, "play", play)
     operations = [Op(index=at, time=at, process=0, f="read", key="k", node="n1") for at in range(500)]
     case = Case(Plan(cluster="sim", faults=()), operations)
-    smallest = Search("rules", 2, 25, clock=lambda: spent.runs).smallest(case, ())
+    smallest = Shrinker("rules", 2, 25, clock=lambda: spent.runs).smallest(case, ())
     assert needed <= {op.index for op in smallest.operations}
     assert len(smallest.operations) <= 4

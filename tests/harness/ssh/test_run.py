@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from stormcellar.harness.agent_bundle import inspect_host, this_machine
+from stormcellar.harness.cluster.agent_bundle import inspect_host, this_machine
 from stormcellar.harness.ssh.connection import CHANNELS_MAX, Connection
 from stormcellar.harness.ssh.errors import (
     CommandFailed,

@@ -4,7 +4,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from stormcellar.harness.calls import Undecided
+from stormcellar.harness.interfaces.calls import Undecided
 from stormcellar.harness.systems.cancellation import CancelPoint, Order, cancelling
 
 

@@ -6,8 +6,8 @@ import pytest
 import trio
 
 from stormcellar.checkers.stats import EXCEPTION_PREFIX
-from stormcellar.harness.calls import Answer, Call, Refused
 from stormcellar.harness.cluster.base import Lost, NotSent
+from stormcellar.harness.interfaces.calls import Answer, Call, Refused
 from stormcellar.harness.systems.client_session import ClientSession
 from stormcellar.systems import Client, Node
 

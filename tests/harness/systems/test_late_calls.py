@@ -7,8 +7,8 @@ import pytest
 import trio
 import trio.testing
 
-from stormcellar.harness.calls import Call
 from stormcellar.harness.cluster.base import Lost, NotSent
+from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.systems.client_session import ClientSession
 from stormcellar.harness.systems.function_session import FunctionSession
 from stormcellar.harness.systems.late_calls import LATE_MAX, LateCalls

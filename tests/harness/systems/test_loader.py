@@ -15,7 +15,7 @@ import trio
 
 from stormcellar.harness.cli import main
 from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.plan import Plan, PlanError, replay_command
+from stormcellar.harness.planning.plan import Plan, PlanError, replay_command
 from stormcellar.harness.systems.base import Daemon, Site, TellsTime
 from stormcellar.harness.systems.loader import on_hosts
 from stormcellar.harness.systems.lookup import create

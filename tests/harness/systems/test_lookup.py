@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.settings import PlanError
+from stormcellar.harness.planning.settings import PlanError
 from stormcellar.harness.systems import lookup
 from stormcellar.harness.systems.lookup import create, default_options, facts, find
 

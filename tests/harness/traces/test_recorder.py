@@ -12,13 +12,13 @@ from typing import NamedTuple
 import pytest
 from opentelemetry.proto_json.trace.v1.trace import Span, TracesData
 
-from stormcellar.checkers.history import Operation, pair
-from stormcellar.harness import catalog
+from stormcellar.checkers.history import OpPair, pair
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.plan import SETTINGS
-from stormcellar.harness.plan_defaults import complete
-from stormcellar.harness.run_dir import RunDir, start_run_dir
-from stormcellar.harness.run_plan import run_plan
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.one_run.run_plan import run_plan
+from stormcellar.harness.planning.plan import SETTINGS
+from stormcellar.harness.records.run_dir import RunDir, start_run_dir
 from stormcellar.harness.traces.recorder import operation_id
 
 CLIENT, PRODUCER = Span.SpanKind.SPAN_KIND_CLIENT, Span.SpanKind.SPAN_KIND_PRODUCER
@@ -53,7 +53,7 @@ def _spans(path: Path) -> Iterator[Found]:
                 yield from (Found(name, span) for span in scope.spans)
 
 
-def of(operation: Operation, found: list[Found]) -> list[Found]:
+def of(operation: OpPair, found: list[Found]) -> list[Found]:
     end = bytes.fromhex(operation_id(operation.start))
     return [each for each in found if each.span.trace_id.endswith(end)]
 

@@ -38,7 +38,7 @@ from collections.abc import Sequence
 from math import inf
 from typing import Any, Final
 
-from stormcellar.checkers.history import Operation
+from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.transactions.models import IMPLIED, MODELS, IsolationModel
 
 UNCOMMITTED, COMMITTED, MONOTONIC, ATOMIC, CAUSAL, PARALLEL, SNAPSHOT, REPEATABLE, SERIALIZABLE = range(9)
@@ -49,7 +49,7 @@ INITIAL: Final = -1
 """The writer of the value that every key has at first."""
 
 
-def satisfied(operations: Sequence[Operation]) -> frozenset[IsolationModel]:
+def satisfied(operations: Sequence[OpPair]) -> frozenset[IsolationModel]:
     """The models that a history of `txn` satisfies."""
     reads = [each for each in operations if each.outcome == "ok"]
     seen = _seen(reads)
@@ -66,7 +66,7 @@ def satisfied(operations: Sequence[Operation]) -> frozenset[IsolationModel]:
     )
 
 
-def _held(committed: list[Operation], operations: Sequence[Operation]) -> int:
+def _held(committed: list[OpPair], operations: Sequence[OpPair]) -> int:
     """Bit `base * ORDERS + order` is set if this model holds when only `committed` did."""
     transactions = _Transactions(committed, operations)
     transactions.earlier = _earlier_versions(committed, operations)
@@ -78,7 +78,7 @@ def _held(committed: list[Operation], operations: Sequence[Operation]) -> int:
 class _Transactions:
     """The committed transactions by number; sets of them are bits."""
 
-    def __init__(self, committed: list[Operation], operations: Sequence[Operation]) -> None:
+    def __init__(self, committed: list[OpPair], operations: Sequence[OpPair]) -> None:
         self.count: int = len(committed)
         self.held: int = 0
         self.possible: int = (1 << len(BASES) * ORDERS) - 1
@@ -115,7 +115,7 @@ class _Transactions:
 
     # Reads ------------------------------------------------------------------------------------------------
 
-    def _add_writes(self, number: int, operation: Operation) -> None:
+    def _add_writes(self, number: int, operation: OpPair) -> None:
         for verb, key, value in _writes(operation):
             self.writer[key, value] = number
             self.last[number, key] = value
@@ -124,7 +124,7 @@ class _Transactions:
                 if verb == "append":
                     self.appends[number].append((key, value))
 
-    def _add_reads(self, number: int, operation: Operation) -> None:
+    def _add_reads(self, number: int, operation: OpPair) -> None:
         own: dict[Any, list[Any]] = {}
         expected: dict[Any, Any] = {}
         for verb, key, value in operation.value:
@@ -265,7 +265,7 @@ class _Transactions:
         return all(not seen & writers & ~self.until[writer] for writer, writers, _ in self.sources[number])
 
 
-def _earlier_versions(committed: Sequence[Operation], operations: Sequence[Operation]) -> list[int]:
+def _earlier_versions(committed: Sequence[OpPair], operations: Sequence[OpPair]) -> list[int]:
     writers = {(key, value): each.start for each in operations for _, key, value in _writes(each)}
     places: dict[tuple[Any, int], Any] = {}
     for each in committed:
@@ -284,7 +284,7 @@ def _earlier_versions(committed: Sequence[Operation], operations: Sequence[Opera
     ]
 
 
-def _before(committed: list[Operation], order: int) -> list[int]:
+def _before(committed: list[OpPair], order: int) -> list[int]:
     """The transactions that come before each one."""
     return [
         _union(
@@ -307,11 +307,11 @@ def _union(sets: Any) -> int:
     return union
 
 
-def _writes(operation: Operation) -> list[Any]:
+def _writes(operation: OpPair) -> list[Any]:
     return [access for access in operation.value if access[0] != "r"]
 
 
-def _seen(reads: Sequence[Operation]) -> set[tuple[Any, Any]]:
+def _seen(reads: Sequence[OpPair]) -> set[tuple[Any, Any]]:
     """The values that were read, each with its key."""
     return {
         (key, each)

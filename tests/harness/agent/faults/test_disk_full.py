@@ -13,12 +13,12 @@ from typing import Any
 
 import pytest
 
-from stormcellar.harness import agent_bundle
 from stormcellar.harness.agent import command
 from stormcellar.harness.agent.context import HostError
 from stormcellar.harness.agent.faults import disk_full, slow_fsync
 from stormcellar.harness.agent.faults.disk_full import LoopDisk
 from stormcellar.harness.agent.linux.proc import STOPPED
+from stormcellar.harness.cluster import agent_bundle
 from tests.support.agent_process import Speaker, children, hand_in, until
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("root", "mounts", "mkfs.ext4", "losetup", "strace")]

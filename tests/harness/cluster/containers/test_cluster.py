@@ -19,7 +19,7 @@ from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.recovery import Guard, heal
 from stormcellar.harness.cluster.containers.target import Private, Running, of_project
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed
 from stormcellar.systems import Client, Database, WrongSetting
 from tests.support.fake_engine import FakeEngine, container
 

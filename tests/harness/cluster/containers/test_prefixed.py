@@ -4,8 +4,8 @@ from typing import Any
 
 import trio
 
-from stormcellar.harness.calls import Call
 from stormcellar.harness.cluster.containers.prefixed import Prefixed
+from stormcellar.harness.interfaces.calls import Call
 
 
 class Echo:

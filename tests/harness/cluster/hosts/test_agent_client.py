@@ -19,7 +19,7 @@ from statistics import median
 import pytest
 import trio
 
-from stormcellar.harness import agent_bundle
+from stormcellar.harness.cluster import agent_bundle
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
 from stormcellar.harness.netns import lab
@@ -214,7 +214,7 @@ def test_heartbeat_keeps_idle_agent(made: Lab) -> None:
 SCENE = """
 import sys, time, trio
 from pathlib import Path
-from stormcellar.harness import agent_bundle
+from stormcellar.harness.cluster import agent_bundle
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
 from stormcellar.harness.netns import lab
 from stormcellar.harness.ssh.connection import Connection

@@ -17,7 +17,7 @@ from stormcellar.harness.cluster.base import Clock, ClusterError, Drift, Evidenc
 from stormcellar.harness.cluster.hosts import clocks
 from stormcellar.harness.cluster.hosts.clocks import ClockFaults
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed
 from stormcellar.harness.netns import lab
 from stormcellar.harness.netns.lab import Lab
 from tests.support.given_hosts import GivenHosts

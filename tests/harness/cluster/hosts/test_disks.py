@@ -20,7 +20,7 @@ from stormcellar.harness.cluster.base import ClusterError, Disk, Files, Lost, No
 from stormcellar.harness.cluster.hosts import disks, processes
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
 from stormcellar.harness.cluster.hosts.disks import Disks
-from stormcellar.harness.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed
 from stormcellar.harness.netns import lab, state
 from stormcellar.harness.netns.lab import Lab
 from stormcellar.harness.systems.base import Daemon, Site, System

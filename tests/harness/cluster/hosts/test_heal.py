@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from stormcellar.harness import agent_bundle
+from stormcellar.harness.cluster import agent_bundle
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
 from stormcellar.harness.cluster.hosts.heal import heal

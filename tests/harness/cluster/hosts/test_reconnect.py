@@ -14,7 +14,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from stormcellar.harness.agent_bundle import HostState, Machine
+from stormcellar.harness.cluster.agent_bundle import HostState, Machine
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.hosts import agent_client
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient

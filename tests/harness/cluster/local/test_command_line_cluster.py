@@ -19,7 +19,7 @@ from stormcellar.harness.cluster.base import (
 from stormcellar.harness.cluster.local.child_process import Program, comes_true, process_state
 from stormcellar.harness.cluster.local.cluster import LocalCluster
 from stormcellar.harness.cluster.local.command_line import CommandLine
-from stormcellar.harness.plan import node_names
+from stormcellar.harness.planning.plan import node_names
 
 SERVER = """
 import os, socket, sys

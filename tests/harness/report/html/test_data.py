@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 
 from stormcellar.checkers.history import Op, pair
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.report.html.data import NONE, columns, nodes_of, packed, page_data
 from stormcellar.harness.report.html.parts import truncation
 from stormcellar.harness.runner.node_status import StatusSample

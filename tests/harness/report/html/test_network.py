@@ -15,8 +15,8 @@ import pytest
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import Plan
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.report.html import page
 from stormcellar.harness.report.html.network import NODES_MAX, Unheard, network
 from stormcellar.nemesis.partition import SHAPES, draw_cut

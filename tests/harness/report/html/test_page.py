@@ -17,8 +17,8 @@ from stormcellar.checkers.convergence import Convergence
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import SERVICE, Plan
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import SERVICE, Plan
 from stormcellar.harness.report.html import page
 from stormcellar.harness.report.html.data import page_data
 from stormcellar.harness.report.plots import plots

@@ -7,15 +7,15 @@ from xml.etree import ElementTree
 
 import pytest
 
-from stormcellar.harness import catalog
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.plan import Plan
-from stormcellar.harness.plan_defaults import complete
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.one_run.run_plan import run_plan
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir, start_run_dir
 from stormcellar.harness.report.counterexample import Counterexample, Step, counterexamples
 from stormcellar.harness.report.html import sequence as drawing
 from stormcellar.harness.report.html.sequence import sequence
-from stormcellar.harness.run_dir import RunDir, start_run_dir
-from stormcellar.harness.run_plan import run_plan
 from stormcellar.harness.traces.exchange import Traced, exchange, read_traces
 from stormcellar.harness.traces.otlp import SpanRecord, line
 from stormcellar.harness.traces.recorder import operation_id

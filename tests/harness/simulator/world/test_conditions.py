@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness import catalog
-from stormcellar.harness.plan import PlanError
-from stormcellar.harness.plan_defaults import complete
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.one_run.trial import play
+from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.simulator.inside.durable import keep_all, lose_unsynced
 from stormcellar.harness.simulator.world.conditions import ALLOWED, Conditions, parse_conditions
 from stormcellar.harness.simulator.world.network import NetworkOptions
 from stormcellar.harness.simulator.world.world import ShuffledWorld
-from stormcellar.harness.trial import play
 
 VALUES = {
     "latency": "5",

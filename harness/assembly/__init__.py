@@ -1,0 +1,2 @@
+"""Puts a run together from its plan and from a test's objects: the system, its cluster, the workload and the
+faults."""

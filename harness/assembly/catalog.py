@@ -1,0 +1,408 @@
+"""Puts a run together: a system, a place for its nodes, a workload and faults.
+
+Each declares what it offers and needs, and `assemble` compares them. Only this module and the demos import
+workloads and nemesis."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.harness.agent.command import PATH as HOSTS_PATH
+from stormcellar.harness.assembly.defined_workload import defined_workload
+from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.assembly.own_workload import check_operations, own_workload
+from stormcellar.harness.cluster.base import Cancellation, Cluster
+from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
+from stormcellar.harness.cluster.local.command_line import CommandLine
+from stormcellar.harness.cluster.store_calls import operations_at
+from stormcellar.harness.cluster.store_library import LEASE_S
+from stormcellar.harness.generators.recorded import read_invocations
+from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec, HostNeed, RequestedFault
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.runner.run import Pieces
+from stormcellar.harness.scenario.declarations import declarations, is_scenario
+from stormcellar.harness.service.description import Service
+from stormcellar.harness.simulator.python_programs import is_python
+from stormcellar.harness.simulator.world.conditions import parse_conditions
+from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.traits import Adapts, OpensSessions, Simulated
+from stormcellar.nemesis.base import Fault
+from stormcellar.nemesis.compose import AMOUNTS, FAULTS, Nemesis, make_faults
+from stormcellar.nemesis.targets import check_roles
+from stormcellar.store.client.leases import TRUSTED
+from stormcellar.store.core.data.levels import parse_level
+from stormcellar.workloads import by_name
+from stormcellar.workloads.by_name import WORKLOADS, Expected
+from stormcellar.workloads.level_workload import LINEARIZABLE, quorums_overlap
+from stormcellar.workloads.transactions import APART, STRICT, within_sessions
+
+__all__ = ["AMOUNTS", "CLUSTERS", "FAULTS", "WORKLOADS", "Pieces", "assemble"]
+
+WEAK: Final = "one"
+"""A level of the bundled store, of three copies, that promises as little as those of a system below
+linearizability."""
+
+
+class Place(NamedTuple):
+    """A kind of cluster. `fits`: whether it can run a system. `run`: its own defaults of options, by
+    their names on the command line; they win over those of a system."""
+
+    summary: str
+    fits: Callable[[Any], bool]
+    place: Callable[[Plan, Any, Definition], Cluster]
+    run: Mapping[str, Any] = {}
+
+    def make(
+        self, plan: Plan, definition: Definition = NAMES_ONLY, workload: Workload | None = None
+    ) -> Cluster:
+        """If `workload` has client functions, they replace the system's clients. Raises `PlanError`."""
+        system = definition.create_system(plan.system, plan.set)
+        if not self.fits(system):
+            where = f"--cluster {' or '.join(places_of(system))}, and this is {plan.cluster}"
+            raise PlanError(f"--system {plan.system} is only for {where}")
+        if workload is not None and workload.functions is not None:
+            if not isinstance(system, Database) or isinstance(system, OpensSessions) or _has_program(system):
+                raise PlanError(
+                    f"--system {plan.system} has only its own clients; describe yours with Service"
+                )
+            system.traits = system.traits._replace(functions=workload.functions)
+        if isinstance(system, Service):
+            definition = _of_service(plan, system, definition)
+        if isinstance(system, Adapts):
+            system.adapt(plan)
+        return self.place(plan, system, definition)
+
+
+def _of_service(plan: Plan, service: Service, definition: Definition) -> Definition:
+    """Adds the service's directory and its time to start. Raises `PlanError` if the plan does not fit it."""
+    if unknown := [name for name in plan.nodes if name not in service.nodes]:
+        raise PlanError(f"--nodes has {unknown[0]}, but the service's nodes are {', '.join(service.nodes)}")
+    if service.classes and definition.system is None:
+        raise PlanError(
+            f"--system {plan.system} has classes as nodes, so give it to stormcellar.run or pytest"
+        )
+    return dataclasses.replace(definition, cwd=service.cwd, ready_s=service.ready_s)
+
+
+def places_of(system: object) -> tuple[str, ...]:
+    """The clusters that can run it."""
+    return tuple([name for name, place in CLUSTERS.items() if place.fits(system)])
+
+
+def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
+    """Raises `PlanError` for an unknown name, a fault that the cluster does not support, or an operation
+    that the system does not have."""
+    plan.validate()
+    if plan.world and plan.cluster not in (*SIMULATED, "maelstrom"):
+        raise PlanError(f"--world is only for --cluster sim and maelstrom, and this is {plan.cluster}")
+    cluster = cluster_for(plan, definition)
+    workload, _ = asked_for(plan, definition)
+    if workload.functions is not None:
+        cluster = cluster_for(plan, definition, workload)
+    nemesis = faults_for(plan.fault_specs, plan.nodes, cluster, plan.max_skew_s)
+    if workload.functions is None and Cancellation in abilities(plan.fault_specs):
+        raise PlanError(
+            "--faults: cancel is for the async methods of a Scenario or of an object inside a node, and for "
+            "async client functions; for other clients there is the fault disconnect"
+        )
+    if plan.repair == "majority":
+        _check_majority(plan, nemesis)
+    if ":" in plan.workload or definition.workload is not None:
+        check_operations(workload, plan)
+    if plan.stop_on_violation and workload.stream() is None:
+        raise PlanError(
+            f"--stop-on-violation: {plan.workload} at level {plan.level} is judged by its whole history; "
+            "register and queue, kv at level linearizable, scenarios and models can be stopped"
+        )
+    recorded = _recorded(plan, nemesis, workload) if plan.schedule else None
+    system = getattr(cluster, "database", None)
+    if not isinstance(system, Service):
+        return Pieces(workload, nemesis, cluster, recorded)
+    supervised = [name for name in system.supervised if name in plan.nodes]
+    return Pieces(workload, nemesis, cluster, recorded, supervised, _awaits_work(definition, system))
+
+
+def _awaits_work(definition: Definition, service: Service) -> bool:
+    scenario: Any = definition.workload or service.client_class
+    return is_scenario(scenario) and any(it.kind == "eventually" for it in declarations(scenario).values())
+
+
+def _check_majority(plan: Plan, nemesis: Nemesis) -> None:
+    """Raises `PlanError` if no nodes can stay away at the end."""
+    if len(plan.nodes) < 3:
+        raise PlanError(f"--repair majority needs at least 3 nodes, and there are {len(plan.nodes)}")
+    if not any(fault.takes_away for fault in nemesis.faults):
+        raise PlanError("--repair majority needs a fault that takes nodes away, such as partition or kill")
+    if any(fault.changes_members for fault in nemesis.faults):
+        raise PlanError("--repair majority needs members that stay; leave out the fault membership")
+
+
+def _recorded(plan: Plan, nemesis: Nemesis, workload: Workload) -> list[Op]:
+    """Raises `PlanError` for a file without operations, or with an operation or a fault that the run does
+    not have."""
+    try:
+        operations = read_invocations(Path(plan.schedule), plan.concurrency)
+    except (OSError, ValueError) as error:
+        why = getattr(error, "strerror", None) or error
+        raise PlanError(f"--schedule: {plan.schedule} cannot be read: {why}") from None
+    if all(op.process == NEMESIS for op in operations):
+        raise PlanError(
+            f"--schedule: {plan.schedule} has no operations, so it would test nothing; "
+            "copy it again from the shrunk run"
+        )
+    known = frozenset[str]().union(*(fault.operations for fault in nemesis.requested))
+    for op in operations:
+        if op.process == NEMESIS and op.f not in known:
+            raise PlanError(f"--schedule: {plan.schedule} has the fault {op.f}, which --faults must name")
+        is_operation = op.process != NEMESIS and op.key is not None
+        if is_operation and workload.declared_operations and op.f not in workload.declared_operations:
+            raise PlanError(f"--schedule: {plan.schedule} has the operation {op.f}, which the scenario lacks")
+    return operations
+
+
+def cluster_for(plan: Plan, definition: Definition = NAMES_ONLY, workload: Workload | None = None) -> Cluster:
+    """Raises `PlanError` for an unknown name, or a system that cannot run there."""
+    if plan.cluster not in CLUSTERS:
+        raise PlanError(f"--cluster is {plan.cluster!r}; allowed: {', '.join(CLUSTERS)}")
+    return CLUSTERS[plan.cluster].make(plan, definition, workload)
+
+
+def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload, tuple[RequestedFault, ...]]:
+    """The parts of the plan that the analysis of its history needs. Raises as `assemble`."""
+    plan.validate()
+    nemesis = faults_for(plan.fault_specs, plan.nodes)
+    changing = [fault.name for fault in nemesis.faults if fault.changes_members]
+    if changing and "members" not in plan.offers:
+        raise PlanError(f"--faults: {changing[0]} is for systems whose members the harness can change")
+    workload = defined_workload(plan, definition, workload_of) if definition.given else workload_of(plan)
+    return workload, nemesis.requested
+
+
+def workload_of(plan: Plan) -> Workload:
+    """Raises `PlanError`."""
+    if ":" in plan.workload:
+        return own_workload(plan)
+    operations = operations_at(plan.level) if "quorums" in plan.offers else plan.operations
+    try:
+        workload = by_name.make(plan.workload, operations, _expected(plan), plan.system)
+    except ValueError as error:
+        raise PlanError(f"--workload: {error}") from None
+    workload.level = plan.levels[0]
+    return workload
+
+
+def _expected(plan: Plan) -> Expected:
+    faults = _declared(plan.fault_specs)
+    destroys = any(fault.loses_copies for fault in faults)
+    if "quorums" in plan.offers:
+        level = parse_level(plan.level, plan.replication)
+        keeps = not destroys or (level.writes > 1 and not level.sloppy)
+        right_clocks = not any(fault.skews_clocks for fault in faults)
+        judged = _judged_level(plan, faults)
+        overlap = quorums_overlap(judged, plan.replication) and right_clocks and keeps
+        strict = plan.level == LINEARIZABLE
+        ways = dict(setting.split("=", 1) for setting in ("commit=consensus", *plan.set))
+        commit = ways["commit"] if strict else APART
+        return Expected(
+            judged,
+            plan.replication,
+            plan.analysis_limit_s,
+            STRICT,
+            keeps,
+            keeps_writes=strict or overlap,
+            quorums=True,
+            commit=commit,
+            right_clocks=right_clocks,
+            lease_s=TRUSTED * LEASE_S if right_clocks else 0.0,
+        )
+    strict = {plan.promises[level] for level in plan.levels} == {LINEARIZABLE}
+    may_lose = not set(plan.levels).isdisjoint(plan.may_lose)
+    isolation = plan.transactions or STRICT
+    return Expected(
+        LINEARIZABLE if strict else WEAK,
+        3,
+        plan.analysis_limit_s,
+        isolation if strict else within_sessions(isolation),
+        keeps=not (destroys or may_lose),
+        keeps_writes=not may_lose and (strict or not destroys),
+        quorums=False,
+    )
+
+
+def _judged_level(plan: Plan, faults: Iterable[type[Fault]]) -> str:
+    """The level whose promise the bundled store keeps under these faults. An owner that was replaced while it
+    was away may serve a minority's reads and writes until it learns of that."""
+    level, others = parse_level(plan.level, plan.replication), plan.replication // 2
+    is_minority = min(level.reads, level.writes) + others < plan.replication
+    changes = any(fault.changes_members for fault in faults)
+    return WEAK if changes and is_minority and not level.sloppy else plan.level
+
+
+def faults_for(
+    specs: Sequence[FaultSpec],
+    nodes: Sequence[str],
+    cluster: Cluster | None = None,
+    max_skew_s: float = MAX_SKEW_S,
+) -> Nemesis:
+    """Raises `PlanError` for an unknown fault, or one that the cluster, if given, does not support."""
+    try:
+        nemesis = Nemesis(make_faults(specs, nodes, max_skew_s))
+        if cluster is None:
+            return nemesis
+        for fault in nemesis.faults:
+            if not fault.supported(cluster):
+                able = ", ".join(name for name, kind in FAULTS.items() if kind.supported(cluster))
+                raise ValueError(
+                    f"cluster {cluster.name} does not support the fault {fault.name}; it supports {able}"
+                )
+            check_roles(fault.name, fault.roles, cluster)
+    except ValueError as error:
+        raise PlanError(f"--faults: {error}") from None
+    return nemesis
+
+
+def host_needs(specs: Iterable[FaultSpec]) -> frozenset[HostNeed]:
+    """The features of hosts that these faults need."""
+    known = [spec for spec in specs if spec.name in FAULTS]  # `faults_for` refuses the others
+    return frozenset[HostNeed]().union(*(FAULTS[spec.name].needs(spec.kind) for spec in known))
+
+
+def spares(specs: Iterable[FaultSpec]) -> int:
+    """The number of nodes that these faults need besides the first members."""
+    return sum(fault.changes_members for fault in _declared(specs))
+
+
+def _declared(specs: Iterable[FaultSpec]) -> list[type[Fault]]:
+    return [FAULTS[name] for name in dict.fromkeys(spec.name for spec in specs) if name in FAULTS]
+
+
+# Places ----------------------------------------------------------------------------------------------
+
+
+def _simulated(plan: Plan, system: Any, definition: Definition) -> Cluster:
+    if isinstance(system, Simulated):
+        if plan.clients:
+            raise PlanError("--clients is not for the simulated store, whose nodes all have clients")
+        _refuse_lag(plan)
+        return system.simulated(spares(plan.fault_specs))
+    from stormcellar.harness.simulator.programs.cluster import ProgramCluster  # few runs need it
+
+    ready_s, conditions = definition.ready_s or READY_S, parse_conditions(plan.world)
+    cluster = ProgramCluster(system, plan.nodes, plan.seed, ready_s, definition.cwd, conditions, plan.clients)
+    cluster.abilities = abilities(plan.fault_specs)
+    cluster.objects = [definition.workload, *(system.classes.values() if isinstance(system, Service) else ())]
+    return cluster
+
+
+def _refuse_lag(plan: Plan) -> None:
+    if parse_conditions(plan.world).lag:
+        raise PlanError("--world lag is only for your own Python programs; use latency or jitter instead")
+
+
+def _local(plan: Plan, system: Database, definition: Definition) -> Cluster:
+    cluster = LocalCluster(
+        system,
+        plan.nodes,
+        spares(plan.fault_specs),
+        definition.ready_s or READY_S,
+        definition.cwd,
+        plan.clients,
+    )
+    if not plan.demo:  # which has faults of its own
+        cluster.abilities = abilities(plan.fault_specs)
+    return cluster
+
+
+def abilities(specs: Iterable[FaultSpec]) -> frozenset[type]:
+    """The protocols that these faults need of a cluster."""
+    return frozenset(ability for fault in _declared(specs) for ability in fault.abilities)
+
+
+def _of_maelstrom(plan: Plan, system: Any, definition: Definition) -> Cluster:
+    from stormcellar.harness.maelstrom.cluster import MaelstromCluster  # few runs need it
+
+    latency_ms, topology = system.latency, system.topology
+    _refuse_lag(plan)
+    conditions = parse_conditions(plan.world)
+    return MaelstromCluster(plan.nodes, plan.bin, plan.workload, plan.seed, latency_ms, topology, conditions)
+
+
+def _on_hosts(plan: Plan, system: Any, definition: Definition) -> Cluster:
+    # Imported here, as they bring SSH with them, which takes a while to import.
+    from stormcellar.harness.cluster.hosts.cluster import on_hosts
+    from stormcellar.harness.systems import loader
+
+    # The hosts of a lab share this machine's files, so they find the same programs as the user does.
+    path = os.pathsep.join([*os.get_exec_path(), HOSTS_PATH]) if plan.cluster == "netns" else ""
+    hosted = loader.on_hosts(plan.system, system, path)
+    return on_hosts(plan, hosted, spares(plan.fault_specs), host_needs(plan.fault_specs))
+
+
+def _in_containers(plan: Plan, system: Database, definition: Definition) -> Cluster:
+    from stormcellar.harness.cluster.containers.cluster import ContainerCluster  # few runs need it
+    from stormcellar.harness.cluster.containers.options import ComposeOptions
+
+    nodes = definition.containers or dict(zip(plan.nodes, plan.services or plan.nodes, strict=True))
+    place = ComposeOptions.of_plan(plan) if plan.compose else None
+    cluster = ContainerCluster(system, nodes, place, plan.clients, definition.ready_s or READY_S)
+    cluster.needs = host_needs(plan.fault_specs)
+    return cluster
+
+
+def _has_commands(system: Any) -> bool:
+    """Whether the harness can start its nodes."""
+    is_only_client = isinstance(system, Database) and type(system).commands is Database.commands
+    return not is_only_client and not _has_program(system)
+
+
+def _is_for_hosts(system: Any) -> bool:
+    """Command lines with placeholders name this machine's programs and files."""
+    return _has_commands(system) and not isinstance(system, CommandLine)
+
+
+def _has_program(system: Any) -> bool:
+    return isinstance(system, Database) and "program" in system.traits.offers
+
+
+CLUSTERS: Final[dict[str, Place]] = {
+    "sim": Place(
+        "nodes, network, disks and clocks simulated in virtual time; one seed, one history",
+        lambda system: isinstance(system, Simulated | CommandLine) or is_python(system),
+        _simulated,
+    ),
+    "local": Place(
+        "real node processes on loopback with data on disk; needs no root",
+        lambda system: isinstance(system, Database) and _has_commands(system),
+        _local,
+    ),
+    "netns": Place(
+        "hosts in network namespaces of this machine, reached by SSH (Linux, root)",
+        _is_for_hosts,
+        _on_hosts,
+    ),
+    "vagrant": Place(
+        "virtual machines with kernels and clocks of their own, emulated if need be (Debian, root)",
+        _is_for_hosts,
+        _on_hosts,
+        {"nodes": 3, "rate": 10, "concurrency": 6, "op-timeout": 5, "fault-interval": 15},
+    ),
+    "ssh": Place(
+        "any hosts that are reached by SSH, named in a file",
+        _is_for_hosts,
+        _on_hosts,
+    ),
+    "containers": Place(
+        "the containers of a Compose project, with Docker or Podman",
+        lambda system: isinstance(system, Database) and not isinstance(system, OpensSessions | CommandLine),
+        _in_containers,
+    ),
+    "maelstrom": Place(
+        "programs that speak Maelstrom's protocol, on a simulated network", _has_program, _of_maelstrom
+    ),
+}

@@ -1,0 +1,75 @@
+"""The parts of a run that a program gives as Python objects, where the command line gives names."""
+
+from __future__ import annotations
+
+import copy
+import pickle
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+from typing import Any, Final
+
+from stormcellar.checkers.models import Model
+from stormcellar.checkers.verdict import Checker
+from stormcellar.harness.generators.generator import Generator
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.settings import PlanError
+from stormcellar.harness.scenario.declarations import Scenario
+from stormcellar.harness.systems import lookup
+from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.function_session import Function
+
+
+@dataclass(frozen=True)
+class Definition:
+    """Together with a plan, it determines a run. The fields are arguments of `stormcellar.run` and of
+    `chaos_cluster`. `containers` has the ids of each node's containers, joined by `+`."""
+
+    system: Database | type[Database] | None = None
+    operations: Mapping[str, Function] | None = None
+    workload: Workload | Scenario | type[Scenario] | None = None
+    model: Model | None = None
+    checkers: Sequence[Checker] = ()
+    generator: Generator | None = None
+    reads: Sequence[str] = ()
+    cwd: Path | None = None
+    ready_s: float | None = None
+    containers: Mapping[str, str] = field(default_factory=dict)
+    skip_faults: Sequence[str] = ()
+
+    @property
+    def given(self) -> tuple[str, ...]:
+        """The names of the fields that have a value. `skip_faults` is left out, because the plan's faults
+        already reflect it, so a plan needs no Python objects for it."""
+        values = {each.name: getattr(self, each.name) for each in fields(self) if each.name != "skip_faults"}
+        return tuple([name for name, value in values.items() if value not in (None, (), {})])
+
+    def create_system(self, name: str, settings: Sequence[str]) -> Any:
+        """Returns the system for one run, which may change it. Raises `PlanError`."""
+        if self.system is None:
+            return lookup.create(name, settings)
+        if isinstance(self.system, type):
+            return lookup.create_from(self.system.__name__, self.system, settings)
+        if settings:
+            raise PlanError("--set is for a system that is given by its name or class, not as an instance")
+        return copy.copy(self.system)
+
+    def __reduce__(self) -> tuple[Callable[..., Definition], tuple[bytes]]:
+        """Lets the processes of a search get lambdas and local classes, too."""
+        import cloudpickle  # few runs need it
+
+        return _restore, (cloudpickle.dumps(vars(self)),)
+
+
+def _restore(data: bytes) -> Definition:
+    return Definition(**pickle.loads(data))
+
+
+NAMES_ONLY: Final = Definition()
+"""The definition of a run that its plan describes completely."""
+
+
+def as_name(text: str) -> str:
+    """Returns the text in the form of a workload's name, which is also fit for a directory."""
+    return re.sub(r"[^a-z0-9]+", "-", text.lower()).lstrip("-0123456789")[:60].strip("-") or "test"

@@ -1,0 +1,81 @@
+"""Workloads of users: `--workload MODULE:CLASS`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from stormcellar.harness.cluster.base import NotSent
+from stormcellar.harness.cluster.store_calls import message
+from stormcellar.harness.generators.context import Context
+from stormcellar.harness.interfaces.calls import Call
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import Plan, PlanError
+from stormcellar.harness.planning.user_class import user_class
+from stormcellar.harness.runner.client_exceptions import recorded
+from stormcellar.harness.scenario.declarations import Scenario
+from stormcellar.harness.scenario.workload import ScenarioWorkload
+from stormcellar.store.core.coordinator import refusal
+from stormcellar.store.core.ownership.layout import Placement, first_layout
+
+OPERATIONS_TRIED: Final = 200
+
+
+def own_workload(plan: Plan) -> Workload:
+    """Raises `PlanError`."""
+    try:
+        kind = user_class(plan.workload)
+        is_scenario = isinstance(kind, type) and issubclass(kind, Scenario)
+        made = ScenarioWorkload(kind, plan.concurrency, plan.nodes) if is_scenario else kind()
+    except (Exception, SystemExit) as error:
+        raise PlanError(f"--workload: {plan.workload} cannot be created: {recorded(error)}") from None
+    if not isinstance(made, Workload):
+        raise PlanError(
+            f"--workload: {plan.workload} is not a `Scenario` or a `Workload` (docs/reference/workloads.md)"
+        )
+    made.level = plan.levels[0]
+    return made
+
+
+def check_operations(workload: Workload, plan: Plan) -> None:
+    """Raises `PlanError` if the system does not have one of the workload's first operations."""
+    if isinstance(workload, ScenarioWorkload):
+        return
+    try:
+        for call in _first_calls(workload, plan):
+            if reason := _refusal(call, plan):
+                raise PlanError(f"--workload {plan.workload} needs {call.method}: {reason}")
+    except PlanError:
+        raise
+    except (Exception, SystemExit) as error:
+        raise PlanError(f"--workload: {plan.workload} has no operations: {recorded(error)}") from None
+
+
+def _first_calls(workload: Workload, plan: Plan) -> Iterator[Call]:
+    """The first call of each kind of operation, as if all operations took no time."""
+    threads = tuple(range(plan.concurrency))
+    context = Context(0, threads, threads, {thread: thread for thread in threads}, plan.nodes)
+    generator, seen = workload.generator(plan.seed), set[str]()
+    for _ in range(OPERATIONS_TRIED):
+        answer = generator.op(context)
+        if not isinstance(answer, tuple):  # it waits for results, or for its time
+            return
+        op, following = answer
+        if op.f not in seen:
+            seen.add(op.f)
+            yield next(workload.steps(op))
+        if following is None:
+            return
+        generator = following
+
+
+def _refusal(call: Call, plan: Plan) -> str:
+    """The reason why the system refuses the call; empty if it does not, or that is unknown."""
+    if "replicas" not in plan.offers:
+        lacks = plan.operations and call.method not in (*plan.operations, "copies")
+        return f"the client of {plan.system} has only {', '.join(plan.operations)}" if lacks else ""
+    try:
+        body = message(call._replace(level=call.level or plan.level))
+    except NotSent:
+        return "the bundled store does not have it"
+    return refusal(body, Placement(first_layout(plan.nodes, plan.replication))) or ""

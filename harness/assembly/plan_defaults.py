@@ -1,0 +1,128 @@
+"""Completes the options that a user gives to a plan, with the defaults of the system and of the cluster."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.defined_workload import describe_workload
+from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.cluster.local.command_line import CommandLine
+from stormcellar.harness.planning import plan as plans
+from stormcellar.harness.planning.plan import Plan, PlanError
+from stormcellar.harness.planning.plan_file import read_settings
+from stormcellar.harness.scenario.declarations import is_scenario
+from stormcellar.harness.systems import lookup
+from stormcellar.harness.systems.running_database import name_of
+
+SHORT_RUN: Final[Mapping[str, Any]] = {"faults": ("kill", "pause"), "time_limit_s": 10.0}
+LIGHT_LOAD: Final[Mapping[str, Any]] = {"rate": 100.0, "concurrency": 5}
+"""The defaults of a run that a program defines, which suit a test of a service. A system's own defaults
+replace the load, but not the faults and the duration."""
+OF_SERVICES: Final[Mapping[str, Any]] = {"op_timeout_s": 10.0, "max_skew_s": 0.5}
+"""The defaults for a user's service. Our timeout is longer than the 5 s of httpx and redis-py, so that the
+client's own comes first. Its clocks are as wrong as those of a badly synchronized host, which a lock with a
+TTL of some seconds survives."""
+FAULT_INTERVAL_MAX_S: Final = 3.33
+
+
+def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Definition = NAMES_ONLY) -> Plan:
+    """`given`: values by the field of `Plan`. The seed is random if it is not given. Raises `PlanError`."""
+    if given.get("compose"):
+        given = _with_services(given)
+    facts, own = _system(given, definition)
+    usual: dict[str, Any] = {}
+    if definition.given:
+        given, facts = _with_objects(given, facts, definition)
+        own = {name: value for name, value in own.items() if name not in SHORT_RUN}
+        usual = {**SHORT_RUN, **LIGHT_LOAD}
+        third_s = round(given.get("time_limit_s", usual["time_limit_s"]) / 3, 2)
+        usual["fault_interval_s"] = max(0.01, min(third_s, FAULT_INTERVAL_MAX_S))
+    options = Plan(**{**usual, **own, **given})
+    if own and "cluster" not in given and not definition.given and not _can_make_faults(options):
+        own["cluster"] = "netns"
+        options = replace(options, cluster="netns")
+    if place := catalog.CLUSTERS.get(options.cluster):
+        own |= read_settings(f"the options of {options.cluster}", place.run)
+        options = Plan(**{**own, **given})
+    nodes = options.nodes if "nodes" in given else _default_nodes(options, own.get("nodes"))
+    if "faults" in own:
+        own["faults"] = plans.default_faults(options.cluster, len(nodes), own["faults"])
+    plan = replace(
+        plans.defaults_for(options.cluster, nodes),
+        **{"seed": secrets.randbelow(1 << 32), **usual, **own, **given, "nodes": nodes},
+        **facts,
+        defaults={name: plans.SETTINGS[name].write(value) for name, value in own.items()},
+        argv=argv,
+        versions=plans.versions(),
+    )
+    if "faults" in given or not definition.skip_faults:
+        return plan
+    specs = zip(plan.faults, plan.fault_specs, strict=True)
+    return replace(
+        plan, faults=tuple([text for text, spec in specs if spec.name not in definition.skip_faults])
+    )
+
+
+def _with_services(given: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Splits nodes that are given as NAME=SERVICE+SERVICE. Raises `PlanError`."""
+    if "nodes" not in given:
+        raise PlanError(f"--compose {given['compose']} needs --nodes NAME,NAME: the services that are nodes")
+    pairs = [node.partition("=") for node in given["nodes"]]
+    found = {"cluster": "containers", **given, "nodes": tuple([node for node, _, _ in pairs])}
+    if any(services for _, _, services in pairs):
+        found["services"] = tuple([services or node for node, _, services in pairs])
+    return found
+
+
+def _with_objects(
+    given: Mapping[str, Any], facts: Mapping[str, Any], definition: Definition
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Adds what follows from a program's objects to the options and to the facts. Raises `PlanError`."""
+    found = {**given, **facts, **describe_workload(definition, given, facts), "objects": definition.given}
+    if (system := definition.system) is not None:
+        found["system"] = (
+            (system.name or system.__name__.lower()) if isinstance(system, type) else name_of(system)
+        )
+    options = {name: value for name, value in found.items() if name in plans.SETTINGS}
+    return options, {name: value for name, value in found.items() if name not in options}
+
+
+def _system(given: Mapping[str, Any], definition: Definition) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The facts that the plan records of the system, and the system's own defaults of settings."""
+    name = given.get("system", Plan().system)
+    system = definition.create_system(name, given.get("set", ()))
+    own = read_settings(f"the options of {name}", lookup.default_options(system))
+    has_clients = definition.operations is not None or is_scenario(definition.workload)
+    is_service = isinstance(system, CommandLine) or (has_clients and definition.system is not None)
+    return lookup.facts(system), {**OF_SERVICES, **own} if is_service else own
+
+
+def _can_make_faults(plan: Plan) -> bool:
+    """False also for a fault that no cluster has, and for packets, which relays do not see."""
+    if plan.cluster != "local":
+        return True
+    if any(spec.name == "packets" for spec in plan.fault_specs):
+        return False
+    try:
+        catalog.faults_for(plan.fault_specs, plan.nodes, catalog.CLUSTERS["local"].make(plan))
+    except PlanError:
+        return False
+    return True
+
+
+def _default_nodes(plan: Plan, own: tuple[str, ...] | None) -> tuple[str, ...]:
+    """On `ssh` the hosts of the file, but for the last ones that the faults need as spares. `own`: those of
+    the system, which then has as many."""
+    if plan.cluster != "ssh" or not plan.nodes_file:
+        return plan.nodes
+    from stormcellar.harness.ssh.hosts_file import read_hosts  # SSH takes a while to import
+
+    names = tuple([host.name for host in read_hosts(Path(plan.nodes_file))])
+    count = len(names) - catalog.spares(plan.fault_specs)
+    return names[: min(count, len(own or names))]

@@ -1,0 +1,46 @@
+"""Runs a plan and analyzes the history: for `harness run`, the demos and `stormcellar.run`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from stormcellar.harness.analysis.analyze import analyze
+from stormcellar.harness.analysis.promises import check_expectation
+from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.cluster.base import Confirming
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.run_dir import RunDir
+from stormcellar.harness.report.save import save
+from stormcellar.harness.runner.observer import CHECKING, SILENT, Observer
+from stormcellar.harness.runner.run import Pieces, execute
+from stormcellar.harness.runner.signals import StopRequest
+
+
+def prepare(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
+    """Assembles a run. Raises `PlanError` if its options do not fit together, or if this machine lacks
+    programs of a `Database` that is to run on it."""
+    pieces = catalog.assemble(plan, definition)
+    check_expectation(plan, pieces.workload)
+    if plan.promises and plan.cluster not in ("ssh", "vagrant", "containers"):
+        from stormcellar.harness.systems import lookup, requirements  # few runs need them
+
+        requirements.check_programs(plan.system, definition.system or lookup.find(plan.system).kind)
+    return pieces
+
+
+def run_plan(
+    plan: Plan, pieces: Pieces, run_dir: RunDir, observer: Observer = SILENT, notes: Sequence[str] = ()
+) -> RunSummary:
+    """Everything is kept in `run_dir`, which has the plan already. An error in writing the results is one of
+    the summary's `failures`. Raises `RecorderError` if the history cannot be created."""
+    if isinstance(pieces.cluster, Confirming):
+        pieces.cluster.confirm()
+    with StopRequest(observer.restore_terminal) as stop, observer:
+        recorded = execute(plan, pieces, run_dir, observer, stop)
+        observer.phase(CHECKING)
+        summary = analyze(plan, pieces.workload, pieces.requested, recorded, run_dir, notes, observer)
+    unwritten = save(summary)
+    return replace(summary, failures=[*summary.failures, unwritten]) if unwritten else summary

@@ -1,0 +1,99 @@
+"""One of the many runs that fuzzing and shrinking make: only its result is kept, and none of its files."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Mapping
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import msgspec
+
+from stormcellar.checkers.verdict import Cause, Status, Verdict
+from stormcellar.harness.analysis.analyze import analyze
+from stormcellar.harness.analysis.evidence import Evidence, evidence_of
+from stormcellar.harness.analysis.summary import FAILED, RunSummary
+from stormcellar.harness.analysis.tolerated import Tolerated, tolerated
+from stormcellar.harness.planning.plan import Plan, replay_command
+from stormcellar.harness.records.run_dir import RunDir
+from stormcellar.harness.runner.run import Pieces, execute
+from stormcellar.marks import collected
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
+
+FAILURES: Final = (Status.INVALID.value, FAILED)
+
+
+class Trial(msgspec.Struct, frozen=True):
+    """A line of `runs.jsonl`. `status` is that of `harness run`. `cause` is the same for failures of the same
+    kind. `digest`: the SHA-256 of the history. `replay`: the command that repeats the run. `marks`: those of
+    the nodes' code (`stormcellar.marks`), and whether the run has reached each. `reason` is the cause as a
+    value. `exceptions` are those that the verdict has tolerated, and `evidence` is what the run has
+    checked."""
+
+    seed: int
+    status: str
+    cause: str
+    summary: str
+    operations: int
+    digest: str
+    replay: str
+    marks: Mapping[str, bool] = {}
+    reason: Cause | None = None
+    exceptions: tuple[Tolerated, ...] = ()
+    evidence: Evidence = Evidence()
+
+    @property
+    def is_failure(self) -> bool:
+        return self.status in FAILURES
+
+
+def play(plan: Plan, pieces: Pieces) -> Trial:
+    """Runs and analyzes a plan, and keeps only the result. An exception, such as that of a node's code, is a
+    failure, too."""
+    replay = replay_command(plan)
+    with collected() as marks:
+        try:
+            summary = summarized(plan, pieces)
+        except Exception as error:
+            at = traceback.extract_tb(error.__traceback__)[-1]
+            crash = Cause(f"{type(error).__name__} in {at.name}, {Path(at.filename).name}")
+            text = f"{type(error).__name__}: {error}"
+            return Trial(plan.seed, FAILED, str(crash), text, 0, "", replay, marks, crash)
+    cause = cause_of(summary)
+    operations = sum(op.type == "invoke" for op in summary.history)
+    return Trial(
+        plan.seed,
+        summary.status,
+        str(cause or ""),
+        summary.reason,
+        operations,
+        summary.digest,
+        replay,
+        marks,
+        cause,
+        () if summary.status in FAILURES else tuple(tolerated(summary.verdict)),
+        evidence_of(summary, pieces.workload),
+    )
+
+
+def summarized(plan: Plan, pieces: Pieces) -> RunSummary:
+    """Runs and analyzes a plan without keeping files."""
+    with TemporaryDirectory(prefix="stormcellar-") as folder:
+        run_dir = RunDir(Path(folder))
+        run_dir.nodes.mkdir()
+        recorded = execute(plan, pieces, run_dir)
+        return analyze(plan, pieces.workload, pieces.requested, recorded, run_dir)
+
+
+def cause_of(summary: RunSummary) -> Cause | None:
+    """Why the run has failed or is invalid; None if it is neither."""
+    return Cause("run not completed") if summary.failures else summary.verdict.cause
+
+
+def violation(verdict: Verdict) -> str:
+    """The cause of a violation as text; empty if there is none."""
+    return str(verdict.cause or "")
