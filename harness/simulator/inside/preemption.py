@@ -164,7 +164,7 @@ def _reach(frame: FrameType, place: int) -> None:
     if draw % LINES_ONE_IN == 1 and draw % _one_in(me.number) == 1:
         me.stopped_in = span
         if not _is_importing(frame):
-            scheduler.sleep(STOP_MAX_S * draw / (1 << 32))
+            scheduler.stop(STOP_MAX_S * draw / (1 << 32))
 
 
 def _is_importing(frame: FrameType | None) -> bool:

@@ -30,7 +30,7 @@ class Strand:
     """A thread. It runs while its `gate` is open. `waits` counts its waits, so that late timers are
     recognized."""
 
-    __slots__ = ("at_end", "gate", "is_gone", "is_ready", "number", "stopped_in", "waits")
+    __slots__ = ("at_end", "gate", "is_gone", "is_ready", "number", "stopped_in", "stopped_s", "waits")
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -42,6 +42,7 @@ class Strand:
         self.waits = 0
         self.stopped_in = -1
         """The last span of time in which `preemption.py` stopped it."""
+        self.stopped_s = 0.0
         self.at_end: list[Callable[[], None]] = []
 
 
@@ -76,6 +77,8 @@ class Scheduler:
         """The most by which the process wakes up late."""
         self._iterations = 0
         self._lagged_in = -1
+        self._stopped_s = 0.0
+        """The longest that any one thread has been stopped in all."""
         """The last span of time in which a busy event loop was held up."""
         self._count = 0
         self._strands = 1
@@ -139,6 +142,14 @@ class Scheduler:
             self._lag()
         self.give_way()
 
+    def stop(self, seconds: float) -> None:
+        """Preempts the current thread, and tells the simulator how far that has set the process back."""
+        self.current.stopped_s += seconds
+        if (more_s := self.current.stopped_s - self._stopped_s) > 0:
+            self._stopped_s += more_s
+            kernel.act("held up", more_s)
+        self.sleep(seconds)
+
     def sleep(self, seconds: float) -> None:
         """A positive time lasts at least a nanosecond, or a loop that sleeps for the rest of its timeout
         could go on for ever."""
@@ -192,6 +203,8 @@ class Scheduler:
         and messages ready together, which would hardly ever happen while computing takes no time. Half of the
         spans of time have no lag."""
         until = kernel.now + self.lag_ns * (priority_of(_LAG, kernel.now) - HALF) // HALF
+        if kernel.now < until:
+            kernel.act("held up", (until - kernel.now) / 1e9)
         while kernel.now < until:
             self._pass_time(until)
 

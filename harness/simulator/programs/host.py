@@ -58,6 +58,8 @@ class ProgramHost:
         self.station = station
         self.lag_ms = 0.0
         """The most by which its processes wake up late."""
+        self.held_up_s = 0.0
+        """The time that its processes have lost to preemption and lag."""
         self.isolation = ""
         """The rules that keep its processes away from the user's files (`isolation.py`)."""
         self.processes: dict[str, Process] = {}
@@ -148,6 +150,8 @@ class ProgramHost:
             case "taken":
                 station.unaccepted[values[0]] -= 1
                 station.accepting.add(values[0])
+            case "held up":
+                self.held_up_s += values[0]
             case "room":
                 wires.room(process, at, *values)
             case "patience":
