@@ -15,16 +15,19 @@ from stormcellar.store.client.errors import (
     Locked,
     Lost,
     Mismatch,
+    NotAdmitted,
     NotSent,
     NotServed,
     StoreError,
     WrongKind,
 )
-from stormcellar.store.client.leases import Leader, Lease, Lock
+from stormcellar.store.client.leases import Lease
+from stormcellar.store.client.locks import Leader, Lock
 from stormcellar.store.client.opening import open_cluster
 from stormcellar.store.client.operations import LEVEL, MERGED, TIMEOUT_S, Operations
 from stormcellar.store.client.pool import Cluster
 from stormcellar.store.client.read_models import project, read_row, read_rows, rebuild
+from stormcellar.store.client.tokens import Token
 from stormcellar.store.client.watches import Entry
 from stormcellar.store.core.messages import Access
 
@@ -45,10 +48,12 @@ __all__ = [
     "Locked",
     "Lost",
     "Mismatch",
+    "NotAdmitted",
     "NotSent",
     "NotServed",
     "Operations",
     "StoreError",
+    "Token",
     "WrongKind",
     "connect",
     "open_cluster",

@@ -10,17 +10,22 @@ import inspect
 import math
 import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
+from concurrent.futures import Future, wait
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from contextvars import ContextVar
 from functools import partial, wraps
 from types import TracebackType
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
 from stormcellar.store.client import read_models, streams
 from stormcellar.store.client.bridge import Bridge
-from stormcellar.store.client.leases import TTL_S, Lease, Lock
+from stormcellar.store.client.leases import TTL_S, Lease
+from stormcellar.store.client.locks import Lock
 from stormcellar.store.client.loops import Loop, Step
 from stormcellar.store.client.operations import TIMEOUT_S, Operations
+from stormcellar.store.client.tokens import BaseToken
+from stormcellar.store.client.values import Data
 from stormcellar.store.core.data.streams import Event
 from stormcellar.store.core.messages import Body, Response
 from stormcellar.store.net.address import Address
@@ -28,6 +33,9 @@ from stormcellar.store.net.security import PLAIN, Security
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+_interruptions: ContextVar[list[BaseException] | None] = ContextVar("interruptions", default=None)
+"""Within `_ThreadLoop.finish`, the exception that is raised at its end."""
 
 
 def _finish(awaitable: Awaitable[T]) -> T:
@@ -101,6 +109,29 @@ class _ThreadLoop(Loop):
             is_over.set()
             thread.join()
 
+    async def finish(self, work: Coroutine[Any, Any, T]) -> T:
+        """Blocking code is cancelled by an exception from a signal handler, such as `KeyboardInterrupt`. The
+        first one is held back, and a second one ends the work."""
+        if _interruptions.get() is not None:
+            return await work
+        held: list[BaseException] = []
+        before = _interruptions.set(held)
+        try:
+            return await work
+        finally:
+            _interruptions.reset(before)
+            if held:
+                raise held[0]
+
+
+def _result(future: Future[T]) -> T:
+    if (held := _interruptions.get()) is not None and not held:
+        try:
+            wait([future])
+        except BaseException as interruption:
+            held.append(interruption)
+    return future.result()
+
 
 class _Blocked(Operations):
     loop = _ThreadLoop()
@@ -109,7 +140,7 @@ class _Blocked(Operations):
         self._bridge = bridge
 
     async def request(self, body: Body, timeout_s: float = TIMEOUT_S) -> Response:
-        return self._bridge.submit(lambda store: store.request(body, timeout_s)).result()
+        return _result(self._bridge.submit(lambda store: store.request(body, timeout_s)))
 
 
 class BlockingLease:
@@ -124,6 +155,15 @@ class BlockingLease:
 
     put = _blocking(Lease.put)
     renew = _blocking(Lease.renew)
+    wait_lost = _blocking(Lease.wait_lost)
+
+
+class BlockingToken(BaseToken):
+    """As `Token`."""
+
+    def wait_lost(self, timeout_s: float = math.inf) -> bool:
+        """See `Lease.wait_lost`."""
+        return _finish(self._lease.wait_lost(timeout_s))
 
 
 class BlockingLock:
@@ -136,8 +176,9 @@ class BlockingLock:
     def is_held(self) -> bool:
         return self._inner.is_held
 
-    def __enter__(self) -> int:
-        return _finish(self._inner.__aenter__())
+    def __enter__(self) -> BlockingToken:
+        token = _finish(self._inner.__aenter__())
+        return BlockingToken.of(int(token), token._lease)
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
@@ -147,6 +188,7 @@ class BlockingLock:
     acquire = _blocking(Lock.acquire)
     renew = _blocking(Lock.renew)
     release = _blocking(Lock.release)
+    wait_lost = _blocking(Lock.wait_lost)
 
 
 class BlockingRows:
@@ -206,7 +248,8 @@ class BlockingCluster:
         self.close()
 
     def close(self) -> None:
-        """Requests in progress end with `Lost`."""
+        """Watches end, also in other threads, and other requests in progress raise `Lost`."""
+        self._inner.is_closed = True
         self._bridge.close().result()
 
     request = _blocking(_Blocked.request)
@@ -277,7 +320,7 @@ class BlockingCluster:
     def election(
         self,
         name: str,
-        value: bytes,
+        value: Data,
         ttl_s: float = TTL_S,
         *,
         wait_s: float = math.inf,

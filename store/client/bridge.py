@@ -7,6 +7,8 @@ operations above them, and the caller's own functions, run in the caller's threa
 from __future__ import annotations
 
 import os
+import select
+import sys
 import threading
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
@@ -15,7 +17,7 @@ from typing import Any, TypeVar
 
 import trio
 
-from stormcellar.store.client.errors import Lost, NotSent
+from stormcellar.store.client.errors import CLOSED, Lost, NotSent
 from stormcellar.store.client.pool import Cluster, seed_addresses
 from stormcellar.store.net.address import Address
 from stormcellar.store.net.security import Security
@@ -24,13 +26,12 @@ from stormcellar.trace_context import traceparent
 T = TypeVar("T")
 Job = Callable[[Cluster], Awaitable[T]]
 
-_CLOSED = "the client has been closed"
-
 
 class _Thread:
     """The trio loop of one process."""
 
     def __init__(self, cluster: Cluster) -> None:
+        _refuse_green_threads()
         self.cluster = cluster
         self.ended: Future[None] = Future()
         self._ready = threading.Event()
@@ -74,7 +75,7 @@ class _Thread:
             future.set_exception(error)
         finally:
             if not future.done():
-                future.set_exception(Lost(_CLOSED))
+                future.set_exception(Lost(CLOSED))
 
     def stop(self) -> Future[None]:
         self._token.run_sync_soon(self._nursery.cancel_scope.cancel)
@@ -99,7 +100,7 @@ class Bridge:
         process = os.getpid()
         with self._locks.setdefault(process, threading.Lock()):
             if self._is_closed:
-                raise NotSent(_CLOSED)
+                raise NotSent(CLOSED)
             if process not in self._threads:
                 self._threads[process] = _Thread(self._new_cluster())
             return self._threads[process].submit(job)
@@ -111,6 +112,17 @@ class Bridge:
             self._is_closed = True
             thread = self._threads.pop(process, None)
         return _done() if thread is None else thread.stop()
+
+
+def _refuse_green_threads() -> None:
+    """gevent and eventlet remove `epoll`, and in one of their green threads trio would block all others."""
+    monkey = sys.modules.get("gevent.monkey")
+    is_green = monkey is not None and monkey.is_module_patched("threading")
+    if is_green or (sys.platform == "linux" and not hasattr(select, "epoll")):
+        raise RuntimeError(
+            "the store's client needs real threads, but gevent or eventlet has patched this process; "
+            "use threads instead (gunicorn -k gthread), or send HTTP requests to the nodes"
+        )
 
 
 def _done() -> Future[None]:

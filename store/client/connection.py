@@ -15,7 +15,7 @@ from typing import Final, Self
 
 import trio
 
-from stormcellar.store.client.errors import BadRequest, Lost, NotSent, StoreError
+from stormcellar.store.client.errors import BadRequest, Lost, NotAdmitted, NotSent, StoreError
 from stormcellar.store.client.operations import TIMEOUT_S, Operations
 from stormcellar.store.client.routing import waits_s
 from stormcellar.store.core.messages import (
@@ -103,11 +103,12 @@ class Client(Operations):
         except OSError as error:
             raise NotSent(f"{where} cannot be reached: {error}") from None
         except (AuthenticationError, WireError) as error:
-            raise NotSent(f"{where}: authentication failed: {error}") from None
+            raise NotAdmitted(f"{where}: authentication failed: {error}") from None
         return cls(channel, where)
 
     async def close(self) -> None:
-        """Requests in progress end with `Lost`."""
+        """Watches end, and other requests in progress raise `Lost`."""
+        self.is_closed = True
         self._end(Lost(f"{self._where}: the connection was closed here"))
 
     async def request(
@@ -181,6 +182,9 @@ class Client(Operations):
             self._end(Lost(f"{self._where}: the connection ended: {self._channel.broken}"))
         return self._over is not None
 
+    def _may_recover(self, error: StoreError) -> bool:
+        return self._over is None and super()._may_recover(error)
+
     def _unexpected(self, body: Body, response: Response) -> StoreError:
         return self._end(super()._unexpected(body, response))
 
@@ -233,7 +237,8 @@ class Client(Operations):
             for payload in self._decoder:
                 response = decode_response(payload)
                 if response.id == REFUSED and isinstance(response, Failed) and not self.responses:
-                    self._end(NotSent(f"{self._where} refused the connection: {response.text}"))
+                    kind = NotSent if response.code == "overloaded" else NotAdmitted
+                    self._end(kind(f"{self._where} refused the connection: {response.text}"))
                     return
                 if not REFUSED < response.id <= self._last_id:
                     raise WireError(f"an answer to request {response.id}, which was not sent")

@@ -3,6 +3,7 @@
 StoreError
 +-- NotSent           definite: no node received the request
 |   +-- BadRequest    definite: invalid for every node
+|   +-- NotAdmitted   definite: authentication failed, or the node is of another cluster
 +-- Lost              not definite: no answer
 +-- NotServed         refused by a node; `definite` depends on the code
 |   +-- Mismatch      cas, or expect in a transaction: the key has another value
@@ -12,6 +13,8 @@ StoreError
 """
 
 from __future__ import annotations
+
+from typing import Final
 
 from stormcellar.store.core.messages import DEFINITE, Failed
 
@@ -29,7 +32,11 @@ class NotSent(StoreError):
 
 
 class BadRequest(NotSent):
-    """The key or the value has an invalid size."""
+    """The key or the value has an invalid size or type."""
+
+
+class NotAdmitted(NotSent):
+    """Authentication failed, or the node belongs to another cluster."""
 
 
 class Lost(StoreError):
@@ -65,6 +72,9 @@ class LeaseLost(StoreError):
     held it while this client went on working."""
 
     definite = True
+
+
+CLOSED: Final = "the client has been closed"
 
 
 def is_temporary(error: StoreError) -> bool:

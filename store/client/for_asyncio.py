@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Coroutine, Iterable
 from contextlib import asynccontextmanager
-from typing import Self
+from typing import Any, Self
 
 from stormcellar.store.client.bridge import Bridge
-from stormcellar.store.client.loops import Loop, Step
+from stormcellar.store.client.loops import Loop, Step, T
 from stormcellar.store.client.operations import TIMEOUT_S, Operations
 from stormcellar.store.core.messages import Body, Response
 from stormcellar.store.net.address import Address
@@ -17,6 +17,9 @@ from stormcellar.store.net.security import PLAIN, Security
 
 
 class AsyncioLoop(Loop):
+    def __init__(self) -> None:
+        self._finishing: set[asyncio.Task[Any]] = set()
+
     def now(self) -> float:
         return time.monotonic()
 
@@ -32,21 +35,51 @@ class AsyncioLoop(Loop):
             task.cancel()
             await asyncio.wait([task])
 
+    async def finish(self, work: Coroutine[Any, Any, T]) -> T:
+        """Uses a task of its own, because anyio's cancel scopes cancel the caller again at every `await`."""
+        task = asyncio.create_task(work)
+        self._finishing.add(task)
+        task.add_done_callback(self._finished)
+        await asyncio.wait([task])
+        return task.result()
+
+    def _finished(self, task: asyncio.Task[Any]) -> None:
+        self._finishing.discard(task)
+        if not task.cancelled():
+            task.exception()  # or asyncio logs it if the caller has gone
+
+    async def finish_all(self) -> None:
+        """Waits for the work that cancelled callers have left on this event loop, and only then passes on a
+        cancellation of its own."""
+        loop, cancelled = asyncio.get_running_loop(), None
+        while tasks := [task for task in self._finishing.copy() if task.get_loop() is loop]:
+            try:
+                await asyncio.wait(tasks)
+            except asyncio.CancelledError as error:
+                cancelled = error
+        if cancelled is not None:
+            raise cancelled
+
 
 class AsyncioCluster(Operations):
     """What `open_cluster` gives on asyncio. Any number of tasks and event loops may share it."""
 
-    loop = AsyncioLoop()
+    loop: AsyncioLoop
 
     def __init__(self, seeds: Iterable[Address | str], cluster: str, security: Security = PLAIN) -> None:
+        self.loop = AsyncioLoop()
         self._bridge = Bridge(seeds, cluster, security)
 
     async def request(self, body: Body, timeout_s: float = TIMEOUT_S) -> Response:
         return await asyncio.wrap_future(self._bridge.submit(lambda store: store.request(body, timeout_s)))
 
     async def close(self) -> None:
-        """Requests in progress end with `Lost`."""
-        await asyncio.wrap_future(self._bridge.close())
+        """Lets cancelled calls release their locks. Then watches end, and other requests raise `Lost`."""
+        try:
+            await self.loop.finish_all()
+        finally:
+            self.is_closed = True
+            await asyncio.wrap_future(self._bridge.close())
 
     @asynccontextmanager
     async def opened(self, timeout_s: float) -> AsyncIterator[Self]:

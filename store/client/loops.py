@@ -7,20 +7,29 @@ code and the simulator.
 from __future__ import annotations
 
 import random
+import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
-from typing import Any, Final
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from typing import Any, Final, TypeVar
 
 import trio
 
+T = TypeVar("T")
 Step = Callable[[], Coroutine[Any, Any, None]]
+
+TURN_S: Final = 0.005
+"""How often a write checks whether the previous one of its key has ended."""
 
 
 class Loop(ABC):
     @abstractmethod
     def now(self) -> float:
         """Monotonic seconds."""
+
+    def wall(self) -> float:
+        """Seconds since 1970. They may differ from the cluster's time, so no guarantee depends on them."""
+        return time.time()
 
     @abstractmethod
     async def sleep(self, seconds: float) -> None: ...
@@ -33,9 +42,10 @@ class Loop(ABC):
         """Calls `step` in the background during the block, with a pause of `every_s` before each call."""
         raise NotImplementedError(f"{type(self).__name__} has no background tasks")
 
-    def shielded(self) -> AbstractContextManager[object]:
-        """A block for clean-up, which runs even if its task has been cancelled."""
-        return nullcontext()
+    async def finish(self, work: Coroutine[Any, Any, T]) -> T:
+        """Runs `work` to its end even if the caller is cancelled. That caller either waits for it, or leaves
+        it to run in the background."""
+        return await work
 
     async def _repeat(self, every_s: float, step: Step) -> None:
         while True:
@@ -53,11 +63,45 @@ class TrioLoop(Loop):
     def repeating(self, every_s: float, step: Step) -> AbstractAsyncContextManager[None]:
         return in_background(lambda: self._repeat(every_s, step))
 
-    def shielded(self) -> AbstractContextManager[object]:
-        return trio.CancelScope(shield=True)
+    async def finish(self, work: Coroutine[Any, Any, T]) -> T:
+        with trio.CancelScope(shield=True):
+            return await work
+        raise AssertionError("nothing cancels this scope")
 
 
 TRIO: Final = TrioLoop()
+
+
+class Writes:
+    """Writes whose outcome has to be noted even if their caller is cancelled, because a write cannot be
+    called back once it is sent. Those of one key take turns, in any task or thread."""
+
+    def __init__(self, loop: Loop) -> None:
+        self._loop = loop
+        self._running: dict[str, object] = {}
+
+    def __contains__(self, key: str) -> bool:
+        return key in self._running
+
+    async def run(self, key: str, write: Callable[[], Awaitable[T]]) -> T:
+        async def in_turn() -> T:
+            try:
+                return await write()
+            finally:
+                del self._running[key]
+
+        await self._loop.sleep(0)  # a caller that is already cancelled writes nothing
+        turn = object()
+        while self._running.setdefault(key, turn) is not turn:
+            await self._loop.sleep(TURN_S)
+        return await self._loop.finish(in_turn())
+
+    async def ended(self, most_s: float) -> None:
+        """Waits for the writes in progress. It needs a limit, because an event loop that shuts down may
+        discard a write that has not begun."""
+        deadline = self._loop.now() + most_s
+        while self._running and self._loop.now() < deadline:
+            await self._loop.sleep(TURN_S)
 
 
 @asynccontextmanager

@@ -14,9 +14,19 @@ from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
-from stormcellar.store.client.errors import BadRequest, Lost, NotServed, StoreError, WrongKind, refusal
-from stormcellar.store.client.leases import TTL_S, Leader, Lease, Lock, leader_of
+from stormcellar.store.client.errors import (
+    BadRequest,
+    Lost,
+    NotServed,
+    StoreError,
+    WrongKind,
+    is_temporary,
+    refusal,
+)
+from stormcellar.store.client.leases import TTL_S, Lease
+from stormcellar.store.client.locks import Leader, Lock, leader_of
 from stormcellar.store.client.loops import TRIO, Loop
+from stormcellar.store.client.values import Data, as_bytes, as_elements
 from stormcellar.store.client.watches import Changes, Entry, watch
 from stormcellar.store.core.data.streams import split_chunk_key
 from stormcellar.store.core.messages import (
@@ -103,16 +113,22 @@ async def ask_unlocked(
 
 
 class Operations(ABC):
-    """Methods raise a `StoreError` (see `store/client/errors.py`). Timeouts apply to the whole call."""
+    """Methods raise a `StoreError` (see `store/client/errors.py`). Timeouts apply to the whole call. A value
+    may be given as text, which is stored as UTF-8."""
 
     _where = "a node"
     loop: Loop = TRIO
     """The event loop of the callers."""
+    is_closed = False
 
     @abstractmethod
     async def request(self, body: Body, timeout_s: float = TIMEOUT_S) -> Response:
         """Returns the response, which may be `Failed`. Raises `NotSent` (or its subclass `BadRequest`) or
         `Lost`."""
+
+    def _may_recover(self, error: StoreError) -> bool:
+        """Whether it is worth waiting for this client to be served again."""
+        return not self.is_closed and is_temporary(error)
 
     def _unexpected(self, body: Body, response: Response) -> StoreError:
         """The error for a response of an unexpected type."""
@@ -130,7 +146,7 @@ class Operations(ABC):
     async def put(
         self,
         key: str,
-        value: bytes,
+        value: Data,
         level: str = LEVEL,
         timeout_s: float = TIMEOUT_S,
         *,
@@ -139,13 +155,13 @@ class Operations(ABC):
     ) -> None:
         """Set `key`. `ttl_ms` (last-write-wins buckets only): the value expires after this time. `context`
         (buckets with siblings only): from the read whose values this replaces."""
-        await self._ask(Put(key, value, level, ttl_ms, context), Done, timeout_s)
+        await self._ask(Put(key, as_bytes(value), level, ttl_ms, context), Done, timeout_s)
 
     async def cas(
         self,
         key: str,
-        expect: bytes | None,
-        value: bytes,
+        expect: Data | None,
+        value: Data,
         level: str = LEVEL,
         timeout_s: float = TIMEOUT_S,
         *,
@@ -155,10 +171,10 @@ class Operations(ABC):
         `put`."""
         if ttl_ms and level == LEVEL:
             await self.transact(
-                [Access("expect", key, expect), *_writing(key, value, ttl_ms)], timeout_s=timeout_s
+                [Access("expect", key, as_bytes(expect)), *_writing(key, value, ttl_ms)], timeout_s=timeout_s
             )
         else:
-            await self._ask(Cas(key, expect, value, level), Done, timeout_s)
+            await self._ask(Cas(key, as_bytes(expect), as_bytes(value), level), Done, timeout_s)
 
     async def delete(
         self, key: str, level: str = LEVEL, timeout_s: float = TIMEOUT_S, *, context: bytes = b""
@@ -174,7 +190,7 @@ class Operations(ABC):
         return Entry.of(key, _with_revision(await self._ask(Get(key, LEVEL, 0, True), Found, timeout_s)))
 
     async def put_if(
-        self, key: str, value: bytes, revision: int | None, timeout_s: float = TIMEOUT_S, *, ttl_ms: int = 0
+        self, key: str, value: Data, revision: int | None, timeout_s: float = TIMEOUT_S, *, ttl_ms: int = 0
     ) -> int:
         """Set `key` if it has this `revision` (0: if it is absent; None: in any case), else raise `Mismatch`.
         Returns the new revision."""
@@ -201,8 +217,8 @@ class Operations(ABC):
         known: MutableMapping[str, int] | None = None,
         timeout_s: float = TIMEOUT_S,
     ) -> AsyncIterator[Entry]:
-        """The present entry of `key`, or of all keys with that `prefix`, and then each newer one, for ever.
-        Quick changes of a key may be merged into the last one.
+        """The present entry of `key`, or of all keys with that `prefix`, and then each newer one, until
+        the client is closed. Quick changes of a key may be merged into the last one.
 
         `known` has the revisions that you have handled, and is kept up to date. Pass it to a later watch to
         get only what has changed. Once a watch has begun, it waits for the end of any outage."""
@@ -218,7 +234,7 @@ class Operations(ABC):
         self, name: str, ttl_s: float = TTL_S, *, wait_s: float = math.inf, timeout_s: float = TIMEOUT_S
     ) -> Lock:
         """A lock under the key `name`. A `with` block waits up to `wait_s` for it, and gets its fencing
-        token. The lock becomes free `ttl_s` after its holder has crashed."""
+        `Token`. The lock becomes free `ttl_s` after its holder has crashed."""
         return Lock(
             self, name, os.fsencode(f"{socket.gethostname()}:{os.getpid()}"), ttl_s, wait_s, timeout_s
         )
@@ -226,14 +242,14 @@ class Operations(ABC):
     def election(
         self,
         name: str,
-        value: bytes,
+        value: Data,
         ttl_s: float = TTL_S,
         *,
         wait_s: float = math.inf,
         timeout_s: float = TIMEOUT_S,
     ) -> Lock:
         """As `lock`, but others can see the winner's `value`, such as its address, with `leader`."""
-        return Lock(self, name, value, ttl_s, wait_s, timeout_s)
+        return Lock(self, name, as_bytes(value), ttl_s, wait_s, timeout_s)
 
     async def leader(self, name: str, timeout_s: float = TIMEOUT_S) -> Leader | None:
         """The winner of an election or the holder of a lock, if there is one."""
@@ -283,23 +299,24 @@ class Operations(ABC):
     async def change_elements(
         self,
         key: str,
-        add: Iterable[bytes] = (),
-        remove: Iterable[bytes] = (),
+        add: Iterable[Data] = (),
+        remove: Iterable[Data] = (),
         level: str = MERGED,
         timeout_s: float = TIMEOUT_S,
     ) -> None:
         """Add elements to a set and remove others. An element in both stays."""
-        await self._ask(ChangeElements(key, tuple(add), tuple(remove), level), Done, timeout_s)
+        await self._ask(ChangeElements(key, as_elements(add), as_elements(remove), level), Done, timeout_s)
 
     async def change_fields(
         self,
         key: str,
-        fields: Mapping[str, bytes | None],
+        fields: Mapping[str, Data | None],
         level: str = MERGED,
         timeout_s: float = TIMEOUT_S,
     ) -> None:
         """Set fields of a map; None removes a field."""
-        await self._ask(ChangeFields(key, dict(fields), level), Done, timeout_s)
+        values = {name: as_bytes(value) for name, value in dict(fields).items()}
+        await self._ask(ChangeFields(key, values, level), Done, timeout_s)
 
     async def inspect(self, key: str, timeout_s: float = TIMEOUT_S) -> dict[str, ReadResponse]:
         """The copy of `key` on each replica, by node."""
@@ -410,7 +427,8 @@ class Operations(ABC):
         """Carry out all `accesses` (see `Access`) in their order, or none, strictly serializable. Returns an
         entry for each of them: the value that a read found, the number that `Access` names, else None. Raises
         `Mismatch` if a condition does not hold."""
-        return (await self._ask(Transact(tuple(accesses), commit), Transacted, timeout_s)).values
+        steps = tuple([_with_bytes(access) for access in accesses])
+        return (await self._ask(Transact(steps, commit), Transacted, timeout_s)).values
 
     # The node and the cluster ------------------------------------------------------------------------
 
@@ -447,8 +465,13 @@ def _condition(key: str, revision: int | None) -> list[Access]:
     return [] if revision is None else [Access("revision", key, b"%d" % revision)]
 
 
-def _writing(key: str, value: bytes, ttl_ms: int) -> list[Access]:
-    return [Access("write", key, value), *[Access("ttl", key, b"%d" % ttl_ms)] * bool(ttl_ms)]
+def _with_bytes(access: Access) -> Access:
+    value = getattr(access, "value", None)
+    return replace(access, value=as_bytes(value)) if isinstance(value, str) else access
+
+
+def _writing(key: str, value: Data, ttl_ms: int) -> list[Access]:
+    return [Access("write", key, as_bytes(value)), *[Access("ttl", key, b"%d" % ttl_ms)] * bool(ttl_ms)]
 
 
 def _with_revision(found: R) -> R:

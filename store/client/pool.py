@@ -15,7 +15,7 @@ from typing import Final
 import trio
 
 from stormcellar.store.client.connection import Client
-from stormcellar.store.client.errors import BadRequest, NotSent, StoreError, refusal
+from stormcellar.store.client.errors import CLOSED, BadRequest, NotSent, StoreError, refusal
 from stormcellar.store.client.loops import in_background
 from stormcellar.store.client.operations import TIMEOUT_S, Operations
 from stormcellar.store.client.routing import Routing, may_ask_again, only_reads, waits_s
@@ -150,6 +150,8 @@ class Cluster(Operations):
     async def request(self, body: Body, timeout_s: float = TIMEOUT_S) -> Response:
         """Tries one node after the other, each once, while that is safe and there is time. `NotSent` only if
         no node has refused the request."""
+        if self.is_closed:
+            raise NotSent(CLOSED)
         refused: Failed | None = None
         now = trio.current_time()
         deadline = now + timeout_s
@@ -245,7 +247,8 @@ class Cluster(Operations):
             self.routing.frozen.add(address)
 
     async def close(self) -> None:
-        """Requests in progress end with `Lost`."""
+        """Watches end, and other requests in progress raise `Lost`."""
+        self.is_closed = True
         for node in self._pool.values():
             await node.close()
 
@@ -254,7 +257,7 @@ class Cluster(Operations):
         again = may_ask_again(body, error)
         if again:
             self._nudge.set()
-        return again and bool(others) and trio.current_time() < deadline
+        return again and bool(others) and not self.is_closed and trio.current_time() < deadline
 
     async def _close_departed(self) -> None:
         """Closes idle connections to nodes that have left the cluster."""

@@ -6,7 +6,7 @@ import logging
 from collections.abc import AsyncIterator, MutableMapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from stormcellar.store.client.errors import StoreError, is_temporary
+from stormcellar.store.client.errors import StoreError
 from stormcellar.store.core.messages import Found, Watch, Watched
 
 if TYPE_CHECKING:
@@ -112,6 +112,7 @@ class Changes:
 async def watch(changes: Changes, store: Operations, known: MutableMapping[str, int]) -> AsyncIterator[Entry]:
     """See `Operations.watch`."""
     has_begun = has_warned = False
+    was_closed = store.is_closed
     while True:
         try:
             async for entry in changes.news(known, WAIT_S):
@@ -119,7 +120,9 @@ async def watch(changes: Changes, store: Operations, known: MutableMapping[str, 
                 yield entry
             has_begun, has_warned = True, False
         except StoreError as error:
-            if not (has_begun and is_temporary(error)):
+            if store.is_closed and not was_closed:
+                return
+            if not (has_begun and store._may_recover(error)):
                 raise
             if not has_warned:
                 _log.warning("a watch is interrupted, and continues once the cluster serves again: %s", error)

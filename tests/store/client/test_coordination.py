@@ -4,27 +4,34 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import signal
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
+import anyio
 import pytest
 import trio
 
 from stormcellar.store.client import (
+    Access,
     BadRequest,
     BlockingCluster,
     Entry,
     LeaseLost,
     Locked,
+    Lost,
     Mismatch,
     NotSent,
+    NotServed,
     Operations,
     WrongKind,
     open_cluster,
     streams,
 )
-from stormcellar.store.core.messages import Scan
+from stormcellar.store.core.messages import Scan, Transact
 from tests.support.runtimes import Nodes, in_a_thread
 
 
@@ -115,6 +122,115 @@ def test_lost_lease_ends_its_block(store):
     assert (store.get("a"), store.get("b")) == (b"theirs", None)
 
 
+def test_blocking_token_waits_for_loss(store):
+    with pytest.raises(LeaseLost), store.lock("job", 1) as token:  # noqa: PT012
+        store.delete("job")
+        assert token.wait_lost(10)
+    assert not token.is_held
+
+
+def after_each_write(bridge, interrupt):
+    """Calls `interrupt` in the client's thread when a write has been carried out, before its caller knows."""
+    submit = bridge.submit
+
+    class Spy:
+        def __init__(self, cluster):
+            self._cluster = cluster
+
+        async def request(self, body, timeout_s):
+            response = await self._cluster.request(body, timeout_s)
+            if type(body) is Transact:
+                interrupt()
+            return response
+
+    bridge.submit = lambda job: submit(lambda cluster: job(Spy(cluster)))
+
+
+@pytest.mark.parametrize("by", ["task", "anyio"])
+@pytest.mark.parametrize("what", ["acquire", "block", "put"])
+def test_asyncio_cancellation_leaves_nothing(seeds, store, by, what):
+    async def hold(opened):
+        loop = asyncio.get_running_loop()
+        with anyio.CancelScope() as scope:
+            cancels = [scope.cancel if by == "anyio" else asyncio.current_task().cancel]
+            if what != "block":
+                after_each_write(opened._bridge, lambda: cancels and loop.call_soon_threadsafe(cancels.pop()))
+            async with opened.lease(600) if what == "put" else opened.lock("job", 600) as held:
+                await held.put("job", "mine") if what == "put" else cancels and cancels.pop()()
+                await anyio.sleep_forever()
+
+    async def main():
+        async with open_cluster(seeds, "demo") as opened:
+            await asyncio.wait([task := asyncio.create_task(hold(opened))])
+            assert task.cancelled() or task.result() is None
+
+    asyncio.run(main())
+    assert store.get("job") is None
+
+
+def test_interrupted_acquire_leaves_nothing(store):
+    caller, is_raised = threading.get_ident(), threading.Event()
+
+    def stop(*_):
+        is_raised.set()
+        raise TimeoutError
+
+    def interrupt():
+        if not is_raised.is_set():
+            signal.pthread_kill(caller, signal.SIGUSR1)
+            is_raised.wait(10)
+
+    after_each_write(store._bridge, interrupt)
+    before = signal.signal(signal.SIGUSR1, stop)
+    try:
+        with pytest.raises(TimeoutError):
+            store.lock("job", 600).acquire()
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    assert store.get("job") is None
+
+
+def test_close_ends_watch_and_wait(store):
+    store.lock("job", 600).acquire()
+    changes = store.watch("job")
+    next(changes)
+    with ThreadPoolExecutor() as threads:
+        watching, waiting = threads.submit(list, changes), threads.submit(store.lock("job").acquire)
+        store.close()
+        assert watching.result(10) == []
+        assert isinstance(waiting.exception(10), NotSent | Lost)
+
+
+@pytest.mark.parametrize("run", [trio.run, lambda main: asyncio.run(main())], ids=["trio", "asyncio"])
+def test_close_ends_async_watch(seeds, run):
+    async def main():
+        async with open_cluster(seeds, "demo") as store:
+            leaders = store.leaders("job")
+            assert await anext(leaders) is None
+        assert [leader async for leader in leaders] == []
+
+    run(main)
+
+
+def test_text_is_stored_as_utf8(store):
+    store.put("k", "é")
+    store.cas("k", "é", "a")
+    store.cas("k", "a", "b", ttl_ms=60_000)
+    revision = store.put_if("j", "c", 0)
+    store.transact([Access("revision", "j", str(revision)), Access("append", "k", "é")])
+    assert store.get("k") == "bé".encode()
+    with store.election("primary", "me"):
+        assert store.leader("primary").value == b"me"
+    for bucket in ("set", "map"):
+        store.admin("bucket", bucket=bucket, n="3", conflict=bucket)
+    store.change_elements("set/1", ["ab"], level="all")
+    store.change_fields("map/1", {"name": "ann"}, level="all")
+    assert (store.elements("set/1"), store.fields("map/1")) == ({b"ab"}, {"name": b"ann"})
+    for unclear in (lambda: store.change_elements("set/1", "ab"), lambda: store.put("k", "\udc80")):
+        with pytest.raises(BadRequest):
+            unclear()
+
+
 def test_lock_refuses_ordinary_key(store):
     store.put("job", b"data")
     with pytest.raises(WrongKind):
@@ -176,6 +292,22 @@ async def test_follower_scans_only_once():
             assert (await anext(events))[1].version == number
         assert sum(scans) == 1
         await events.aclose()
+
+
+@pytest.mark.parametrize("kind", ["counter", "set", "siblings"])
+def test_unwatchable_keys_are_refused(store, kind):
+    store.admin("bucket", bucket="b", n="3", conflict=kind)
+    store.put("weak/1", "v", "all")
+    for key, prefix in (("b/1", False), ("b/", True), ("weak/1", False), ("weak/", True)):
+        with pytest.raises(NotServed) as refused:
+            next(store.watch(key, prefix=prefix))
+        assert refused.value.code == "bad-request"
+
+
+def test_green_threads_are_refused(seeds, monkeypatch):
+    monkeypatch.setitem(sys.modules, "gevent.monkey", SimpleNamespace(is_module_patched=lambda name: True))
+    with pytest.raises(RuntimeError, match="gthread"):
+        BlockingCluster(seeds, "demo").get("k")
 
 
 def test_closed_client_refuses(seeds):
