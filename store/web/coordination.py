@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
 
-from stormcellar.store.client.errors import Mismatch, WrongKind
+from stormcellar.store.client.errors import Mismatch, StoreError, WrongKind
 from stormcellar.store.client.jsonform import entry_json, value_json
 from stormcellar.store.client.leases import TTL_S, TTL_S_MIN
+from stormcellar.store.client.lock_queue import key_beside
 from stormcellar.store.client.operations import Operations
 from stormcellar.store.client.watches import WAIT_S, Changes, Entry
-from stormcellar.store.core.messages import TIMEOUT_MS_MAX, TTL_MS_MAX, Found
+from stormcellar.store.core.messages import TIMEOUT_MS_MAX, TTL_MS_MAX, Access, Found
 from stormcellar.store.web.messages import LINES, HttpReply, HttpRequest, Parameters, Refusal, json_reply
 
 REVISION_MAX: Final = (1 << 63) - 1
+TTL_MS: Final = int(TTL_S * 1000)
 _WATCH: Final = frozenset({"prefix", "cursor", "wait_ms", "timeout_ms"})
 _OF_LOCKS: Final = {
     "GET": frozenset({"timeout_ms"}),
@@ -81,7 +84,7 @@ async def lock(store: Operations, request: HttpRequest, name: str) -> HttpReply:
 
 async def _lock(store: Operations, request: HttpRequest, name: str, parameters: Parameters) -> HttpReply:
     timeout_s = parameters.timeout_s
-    ttl_ms = parameters.number("ttl_ms", int(TTL_S * 1000), int(TTL_S_MIN * 1000), TTL_MS_MAX)
+    ttl_ms = parameters.number("ttl_ms", TTL_MS, int(TTL_S_MIN * 1000), TTL_MS_MAX)
     if request.method == "POST":
         given = request.json()  # as for every POST, so that no web page can send it
         if not (
@@ -90,7 +93,15 @@ async def _lock(store: Operations, request: HttpRequest, name: str, parameters: 
             raise Refusal(400, 'the body is {}, or {"value": "a text that names the holder"}')
         value, wait_s = given.get("value", "").encode(), _wait_s(parameters)
         wanted = store.election(name, value, ttl_ms / 1000, wait_s=wait_s, timeout_s=timeout_s)
-        return json_reply(200, {"token": await wanted.acquire()})
+        token = await wanted.acquire()
+        try:
+            if ttl_ms > TTL_MS:
+                await _renew(store, name, token, ttl_ms, timeout_s)
+        except BaseException:  # the client does not get the token
+            with suppress(StoreError):
+                await wanted.release()
+            raise
+        return json_reply(200, {"token": token})
     if request.method in ("GET", "HEAD"):
         leader = await store.leader(name, timeout_s)
         if leader is None:
@@ -100,10 +111,37 @@ async def _lock(store: Operations, request: HttpRequest, name: str, parameters: 
         raise Refusal(400, f"{request.method} needs the token that the POST returned, as ?token=7")
     token = parameters.number("token", 0, 1, REVISION_MAX)
     try:
-        if request.method == "PUT":
-            await store.expire(name, ttl_ms, timeout_s, revision=token)
+        if request.method == "DELETE":
+            await _release(store, name, token, timeout_s)
         else:
-            await store.delete_if(name, token, timeout_s)
+            if "ttl_ms" not in parameters:
+                ttl_ms = await _long_ttl_ms(store, name, token, timeout_s) or TTL_MS
+            await _renew(store, name, token, ttl_ms, timeout_s)
     except Mismatch:
         raise Mismatch("mismatch", f"the lock {name!r:.100} has expired or was released") from None
     return HttpReply(204, "", b"")
+
+
+async def _renew(store: Operations, name: str, token: int, ttl_ms: int, timeout_s: float) -> None:
+    """A key only knows when it expires. So a TTL above the default is noted in a key beside the lock, for
+    renewals that do not name it."""
+    steps = [Access("revision", name, b"%d" % token), Access("ttl", name, b"%d" % ttl_ms)]
+    if ttl_ms > TTL_MS:
+        note = key_beside(name, "ttl")
+        steps += [Access("write", note, b"%d %d" % (token, ttl_ms)), Access("ttl", note, b"%d" % ttl_ms)]
+    await store.transact(steps, timeout_s=timeout_s)
+
+
+async def _long_ttl_ms(store: Operations, name: str, token: int, timeout_s: float) -> int:
+    """The TTL that `_renew` has noted for this holder, or 0."""
+    holder, _, ttl_ms = (await store.get(key_beside(name, "ttl"), timeout_s=timeout_s) or b"").partition(b" ")
+    return int(ttl_ms) if holder == b"%d" % token and ttl_ms.isdigit() else 0
+
+
+async def _release(store: Operations, name: str, token: int, timeout_s: float) -> None:
+    await store.delete_if(name, token, timeout_s)
+    with suppress(StoreError):  # it expires anyway
+        if ttl_ms := await _long_ttl_ms(store, name, token, timeout_s):
+            note = key_beside(name, "ttl")
+            steps = [Access("expect", note, b"%d %d" % (token, ttl_ms)), Access("delete", note)]
+            await store.transact(steps, timeout_s=timeout_s)

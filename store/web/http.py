@@ -11,6 +11,8 @@ import logging
 import re
 import socket
 import ssl
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from email.utils import formatdate
 from http import HTTPStatus
 from typing import Final
@@ -18,6 +20,7 @@ from typing import Final
 import h11
 import trio
 
+from stormcellar.store.client.loops import in_background
 from stormcellar.store.core.messages import VALUE_BYTES_MAX
 from stormcellar.store.net.address import is_loopback
 from stormcellar.store.web.messages import HttpReply, HttpRequest, Refusal
@@ -26,6 +29,8 @@ from stormcellar.trace_context import HEADER, known_part, traceparent
 
 CONNECTIONS_MAX: Final = 256
 """A further connection replaces the one that has waited longest for a request."""
+WAITING_MAX: Final = 256
+"""Requests with `wait_ms` have a limit of their own, so that they cannot keep out the renewal of a lock."""
 PROBES_MAX: Final = 32
 """Connections above the limit, accepted when none is idle. They serve only `PROBES`."""
 PROBES: Final = ("/healthz", "/metrics", "/status")
@@ -39,6 +44,11 @@ READ_S: Final = 30.0
 RECEIVE_BYTES: Final = 64 << 10
 SHARE_BYTES: Final = 32 << 10
 """Smaller bodies of requests and replies are never refused for lack of memory."""
+KEEPALIVE: Final = {"TCP_KEEPIDLE": 10, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
+"""With these options, TCP finds out within 25 seconds that a client has vanished without closing."""
+REPLY_START: Final = b"HTTP/1.1 "
+RESET_S: Final = 0.02
+"""How often a connection is checked for a reset after the client has stopped sending."""
 
 URL: Final = re.compile(rb"(?i:https?)://([^/?]*)(.*)")
 """The target of a request from a client of a proxy (RFC 9112, section 3.2). Others begin with the path."""
@@ -76,7 +86,7 @@ class HttpServer:
         await trio.serve_listeners(self._accepted, [listener])
 
     async def _accepted(self, stream: trio.SocketStream) -> None:
-        count = len(self._connections.open)
+        count = len(self._connections.open) - self._connections.waiting
         is_full = count >= CONNECTIONS_MAX and not self._connections.close_idle()
         if is_full and count >= CONNECTIONS_MAX + PROBES_MAX:
             await trio.aclose_forcefully(stream)
@@ -103,13 +113,29 @@ class HttpServer:
                     return
                 self._check_client(request)
                 traceparent.set(known_part(request.headers.get(HEADER, "")))
-                reply = await self._routes.reply(request)
+                reply = await self._reply(talk, request)
+                if reply is None:
+                    return
             except Refusal as refusal:
                 reply = refusal.reply
             except h11.RemoteProtocolError as error:
                 reply = Refusal(error.error_status_hint, f"this is not HTTP: {error}").reply
             if not await talk.answered(reply):
                 return
+
+    async def _reply(self, talk: _HttpConnection, request: HttpRequest) -> HttpReply | None:
+        """None if the client has left a wait, or its request for a lock. Other requests are carried out even
+        if nobody reads the reply."""
+        waits = request.may_wait
+        if not (waits or (request.method, split_path(request.path)[0]) == ("POST", "/locks/")):
+            return await self._routes.reply(request)
+        if waits and self._connections.waiting >= WAITING_MAX:
+            raise overloaded(f"{WAITING_MAX} HTTP requests are waiting at this node; try another one")
+        self._connections.waiting += waits
+        try:
+            return await talk.unless_gone(lambda: self._routes.reply(request))
+        finally:
+            self._connections.waiting -= waits
 
     def _check_client(self, request: HttpRequest) -> None:
         """Raises `Refusal` if the client may not send this request."""
@@ -135,11 +161,12 @@ def is_local(host: str) -> bool:
 
 class _Connections:
     """`open`: the size of the body in progress on each connection. `idle`: the scopes of connections without
-    a request, the longest wait first."""
+    a request, the longest wait first. `waiting`: the number of requests with `wait_ms`."""
 
     def __init__(self, bytes_max: int) -> None:
         self.open: dict[trio.SocketStream, int] = {}
         self.idle: dict[trio.CancelScope, None] = {}
+        self.waiting = 0
         self._bytes_max = bytes_max
 
     def has_room(self, stream: trio.SocketStream, size: int) -> bool:
@@ -176,6 +203,8 @@ class _HttpConnection:
         self._is_probe = False
         self._h11 = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
         self._method = b""
+        self._sent_early = 0
+        """How many bytes of the next reply the client already has."""
 
     async def received(self) -> HttpRequest | None:
         """The next complete request; None at the end. Raises `Refusal` or h11's errors."""
@@ -211,6 +240,37 @@ class _HttpConnection:
         if self._probes_only and not self._is_probe:
             raise overloaded(f"this node has {CONNECTIONS_MAX} HTTP connections")
 
+    async def unless_gone(self, reply: Callable[[], Awaitable[HttpReply]]) -> HttpReply | None:
+        """The result of `reply`, which is cancelled when the client goes away."""
+
+        async def cancel_when_gone() -> None:
+            with suppress(OSError, trio.BrokenResourceError):
+                await self._until_gone()
+            replying.cancel()
+
+        result = None
+        with trio.CancelScope() as replying:
+            async with in_background(cancel_when_gone):
+                result = await reply()
+        return result
+
+    async def _until_gone(self) -> None:
+        """The end of the input is not enough, because some clients close their half of the connection and
+        then read the reply. They can only be told apart by sending something, which a closed socket responds
+        to with a reset. So the bytes with which every reply begins are sent early."""
+        self._accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for name, value in KEEPALIVE.items():
+            if hasattr(socket, name):
+                self._accepted.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+        while not self._h11.trailing_data[1] and len(self._h11.trailing_data[0]) < HEAD_BYTES_MAX:
+            await self._receive()
+        with trio.move_on_after(READ_S) as sending:
+            sending.shield = True
+            await self._stream.send_all(REPLY_START)
+            self._sent_early = len(REPLY_START)
+        while self._sent_early and not self._accepted.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):  # noqa: ASYNC110
+            await trio.sleep(RESET_S)
+
     async def answered(self, reply: HttpReply) -> bool:
         """Sends the reply; returns whether another request may follow."""
         if self._h11.our_state not in (h11.IDLE, h11.SEND_RESPONSE):
@@ -218,7 +278,8 @@ class _HttpConnection:
         if not self._is_probe and not self._connections.has_room(self._accepted, len(reply.body)):
             reply = overloaded().reply
         with trio.move_on_after(READ_S) as taking:
-            await self._stream.send_all(self._encoded(reply))
+            await self._stream.send_all(self._encoded(reply)[self._sent_early :])
+        self._sent_early = 0
         self._connections.open[self._accepted] = 0
         states = {self._h11.our_state, self._h11.their_state}
         if taking.cancelled_caught or states != {h11.DONE}:
@@ -251,12 +312,15 @@ class _HttpConnection:
 
     async def _next_event(self) -> object:
         while (event := self._h11.next_event()) is h11.NEED_DATA:
-            data = bytes(await self._stream.receive_some(RECEIVE_BYTES))
-            if self._h11.their_state is h11.IDLE and b"\n" not in self._h11.trailing_data[0]:
-                line, end, rest = data.partition(b"\n")
-                data = _ascii(line) + end + rest
-            self._h11.receive_data(data)
+            await self._receive()
         return event
+
+    async def _receive(self) -> None:
+        data = bytes(await self._stream.receive_some(RECEIVE_BYTES))
+        if self._h11.their_state in (h11.IDLE, h11.DONE) and b"\n" not in self._h11.trailing_data[0]:
+            line, end, rest = data.partition(b"\n")
+            data = _ascii(line) + end + rest
+        self._h11.receive_data(data)
 
     def _encoded(self, reply: HttpReply) -> bytes:
         headers = [("Date", formatdate(usegmt=True)), *reply.headers]

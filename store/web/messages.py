@@ -57,6 +57,12 @@ class HttpRequest(NamedTuple):
             found[name] = unquote_to_bytes(value)
         return found
 
+    @property
+    def may_wait(self) -> bool:
+        """Whether it has the parameter `wait_ms`, with more than 0."""
+        parts = [unquote_to_bytes(part).partition(b"=") for part in self.query.split(b"&")]
+        return any(name == b"wait_ms" and value.strip(b"0") for name, _, value in parts)
+
     def json(self) -> Any:
         """The body."""
         if self.headers.get("content-type", "").partition(";")[0].strip().lower() != JSON:

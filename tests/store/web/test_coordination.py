@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import json
+import socket
+import struct
 
 import pytest
 import trio
 
-from tests.support.http_client import ask
+from stormcellar.store.web import http as server
+from tests.support.http_client import ask, replies
 from tests.support.runtimes import Nodes
 
 
 @pytest.fixture
-async def http():
-    nodes = Nodes(1, http=True)
+def nodes():
+    return Nodes(1, http=True)
 
+
+@pytest.fixture
+async def http(nodes):
     async def send(method, target, body=b""):
         return await ask(nodes.http["n1"].port, method, target, body, {"Content-Type": "application/json"})
 
@@ -60,6 +66,12 @@ async def test_watch_waits_for_change(http):
     assert (second["value"], end["restarts"]) == ("2", False)
 
 
+async def test_unwatchable_key_is_refused(http):
+    await http("PUT", "/kv/k?level=all", b"1")
+    for target in ("/watch?prefix=k", "/kv/k?revision&wait_ms=9000"):
+        assert (await http("GET", target)).status == 400
+
+
 async def test_lock_and_its_token(http):
     [held] = lines(await http("POST", "/locks/job", b'{"value": "me"}'))
     assert (await http("POST", "/locks/job", b"{}")).status == 423
@@ -67,3 +79,62 @@ async def test_lock_and_its_token(http):
     for method, status in (("PUT", 204), ("DELETE", 204), ("PUT", 409)):
         assert (await http(method, f"/locks/job?token={held['token']}")).status == status
     assert (await http("GET", "/locks/job")).status == 404
+
+
+@pytest.mark.parametrize("named_by", ["POST", "PUT"])
+async def test_renewal_keeps_long_ttl(http, named_by):
+    async def expiry():
+        return int((await http("GET", "/kv/job?revision")).headers["x-expires-ms"])
+
+    [held] = lines(await http("POST", "/locks/job" + "?ttl_ms=600000" * (named_by == "POST"), b"{}"))
+    renewal = f"/locks/job?token={held['token']}"
+    if named_by == "PUT":
+        await http("PUT", renewal + "&ttl_ms=600000")
+    before = await expiry()
+    assert (await http("PUT", renewal)).status == 204
+    assert await expiry() >= before
+    await http("DELETE", renewal)
+    assert [line["key"] for line in lines(await http("GET", "/kv"))[:-1]] == []
+
+
+async def waiting(nodes, count):
+    while nodes.runtimes["n1"]._http._connections.waiting != count:  # noqa: ASYNC110
+        await trio.sleep(0.005)
+
+
+async def begin(nodes, line):
+    stream = await trio.open_tcp_stream(*nodes.http["n1"])
+    head = "Host: localhost\r\nContent-Type: application/json\r\nContent-Length: 2"
+    await stream.send_all(f"{line} HTTP/1.1\r\n{head}\r\n\r\n{{}}".encode())
+    await waiting(nodes, 1)
+    return stream
+
+
+@pytest.mark.parametrize("resets", [False, True])
+@pytest.mark.parametrize("line", ["POST /locks/job?wait_ms=600000", "GET /kv/k?revision=0&wait_ms=600000"])
+async def test_disconnect_ends_wait(http, nodes, line, resets):
+    [held] = lines(await http("POST", "/locks/job?ttl_ms=60000", b"{}"))
+    async with await begin(nodes, line) as stream:
+        stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
+    await waiting(nodes, 0)
+    await http("DELETE", f"/locks/job?token={held['token']}")
+    assert (await http("GET", "/locks/job")).status == 404
+
+
+async def test_wait_keeps_pipelined_request(http, nodes):
+    async with await begin(nodes, "GET /kv/k?revision=0&wait_ms=600000") as stream:
+        await stream.send_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        await stream.send_eof()
+        early = await stream.receive_some()
+        await http("PUT", "/kv/k", b"1")
+        first, second = replies(early + b"".join([data async for data in stream]))
+    assert (first.body, second.status) == (b"1", 200)
+
+
+async def test_waits_leave_room_for_renewals(http, nodes, monkeypatch):
+    [held] = lines(await http("POST", "/locks/job", b"{}"))
+    monkeypatch.setattr(server, "CONNECTIONS_MAX", 1)
+    monkeypatch.setattr(server, "WAITING_MAX", 1)
+    async with await begin(nodes, "GET /kv/k?revision=0&wait_ms=600000"):
+        assert (await http("GET", "/watch?wait_ms=600000")).status == 503
+        assert (await http("PUT", f"/locks/job?token={held['token']}")).status == 204
