@@ -6,22 +6,23 @@ import argparse
 import math
 import os
 import signal
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
 import trio
 
 from stormcellar.duration import parse_seconds
-from stormcellar.errors import InvalidInput
 from stormcellar.json_text import json_text, listed
 from stormcellar.store.cli.arguments import Subparsers, add_cluster_options, ttl_ms, whole
 from stormcellar.store.cli.commands import Parser, command
 from stormcellar.store.cli.output import EXIT_FAILED, print_error, write
+from stormcellar.store.cli.program import not_ignored, run_program
 from stormcellar.store.cli.session import CommandSession
 from stormcellar.store.client.errors import LeaseLost
 from stormcellar.store.client.jsonform import entry_json, value_json
-from stormcellar.store.client.leases import TTL_S, TTL_S_MIN, Leader
+from stormcellar.store.client.leases import TTL_S, TTL_S_MIN
+from stormcellar.store.client.locks import Leader
 from stormcellar.store.client.loops import in_background
 
 EPILOG: Final = """\
@@ -31,14 +32,13 @@ examples:
   kv elect primary 10.0.0.7 -- ./serve.sh     kv leader primary prints 10.0.0.7
   kv lease workers/7 10.0.0.7 -- ./work.sh    the key exists while the program runs
 
-Without a program, these three print the token and hold on until ctrl-C or SIGTERM. If the lease is lost, the
-program gets SIGTERM.
+Without a program, these three print the token and hold on until ctrl-C or SIGTERM. The program has a
+process group of its own. When it exits or the lease is lost, the whole group gets SIGTERM, and SIGKILL five
+seconds later.
 
 exit status: that of the program; 1 not found, held by another, lost, or not served; 254 bad arguments
 """
 TOKEN: Final = "KV_TOKEN"
-CHECK_S: Final = 0.05
-"""How often a holder checks its lease, which takes no request."""
 
 
 async def watch(session: CommandSession) -> int:
@@ -76,49 +76,64 @@ async def lock(session: CommandSession) -> int:
     """Also runs `kv elect`."""
     args, store = session.args, session.store
     make = partial(store.election, value=args.value) if args.command == "elect" else store.lock
-    held = make(args.name, ttl_s=args.ttl / 1000, wait_s=args.wait, timeout_s=args.timeout)
-    async with held as token:
-        return await _hold(session, token, lambda: held.is_held)
+    wanted = make(args.name, ttl_s=args.ttl / 1000, wait_s=args.wait, timeout_s=args.timeout)
+
+    async def hold(has_begun: Callable[[], None]) -> int:
+        async with wanted as token:
+            has_begun()
+            return await _hold(session, int(token), token.wait_lost)
+
+    return await _until_signal(session, hold)
 
 
 async def lease(session: CommandSession) -> int:
     args = session.args
-    async with session.store.lease(args.ttl / 1000, args.timeout) as held:
-        return await _hold(session, await held.put(args.key, args.value), lambda: held.is_held)
+
+    async def hold(has_begun: Callable[[], None]) -> int:
+        async with session.store.lease(args.ttl / 1000, args.timeout) as held:
+            revision = await held.put(args.key, args.value)
+            has_begun()
+            return await _hold(session, revision, held.wait_lost)
+
+    return await _until_signal(session, hold)
 
 
-async def _hold(session: CommandSession, token: int, is_held: Callable[[], bool]) -> int:
-    """Runs the program, or waits for a signal. Either stops when the lease may have expired."""
-    status = 0
+async def _until_signal(session: CommandSession, hold: Callable[[Callable[[], None]], Awaitable[int]]) -> int:
+    """Cancels `hold` at a signal, so that it gives up its wait or its key. For a command without a program,
+    SIGTERM is the normal end once it holds the key."""
+    status, normal_end = 0, None
 
-    async def stop_if_lost() -> None:
-        while is_held():  # noqa: ASYNC110  # it depends on the time
-            await trio.sleep(CHECK_S)
-        raise LeaseLost("the lease could not be renewed in time, so somebody else may hold it now")
+    def has_begun() -> None:
+        nonlocal normal_end
+        normal_end = None if session.args.program else signal.SIGTERM
 
     async def stop_at_signal() -> None:
         nonlocal status
-        await anext(signals)
-        status = 128 + signal.SIGTERM if session.args.program else 0
+        number = await anext(signals)
+        status = 0 if number == normal_end else 128 + number
         holding.cancel()
 
-    with trio.open_signal_receiver(signal.SIGTERM) as signals, trio.CancelScope() as holding:
-        async with in_background(stop_if_lost, stop_at_signal):
-            if session.args.program:
-                return await _run(session.args.program, {**os.environ, TOKEN: str(token)})
-            if stopped := write(f"{json_text({'token': token}) if session.args.json else token}\n".encode()):
-                return stopped
-            await trio.sleep_forever()
+    ending = [signal.SIGTERM, *not_ignored(signal.SIGHUP, signal.SIGQUIT)]
+    with trio.open_signal_receiver(*ending) as signals, trio.CancelScope() as holding:
+        async with in_background(stop_at_signal):
+            return await hold(has_begun)
     return status
 
 
-async def _run(program: Sequence[str], environment: Mapping[str, str]) -> int:
-    """When this is cancelled, trio sends SIGTERM, and SIGKILL five seconds later."""
-    try:
-        ended = await trio.run_process(program, stdin=None, env=environment, check=False)
-    except OSError as error:
-        raise InvalidInput(f"{program[0]!r} cannot be started: {error.strerror}") from None
-    return ended.returncode if ended.returncode >= 0 else 128 - ended.returncode
+async def _hold(session: CommandSession, token: int, wait_lost: Callable[[], Awaitable[bool]]) -> int:
+    """Runs the program, or prints the token and waits. Either stops when the lease may have expired."""
+
+    async def stop_if_lost() -> None:
+        await wait_lost()
+        raise LeaseLost("the lease could not be renewed in time, so somebody else may hold it now")
+
+    async with in_background(stop_if_lost):
+        if session.args.program:
+            return await run_program(session.args.program, {**os.environ, TOKEN: str(token)})
+        stopped = write(f"{json_text({'token': token}) if session.args.json else token}\n".encode())
+        if not stopped:
+            await trio.sleep_forever()
+        return stopped
 
 
 def _lease_ms(text: str) -> int:

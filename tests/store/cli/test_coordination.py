@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import json
+import os
+import select
+import signal
+import subprocess
 import sys
 
 import pytest
 
-from stormcellar.store.cli import streams
+from stormcellar.store.cli import program, streams
 from stormcellar.store.cli.main import main
 from stormcellar.store.client import open_cluster
 from tests.support.runtimes import Nodes, in_a_thread
@@ -41,6 +45,11 @@ def test_revisions_and_numbers(kv):
     assert kv("delete k --prefix") == (0, "1")
 
 
+def test_unwatchable_key_is_refused(kv):
+    kv("put k v --level all")
+    assert kv("watch k") == (254, "")
+
+
 def test_dump_keeps_linearizable_expiry(kv, tmp_path):
     kv("put k v --ttl 1h")
     (tmp_path / "dump").write_text(kv("dump")[1])
@@ -63,6 +72,55 @@ def test_lost_lease_stops_program(kv):
     program = f"{sys.executable} -m stormcellar.store put k theirs; exec sleep 600"
     status, printed = kv("lease k mine --ttl 1s --json -- sh -c", program)
     assert (status, json.loads(printed)["code"]) == (1, "lease-lost")
+
+
+KV = [sys.executable, "-m", "stormcellar.store"]
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
+def test_children_end_before_release(kv, number):
+    """The script's child looks at the lock while it cleans up."""
+    child = f"trap '{' '.join(KV)} leader job; exit' TERM; trap '' INT; echo begun; while :; do sleep 1; done"
+    words = [*KV, "elect", "job", "me", "--", "sh", "-c", 'sh -c "$0" & wait', child]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as holder:
+        assert holder.stdout.readline() == "begun\n"
+        holder.send_signal(number)
+        assert holder.stdout.read() == "me\n"
+    assert holder.returncode == (1 if number == signal.SIGINT else 128 + number)
+    assert kv("leader job")[0] == 1
+
+
+@pytest.mark.real
+def test_stubborn_child_is_killed(kv, monkeypatch, tmp_path):
+    monkeypatch.setattr(program, "TERM_S", 0.05)
+    os.mkfifo(tmp_path / "alive")
+    with open(os.open(tmp_path / "alive", os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0) as alive:
+        assert kv("lock job -- sh -c", f"trap '' TERM; exec 3>{tmp_path}/alive; sleep 600 & exit 3")[0] == 3
+        assert alive.read() == b""
+
+
+@pytest.mark.real
+def test_killed_holder_takes_program_along(kv):
+    words = [*KV, "lock", "job", "--", "sh", "-c", f"sleep 600 & {' '.join(KV)} leader job; wait"]
+    with subprocess.Popen(words, stdout=subprocess.PIPE) as holder:
+        holder.stdout.readline()
+        holder.kill()
+        assert select.select([holder.stdout], [], [], 15)[0]
+
+
+@pytest.mark.real
+def test_program_reads_the_terminal(kv):
+    ours, theirs = os.openpty()
+    login = "import os, sys; os.login_tty(0); os.execvp('sh', ['sh', '-c', sys.argv[1]])"
+    script = f"{' '.join(KV)} lock job -- sh -c 'read a; exit $a'; status=$?; read b; exit $((status + b))"
+    os.write(ours, b"3\n4\n")
+    try:
+        ended = subprocess.run([sys.executable, "-c", login, script], stdin=theirs, timeout=15, check=False)
+    finally:
+        os.close(ours)
+        os.close(theirs)
+    assert ended.returncode == 7
 
 
 async def test_large_position_survives_crash(seeds, monkeypatch):
