@@ -5,6 +5,7 @@ of the operations are maps. A completion has the fields of its invocation too:
 
     f              invocation                 completion
     put            value, ttl_ms              revision; after, if it was on condition of that revision
+    txn            keys, value, ttl_ms        revisions and afters: the same two, by key
     renew          ttl_ms                     entry: the one that has been prolonged, if any
     remove         keys
     entry                                     entry
@@ -12,6 +13,7 @@ of the operations are maps. A completion has the fields of its invocation too:
     scan           keys, all that it covers   entries by key
     watch          keys, all that it covers   events, each [key, value, revision]; view: entries by key, if
                                               the watch has caught up
+                   expiring: optional keys whose expiry it waits for, when there are no more writes or faults
 
 Revisions give the order of the writes, so no search is needed: each thing that a client has learned is
 compared with what others had learned before it asked.
@@ -78,7 +80,7 @@ class Revisions:
         found = [
             violation._replace(text=f"key {name}: {violation.text}")
             for name, key in keys.items()
-            for violation in self._violations(key)
+            for violation in self._violations(name, key)
         ]
         count = sum([len(key.sightings) for key in keys.values()])
         return judged(self.name, found, count, f"results on {len(keys):,} keys fit their revisions")
@@ -90,8 +92,9 @@ class Revisions:
             asked, key = operation.invoke.value, operation.key or ""
             if operation.outcome == "fail":
                 continue
-            if operation.f == "put":
-                keys[key].puts[asked["value"]] = operation
+            if operation.f in ("put", "txn"):
+                for name in asked.get("keys", [key]):
+                    keys[name].puts[asked["value"]] = operation
             elif operation.f == "renew":
                 keys[key].renewals.append(operation)
             for name in asked["keys"] if operation.f == "remove" else ():
@@ -105,7 +108,7 @@ class Revisions:
                 _note_result(keys, operation)
         return keys
 
-    def _violations(self, key: KeyHistory) -> Iterator[Violation]:
+    def _violations(self, name: str, key: KeyHistory) -> Iterator[Violation]:
         yield from key.violations
         values = {revision: value for value, revision in key.revisions.items()}
         if len(values) < len(key.revisions):
@@ -116,13 +119,16 @@ class Revisions:
             ]
             yield Violation("shared-revision", "two values have the same revision", same)
             return
-        yield from _conditions(key, values)
+        yield from _conditions(name, key, values)
         for later in key.sightings:
             if later.value is not None and later.value not in key.puts:
                 yield Violation("unwritten-value", f"nobody has written {later.value}", [later.by])
                 continue
             earlier = [each for each in key.sightings if each.end < later.start]
             yield from (self._absent if later.value is None else self._present)(key, later, earlier)
+            if later.value is not None and _ttl_ns(key.puts[later.value]) and _was_left(name, later):
+                text = f"a watch never learned that value {later.value} had expired"
+                yield Violation("missed-expiry", text, [key.puts[later.value], later.by])
 
     def _present(self, key: KeyHistory, seen: Sighting, earlier: list[Sighting]) -> Iterator[Violation]:
         revision = key.revisions.get(seen.value, inf)
@@ -165,10 +171,12 @@ class Revisions:
 def _note_result(keys: dict[str, KeyHistory], operation: Operation) -> None:
     result, key = _result(operation), operation.key or ""
     match operation.f:
-        case "put":
-            keys[key].saw(operation, [result["value"], result["revision"]])
-            if result.get("after") == 0:
-                keys[key].saw(operation, [None, 0])
+        case "put" | "txn":
+            for name in result.get("keys", [key]):
+                revision, after = _written(name, operation)
+                keys[name].saw(operation, [result["value"], revision])
+                if after == 0:
+                    keys[name].saw(operation, [None, 0])
         case "entry" | "renew":
             keys[key].saw(operation, result["entry"])
         case "remove":
@@ -196,17 +204,30 @@ def _note_entries(keys: dict[str, KeyHistory], operation: Operation, entries: di
         keys[name].violations.append(Violation("out-of-range", "it was not asked for", [operation]))
 
 
-def _conditions(key: KeyHistory, values: dict[int, Any]) -> Iterator[Violation]:
+def _written(name: str, put: Operation) -> tuple[int, int | None]:
+    """The revision that a successful write gave the key, and the one that was its condition."""
+    result = _result(put)
+    if put.f == "txn":
+        return result["revisions"][name], result["afters"][name]
+    return result["revision"], result.get("after")
+
+
+def _was_left(name: str, seen: Sighting) -> bool:
+    """Whether a watch has waited for the expiry of the key, and still shows this value."""
+    if seen.by.f != "watch" or name not in seen.by.invoke.value.get("expiring", ()):
+        return False
+    return bool((_result(seen.by)["view"] or {}).get(name, [None])[0] == seen.value)
+
+
+def _conditions(name: str, key: KeyHistory, values: dict[int, Any]) -> Iterator[Violation]:
     """A write on condition of a revision must be the next one after it."""
     ordered = sorted(values)
     for put in key.puts.values():
-        result = _result(put) if put.outcome == "ok" else {}
-        if after := result.get("after"):
-            at = bisect_left(ordered, result["revision"])
-            if result["revision"] <= after or (at and ordered[at - 1] > after):
-                text = (
-                    f"revision {result['revision']} was on condition of {after}, which is not the one before"
-                )
+        revision, after = _written(name, put) if put.outcome == "ok" else (0, None)
+        if after:
+            at = bisect_left(ordered, revision)
+            if revision <= after or (at and ordered[at - 1] > after):
+                text = f"revision {revision} was on condition of {after}, which is not the one before"
                 yield Violation("broken-condition", text, [put])
 
 

@@ -149,8 +149,8 @@ def _bank(expected: Expected, way: tuple[str, ...]) -> Workload:
 def _of_revisions(name: str) -> WorkloadKind:
     return WorkloadKind(
         revisions.MIXES[name].summary,
-        (revisions.CALLS,),
-        lambda expected, way: revisions.RevisionsWorkload(name, expected.right_clocks),
+        ((*revisions.CALLS, "put_all"), revisions.CALLS),
+        lambda expected, way: revisions.RevisionsWorkload(name, expected.right_clocks, "put_all" in way),
     )
 
 

@@ -1,7 +1,9 @@
 """The workloads on linearizable keys with revisions: conditional writes and ranges, expiry, watches and stale
 reads. They differ only in their mix of operations, which `checkers/revisions.py` describes.
 
-Clients work on four keys with a common prefix at a time, and then move on to another prefix.
+Clients work on four keys with a common prefix at a time, and then move on to another prefix. After the final
+reads, `revisions` writes its first keys again, because in a long run the nodes have forgotten the deleted
+ones by then.
 """
 
 from __future__ import annotations
@@ -14,7 +16,8 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.revisions import Revisions
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.calls import Call
-from stormcellar.harness.generators import each_node
+from stormcellar.harness.generators import each_node, once, phases, sequence
+from stormcellar.harness.generators.final import AskAll
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.workload import Steps
 from stormcellar.workloads.final_reads import ask_every_key
@@ -24,21 +27,27 @@ NAMES: Final = ("a1", "a2", "b1", "b2")
 OPERATIONS_PER_PREFIX: Final = 160
 TTL_MS: Final = 150
 STALE_MS: Final = 400
+RETURNING: Final = 12
+"""The number of keys that are written again at the end."""
+PATIENCE: Final = 60
+"""A last watch waits for an expiry until it has caught up so many times, each after 0.1 s without news."""
 
 
 class Mix(NamedTuple):
-    """`kinds` are chosen with equal chances. `update` is a put on condition of the revision just read, and
-    `clear` the removal of a prefix."""
+    """`kinds` are chosen with equal chances. `update` is a put on condition of the revision just read,
+    `txn` and `txn-update` are the same two for several keys, and `clear` is the removal of a prefix. The keys
+    that end in one of `expiring` get the TTL."""
 
     summary: str
     kinds: tuple[str, ...]
     ttl_ms: int = 0
+    expiring: tuple[str, ...] = NAMES
 
 
 MIXES: Final = {
     "revisions": Mix(
-        "conditional writes, bounded scans and prefix deletion; judged by the keys' revisions",
-        ("put", "put", "update", "update", "update", "remove", "clear", "entry", "entry", "scan"),
+        "conditional writes, transactions, scans and prefix deletion; judged by the keys' revisions",
+        ("put", "txn", "update", "update", "txn-update", "remove", "clear", "entry", "entry", "scan"),
     ),
     "expiry": Mix(
         "keys with a TTL that leases renew; finds keys that expire early, never, or come back",
@@ -48,6 +57,8 @@ MIXES: Final = {
     "watch": Mix(
         "watch keys and prefixes while others write; finds missed, repeated and reordered changes",
         ("put", "put", "remove", "watch", "watch", "watch-key"),
+        TTL_MS,
+        ("a1", "b1"),
     ),
     "stale-reads": Mix("reads that may be 400 ms old; finds older ones", ("put", "remove", *["stale"] * 10)),
 }
@@ -55,13 +66,14 @@ CALLS: Final = ("read_entry", "put_if", "renew", "stale_read", "scan", "delete_p
 
 
 class RevisionsWorkload(RandomOperations):
-    operations = ("put", "renew", "remove", "entry", "stale", "scan", "watch")
+    operations = ("put", "txn", "renew", "remove", "entry", "stale", "scan", "watch")
 
-    def __init__(self, name: str, right_clocks: bool) -> None:
+    def __init__(self, name: str, right_clocks: bool, has_transactions: bool = False) -> None:
         super().__init__(LINEARIZABLE)
         self.name = name
         self._mix = MIXES[name]
         self._right_clocks = right_clocks
+        self._has_transactions = has_transactions
         self._resting: dict[str | None, deque[dict[str, Any]]] = defaultdict(deque)
 
     def operation(self, i: int, draw: int) -> Op:
@@ -70,9 +82,12 @@ class RevisionsWorkload(RandomOperations):
         at, kind = draw % len(keys), self._mix.kinds[(draw >> 16) % len(self._mix.kinds)]
         key = keys[at]
         match kind:
-            case "put" | "update":
-                value = {"value": i + 1, "ttl_ms": self._mix.ttl_ms, "conditional": kind == "update"}
-                return Op(f="put", key=key, value=value)
+            case "txn" | "txn-update" if self._has_transactions:
+                both = [key, keys[(at + 1 + (draw >> 32) % (len(keys) - 1)) % len(keys)]]
+                value = {"value": i + 1, "ttl_ms": 0, "conditional": kind == "txn-update", "keys": both}
+                return Op(f="txn", key=key, value=value)
+            case "put" | "update" | "txn" | "txn-update":
+                return self._put(key, i + 1, kind.endswith("update"))
             case "renew":
                 return Op(f=kind, key=key, value={"ttl_ms": self._mix.ttl_ms})
             case "remove" | "clear":
@@ -92,6 +107,10 @@ class RevisionsWorkload(RandomOperations):
                 return Op(f="watch", key=keys[0], value={"keys": keys[:1]})
         return Op(f="entry", key=key)
 
+    def _put(self, key: str, value: int, conditional: bool) -> Op:
+        ttl_ms = self._mix.ttl_ms if key.endswith(self._mix.expiring) else 0
+        return Op(f="put", key=key, value={"value": value, "ttl_ms": ttl_ms, "conditional": conditional})
+
     def change(self, op: Op) -> Steps:
         asked = op.value or {}
         return {**asked, **(yield from self._result(op, asked))}
@@ -102,6 +121,12 @@ class RevisionsWorkload(RandomOperations):
                 after = (yield Call("read_entry", op.key))[1] if asked["conditional"] else None
                 revision = yield Call("put_if", op.key, (asked["value"], after, asked["ttl_ms"]))
                 return {"revision": revision, "after": after}
+            case "txn":
+                afters = dict.fromkeys(asked["keys"])
+                for key in afters if asked["conditional"] else ():
+                    afters[key] = (yield Call("read_entry", key))[1]
+                revisions = yield Call("put_all", op.key, (asked["value"], afters))
+                return {"revisions": revisions, "afters": afters}
             case "remove":
                 yield Call("delete" if asked["keys"] == [op.key] else "delete_prefix", op.key)
                 return {}
@@ -110,31 +135,60 @@ class RevisionsWorkload(RandomOperations):
             case "scan":
                 return {"entries": (yield Call("scan", op.key, (asked["after"], asked["before"])))}
             case "watch":
-                return (yield from self._watch(op.key, asked["keys"] == [op.key]))
+                return (yield from self._watch(op.key, asked["keys"] == [op.key], asked.get("expiring", ())))
         entry = yield Call("read_entry", op.key)
         if op.f == "renew" and entry[0] is not None:
             yield Call("renew", op.key, (entry[1], asked["ttl_ms"]))
         return {"entry": entry}
 
-    def _watch(self, key: str | None, exact: bool) -> Steps:
+    def _watch(self, key: str | None, exact: bool, expiring: Sequence[str]) -> Steps:
         """Continues the watch that has rested longest, so that watches outlive connections and move between
-        nodes."""
+        nodes. To wait until the `expiring` keys are reported as gone, it continues the latest one instead,
+        which has the fewest keys left to read."""
         resting = self._resting[key]
-        saved = resting.popleft() if resting else {}
+        saved = (resting.pop() if expiring else resting.popleft()) if resting else {}
+        events, patience = [], PATIENCE
         try:
-            return (yield Call("watch", key, (exact, saved)))
+            while True:
+                seen = yield Call("watch", key, (exact, saved))
+                events += seen["events"]
+                view = seen["view"]
+                patience -= view is not None
+                if (
+                    view is None
+                    or not patience
+                    or all(view.get(each, [None])[0] is None for each in expiring)
+                ):
+                    return {"events": events, "view": view}
         finally:
             resting.append(saved)
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
-        written = dict.fromkeys([op.key for op in history if op.f == "put" and op.key is not None])
-        return each_node(ask_every_key("entry", list(written)))
+        """The watches come first, because a read deletes a key that the nodes have failed to expire. The last
+        writes need a value that no other has, even if this is called twice in a run."""
+        writes = [op for op in history if op.f in ("put", "txn")]
+        written = list(dict.fromkeys([key for op in writes for key in op.value.get("keys", [op.key])]))
+        watched = dict.fromkeys(
+            [op.key for op in history if op.f == "watch" and (op.key or "").endswith("/")]
+        )
+        returning = written[:RETURNING] if self.name == "revisions" else []
+        return phases(
+            AskAll([self._last_watch(prefix or "") for prefix in watched if self._right_clocks]),
+            each_node(ask_every_key("entry", written)),
+            sequence(*[once(self._put(key, -len(history), True)) for key in returning]),
+        )
+
+    def _last_watch(self, prefix: str) -> Op:
+        keys, expiring = ([prefix + name for name in names] for names in (NAMES, self._mix.expiring))
+        return Op(f="watch", key=prefix, value={"keys": keys, "expiring": expiring})
 
     def keys(self, op: Op) -> tuple[str, ...]:
+        if op.f == "txn":
+            return tuple(op.value["keys"])
         return super().keys(op) if (op.key or "").endswith(NAMES) else ALL_RANGES
 
     def is_read_only(self, op: Op) -> bool:
-        return op.f not in ("put", "renew", "remove")
+        return op.f not in ("put", "txn", "renew", "remove")
 
     def checkers(self) -> list[Checker]:
         return [Revisions(self._right_clocks)]

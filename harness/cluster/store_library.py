@@ -10,17 +10,19 @@ from stormcellar.harness.calls import Call, Refused, Undecided
 from stormcellar.harness.cluster.base import Lost, NotSent, Session
 from stormcellar.store.client import read_models, streams
 from stormcellar.store.client.errors import LeaseLost, Locked, NotServed, StoreError
-from stormcellar.store.client.leases import Lease, Lock
+from stormcellar.store.client.leases import Lease
+from stormcellar.store.client.lock_queue import PREFIX
+from stormcellar.store.client.locks import Lock
 from stormcellar.store.client.loops import Loop
 from stormcellar.store.client.operations import TIMEOUT_S, Operations
 from stormcellar.store.client.routing import only_reads, waits_s
 from stormcellar.store.client.watches import Changes, Entry
 from stormcellar.store.core.data.streams import Event
-from stormcellar.store.core.messages import DEFINITE, Body, Failed, Found, Response
+from stormcellar.store.core.messages import DEFINITE, Access, Body, Failed, Found, Response, Transact
 
 OF_LIBRARY: Final = (
     *("acquire", "release", "read_entry", "put_if", "renew", "stale_read", "incr", "scan", "delete_prefix"),
-    *("watch", "append", "project", "rebuild", "restore"),
+    *("put_all", "watch", "append", "project", "rebuild", "restore"),
 )
 LEASE_S: Final = 1.0
 """The TTL of a lock."""
@@ -38,6 +40,10 @@ class _VirtualLoop(Loop):
     def now(self) -> float:
         return float(self._world.now / 1e9)
 
+    def wall(self) -> float:
+        """Stands still, so that runs repeat. A wait is shorter than a lease, and never needs it."""
+        return 0.0
+
     async def sleep(self, seconds: float) -> None:
         await self._world.sleep(int(seconds * 1e9))
 
@@ -46,7 +52,8 @@ class _VirtualLoop(Loop):
 
 
 class _Store(Operations):
-    """The library over one session. It notes whether the present call `may_have_changed` anything."""
+    """The library over one session. It notes whether the present call `may_have_changed` anything but the
+    queue of a lock."""
 
     def __init__(self, session: Session) -> None:
         self.timeout_s = TIMEOUT_S
@@ -56,11 +63,17 @@ class _Store(Operations):
             self.loop = _VirtualLoop(world)
 
     async def request(self, body: Body, timeout_s: float = TIMEOUT_S) -> Response:
+        writes = not (
+            only_reads(body) or (type(body) is Transact and body.accesses[0].key.startswith(PREFIX))
+        )
         try:
             response = await self._session.request(body, min(timeout_s, self.timeout_s + waits_s(body)))
         except NotSent as error:
             raise Lost(str(error)) if self.may_have_changed else error from None
-        if not (only_reads(body) or (isinstance(response, Failed) and DEFINITE.get(response.code))):
+        except Lost:
+            self.may_have_changed |= writes
+            raise
+        if writes and not (isinstance(response, Failed) and DEFINITE.get(response.code)):
             self.may_have_changed = True
         return response
 
@@ -99,6 +112,13 @@ class LibraryCalls:
 
     async def put_if(self, key: str, value: int, revision: int | None, ttl_ms: int) -> int:
         return await self._store.put_if(key, b"%d" % value, revision, ttl_ms=ttl_ms)
+
+    async def put_all(self, _: str, value: int, conditions: dict[str, int | None]) -> dict[str, int]:
+        """Writes several keys in one transaction, each on condition of its revision unless that is None."""
+        steps = [Access("revision", key, b"%d" % at) for key, at in conditions.items() if at is not None]
+        steps += [Access("write", key, b"%d" % value) for key in conditions]
+        results = await self._store.transact([*steps, *[Access("stat", key) for key in conditions]])
+        return {key: int(result or 0) for key, result in zip(conditions, results[len(steps) :], strict=True)}
 
     async def renew(self, key: str, revision: int, ttl_ms: int) -> None:
         lease = Lease(self._store, ttl_ms / 1000, TIMEOUT_S)

@@ -33,8 +33,13 @@ def stale(value, stale_ms):
     return "stale", "k", {"stale_ms": stale_ms}, {"value": value}
 
 
-def watch(events, view):
-    return "watch", "", {"keys": ["k"]}, {"events": events, "view": view}
+def watch(events, view, **more):
+    return "watch", "", {"keys": ["k"], **more}, {"events": events, "view": view}
+
+
+def txn(value, revision, after=None):
+    result = {"revisions": {"j": 100 + value, "k": revision}, "afters": {"j": None, "k": after}}
+    return "txn", "j", {"keys": ["j", "k"], "value": value, "ttl_ms": 0}, result
 
 
 def counts(f, *numbers):
@@ -67,6 +72,13 @@ ABSENT, REMOVE = entry(None, 0), ("remove", "k", {"keys": ["k"]}, {})
         (Revisions(), [put(1, 5), put(2, 6), stale(1, 50)], "older-revision"),
         (Revisions(), [put(1, 5), put(2, 6), watch([], {"k": [1, 5]})], "older-revision"),
         (Revisions(), [put(1, 5), watch([["k", 1, 5]] * 2, None)], "repeated-event"),
+        (Revisions(), [put(1, 5), txn(2, 6, after=5), entry(2, 6)], None),
+        (Revisions(), [put(1, 5), txn(2, 6), entry(2, 5)], "changed-revision"),
+        (Revisions(), [put(1, 5), put(2, 6), txn(3, 7, after=5)], "broken-condition"),
+        (Revisions(), [txn(1, 5), ABSENT], "lost-value"),
+        (Revisions(), [put(1, 5, 50), watch([], {"k": [1, 5]})], None),
+        (Revisions(), [put(1, 5, 50), watch([["k", 1, 5], ["k", None, 0]], {}, expiring=["k"])], None),
+        (Revisions(), [put(1, 5, 50), watch([], {"k": [1, 5]}, expiring=["k"])], "missed-expiry"),
         (Increments(), counts("incr", 1, 2, 3), None),
         (Increments(), counts("incr", 1, 1), "same-sum"),
         (Increments(), counts("incr", 1, 3), "repeated-increment"),
