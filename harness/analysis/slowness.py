@@ -8,11 +8,12 @@ from collections.abc import Callable, Sequence
 from math import inf
 from typing import Final
 
+from stormcellar.harness.fault_ledger import FaultEntry
+from stormcellar.harness.plan import Plan
+
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.recovery import FaultFreePeriod
 from stormcellar.harness.analysis.node_errors import fault_in_words
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import Plan
 from stormcellar.harness.runner.backlog import Timed, timed, usual_latencies, was_abandoned
 
 QUEUE_SHARE: Final = 0.5
@@ -42,8 +43,9 @@ def overload(plan: Plan, events: Sequence[Op], entries: Sequence[FaultEntry]) ->
     (node, f), _ = Counter((op.node, op.f) for op in queued).most_common(1)[0]
     count = sum(op.node == node for op in queued)
     return (
-        f"{node} was overloaded: {f} takes {usual[f] / 1e9:.2g} s, and with {clients} clients, {count:,} "
-        "operations timed out without any fault; lower the rate or the concurrency, or raise the timeouts"
+        f"{node} was overloaded: {f} takes {usual[f] / 1e9:.2g} s or more, and with {clients} clients, "
+        f"{count:,} operations timed out without any fault; lower the rate or the concurrency, or raise the "
+        "timeouts"
     )
 
 
@@ -78,7 +80,7 @@ def slow_recovery(
                 longest_ns = outage_ns
                 sentence = (
                     f"slow recovery: {fault_in_words(fault)} lasted {fault_s:.1f} s, but afterwards {f} at "
-                    f"{node} did not work for {outage_ns / 1e9:.1f} s"
+                    f"{node} did not work for at least {outage_ns / 1e9:.1f} s"
                 )
     return sentence
 

@@ -14,6 +14,10 @@ from typing import Final, NamedTuple
 
 import trio
 from msgspec.structs import replace
+from stormcellar.harness.fault import RequestedFault
+from stormcellar.harness.plan import SIMULATED, Plan
+from stormcellar.harness.run_dir import RunDir, append_lines
+from stormcellar.harness.workload import Workload
 
 from stormcellar import marks
 from stormcellar.checkers.history import NEMESIS, QUIET, Op
@@ -30,10 +34,7 @@ from stormcellar.harness.cluster.base import (
     Timed,
     client_nodes,
 )
-from stormcellar.harness.fault import RequestedFault
 from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.plan import SIMULATED, Plan
-from stormcellar.harness.run_dir import RunDir, append_lines
 from stormcellar.harness.runner.backlog import DRAIN_MAX_NS
 from stormcellar.harness.runner.crash_loops import STABLE_S, crash_loop, exits_in
 from stormcellar.harness.runner.interpreter import interpret
@@ -53,9 +54,8 @@ from stormcellar.harness.runner.schedule import Faults, early_end, replayed, sch
 from stormcellar.harness.runner.scheduler import Scheduler
 from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.runner.stalls import Stall, StallDetector
-from stormcellar.harness.runner.virtual import HasClients, VirtualCluster
+from stormcellar.harness.runner.virtual import HasClients, HoldsUp, VirtualCluster
 from stormcellar.harness.traces.recorder import SIMULATED_EPOCH_NS, Traceable, TraceRecorder, traced_run
-from stormcellar.harness.workload import Workload
 
 FAULT_TIMEOUT_S: Final = 90.0
 """The timeout of a nemesis operation on a real cluster."""
@@ -118,7 +118,11 @@ def execute(
     recorded = RecordedRun(recorder.history)
     stream = pieces.workload.stream() if plan.stop_on_violation else None
 
+    holding = pieces.cluster if isinstance(pieces.cluster, HoldsUp) else None
+
     def on_event(op: Op) -> None:
+        if holding is not None and not op.final:
+            pieces.workload.held_up_s = min(holding.held_up_s(), op.time / 1e9)
         if op.final == QUIET:
             if traces is not None:
                 traces.end(op.time)

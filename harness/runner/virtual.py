@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol, runtime_checkable
 
+from stormcellar.harness.workload import Workload
+
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Cluster
 from stormcellar.harness.simulator.world.world import World
-from stormcellar.harness.workload import Workload
 
 
 @runtime_checkable
@@ -24,6 +25,14 @@ class HasStatus(Protocol):
 
     def peek_status(self, node: str) -> dict[str, Any] | None: ...
     def clock_ms(self, node: str) -> float: ...
+
+
+@runtime_checkable
+class HoldsUp(Protocol):
+    """A cluster that delays threads and processes on purpose, to bring out races."""
+
+    def held_up_s(self) -> float:
+        """The most time that any node has lost that way."""
 
 
 @runtime_checkable

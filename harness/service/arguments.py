@@ -37,7 +37,7 @@ def shared_paths(given: Any, cwd: Path) -> tuple[Path, ...]:
     paths = _items("shared", given, "paths")
     for path in paths:
         if not isinstance(path, str | os.PathLike) or not os.fspath(path):
-            raise ValueError(f"shared has {path!r}; allowed: the path of a file, a directory or a socket")
+            raise ValueError(f"shared has {path!r}; allowed: the path of a file or a directory")
     return tuple([Path(os.path.abspath(cwd / os.path.expanduser(path))) for path in paths])
 
 

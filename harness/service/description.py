@@ -14,9 +14,9 @@ from secrets import token_hex
 from typing import Any, Final
 
 import cloudpickle
+from stormcellar.harness.plan import NODES_MAX, node_names
 
 from stormcellar.harness.cluster.local.command_line import CommandLine, filled, words_of
-from stormcellar.harness.plan import NODES_MAX, node_names
 from stormcellar.harness.service import arguments
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
 from stormcellar.harness.service.servers import Server
@@ -57,8 +57,8 @@ class Service(CommandLine):
     A node is ready once its program accepts connections, for which it has `ready_s` seconds. With a path such
     as `ready="/health"`, the nodes that clients use must also answer a GET of it with a status below 400.
 
-    `shared` lists the files, directories and sockets of yours that simulated programs may really use,
-    relative to `cwd`."""
+    `shared` lists the files and directories of yours that simulated programs may really use, relative to
+    `cwd`."""
 
     def __init__(
         self,

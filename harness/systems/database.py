@@ -86,8 +86,8 @@ class Database:
     """Optional abilities that only a few systems have."""
 
     shared: tuple[Path, ...] = ()
-    """The absolute paths of the files, directories and sockets that simulated processes may really use. The
-    simulator keeps them away from everything else of yours."""
+    """The absolute paths of the files and directories that simulated processes may really use. The simulator
+    keeps them away from everything else of yours."""
 
     queried: Collection[str] = ()
     """The nodes to which other nodes are expected to send queries. See `queries`."""

@@ -1,11 +1,14 @@
 """Services that are slow, in the simulator: they are not stuck, but the reader learns of it."""
 
+import queue
 import sys
+import threading
+import time
 from urllib.request import urlopen
 
 import pytest
 
-from stormcellar import Scenario, Service, operation, run
+from stormcellar import Scenario, Service, eventually, operation, run
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
 
@@ -95,3 +98,37 @@ def test_long_recovery_gets_remark(scenario, hang_s):
     for remark in remarks:
         assert remark in result.notes
         assert float(remark.split()[-2]) == pytest.approx(hang_s, abs=2.5)
+
+
+class Jobs(Scenario):
+    """Its worker keeps up with 20 jobs a second, unless the simulator delays its thread."""
+
+    job_s = 0.04
+
+    def __init__(self):
+        self.waiting, self.done = queue.Queue(), set()
+        threading.Thread(target=self.work, daemon=True).start()
+
+    def work(self):
+        while True:
+            id = self.waiting.get()
+            for _ in range(4):
+                time.sleep(self.job_s / 4)
+            self.done.add(id)
+
+    @operation
+    def submit(self, id):
+        self.waiting.put(id)
+
+    @eventually(within="1s")
+    def all_are_done(self, history):
+        assert self.done >= {job.id for job in history.ok("submit")}
+
+
+class SlowJobs(Jobs):
+    job_s = 0.2
+
+
+@pytest.mark.parametrize(("jobs", "status"), [(Jobs, "valid"), (SlowJobs, "invalid")])
+def test_our_thread_delays_are_excused(jobs, status):
+    assert run(jobs, cluster="sim", seed=1, faults=[], rate=20, time_limit=10).status == status

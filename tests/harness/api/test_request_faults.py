@@ -100,7 +100,8 @@ def test_client_leaves(cluster, handlers, status):
 
 
 def test_slow_single_node():
-    result = run(Service(tally(), nodes=1), CLIENT, faults=["slow:response=2500"], cluster="sim", **SHORT)
+    service = Service(tally(), nodes=1)
+    result = run(service, CLIENT, faults=["slow:response=2500"], cluster="sim", op_timeout=1, **SHORT)
     assert result.valid, result.text
     assert any("no answer" in str(op.error) for op in result.history)
 

@@ -16,8 +16,8 @@ def test_ready_s_takes_times(given: float | str, seconds: float) -> None:
 
 
 def test_shared_paths_become_absolute(tmp_path: Path) -> None:
-    service = Service(APP, cwd=tmp_path, shared=["media/../uploads", Path("/run/app.sock")])
-    assert service.shared == (tmp_path / "uploads", Path("/run/app.sock"))
+    service = Service(APP, cwd=tmp_path, shared=["media/../uploads", Path("/srv/models")])
+    assert service.shared == (tmp_path / "uploads", Path("/srv/models"))
     assert Service(APP).shared == ()
 
 

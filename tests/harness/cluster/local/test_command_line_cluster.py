@@ -154,6 +154,7 @@ if os.fork() == 0:
     listening.bind((sys.argv[1], int(sys.argv[2])))
     listening.listen()
     os.write(1, b"%d\\n" % os.getpid())
+    listening.accept()  # which shows that it is ready
 time.sleep(1000)
 """
 
