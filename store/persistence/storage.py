@@ -52,8 +52,10 @@ from stormcellar.store.persistence.wal import damage_in, log_files
 _RECORD: Final = b"r/"
 _OWNER: Final = b"m/owner"
 _BOOT: Final = b"m/boot"
-_FORMAT: Final = 3
-"""The number of the data format. It grows when an earlier release would misread the records."""
+_FORMAT: Final = 4
+"""The number of the data format. It grows whenever a stored record changes, so that earlier releases refuse
+the directory instead of dropping the fields that they do not know. Registers have revisions and expiry in
+format 4, and in some directories of format 3."""
 _FORMAT_MIN: Final = 2
 _CHECKSUM_BYTES: Final = 4
 

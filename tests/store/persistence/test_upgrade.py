@@ -8,6 +8,10 @@ So n3 keeps leftovers of keys that moved to n4.
 `transactions.tar.xz` is of the first release with transactions. Eight clients appended their names to keys
 `log-`, two or three at a time, with both ways to commit. Then all nodes were killed, n1 first. `clients.json`
 has the keys of each transaction (`asked`), and those that were acknowledged (`ok`).
+
+`format-3.tar.xz` and `format-3-revisions.tar.xz` are of the two releases that wrote format 3. The keys
+`plain`, `a`, `b` and `cell` got the value "old", `votes/a` was raised by 3, and `account/1` has one event.
+The second release also stored `short` for an hour and `long` for some years.
 """
 
 from __future__ import annotations
@@ -19,6 +23,7 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from stormcellar.store.core.data.streams import version_of
 from stormcellar.store.core.messages import Acceptor, Found, Get
 from stormcellar.store.core.options import SECOND
 from stormcellar.store.core.transactions.manager import DECISIONS
@@ -122,3 +127,19 @@ def test_transactions_in_progress(tmp_path: Path) -> None:
         assert counts == {1} or (counts == {0} and client not in {*clients["ok"], *committed}), (client, logs)
     assert [node.status()["transactions_in_doubt"] for node in cluster.nodes.values()] == [[]] * 4
     assert not any(key.startswith(DECISIONS) for disk in cluster.disks.values() for key in disk)
+
+
+@pytest.mark.parametrize("archive", ["format-3.tar.xz", "format-3-revisions.tar.xz"])
+def test_both_kinds_of_format_3(archive: str, tmp_path: Path) -> None:
+    cluster = opened(archive, tmp_path)
+    for name in cluster.names:
+        cluster.restart(name)
+    cluster.run_for(1)
+    levels = dict.fromkeys(["plain", "a", "b"], "linearizable") | dict.fromkeys(["cell", "votes/a"], "quorum")
+    assert read(cluster, levels) == [*[b"old"] * 4, 3]
+    assert version_of(cluster.call("n1", Get("account/1", "linearizable")).value) == 1
+    assert cluster.call("n1", Get("plain", "linearizable", revisions=True)).revision
+    if "revisions" in archive:
+        assert cluster.call("n1", Get("short", "linearizable")).value is None
+        long = cluster.call("n1", Get("long", "linearizable", revisions=True))
+        assert (long.value, long.revision, long.expires_ms) == (b"old", 14, 1_942_291_669_511)
