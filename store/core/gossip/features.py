@@ -6,7 +6,8 @@ release cannot read in the layout, and revisions and expiry, which it drops.
 From its start on, a node asks the owners until all have confirmed. It stores the confirmations, as some
 owners may be down at its next start. No owner has to be up for this once one of the others has its
 confirmation, because each response also names the owners that its sender has heard of. A newcomer confirms
-in its response to a ping, before its join begins, so it may crash at any time after that.
+in its response to a ping, before its join begins, so it may crash at any time after that. So may a node of
+the first layout once it serves, because it confirms when it registers with the others.
 """
 
 from __future__ import annotations
@@ -81,6 +82,10 @@ class Features(Component):
             self._newcomers[peer] = pong
             if len(self._newcomers) > NEWCOMERS_MAX:
                 del self._newcomers[next(iter(self._newcomers))]
+
+    def registers(self, owner: str) -> None:
+        """Notes that `owner` has confirmed all features with its registration."""
+        self._confirm(KNOW_REVISIONS, [owner])
 
     def has_answered(self, newcomer: str, instance_id: int) -> bool:
         """Whether this node will know what the release of `newcomer` supports when it becomes an owner."""

@@ -77,7 +77,9 @@ class Registration(Component):
         if self._is_needed():
             for peer in self._others:
                 if peer not in self._witnesses:
-                    self._node.send(peer, RegisterInstance(self._node.name, self._node.instance_id))
+                    self._node.send(
+                        peer, RegisterInstance(self._node.name, self._node.instance_id, revisions=True)
+                    )
             self._node.after(RETRY_NANOS, self._ask)
 
     def _register(self, peer: str, message: RegisterInstance) -> None:
@@ -87,6 +89,8 @@ class Registration(Component):
         if place.epoch > 1:
             self._node.send(peer, CurrentLayout(place.layout, self._node.wall // MS))
             return
+        if message.revisions:  # written first, so that it is durable before the sender serves
+            self._node.features.registers(message.node)
         instance_id = self._instance_ids.get(message.node)
         if instance_id is None:
             instance_id = self._instance_ids[message.node] = message.instance_id

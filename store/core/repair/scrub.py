@@ -22,6 +22,7 @@ from stormcellar.store.core.messages import (
     Accept,
     Acceptor,
     Ballot,
+    BallotRefused,
     Done,
     Failed,
     Fetch,
@@ -229,7 +230,8 @@ class Scrub(Component):
         self._node.proposer.observe_refusals(answers)
         promised = of_type(answers, Promise)
         if not enough(groups, promised):
-            return _reason(groups, answers, promised)
+            answers += yield Linger(LINGER_NANOS)  # so that the reason names all who cannot answer
+            return _reason(groups, answers, of_type(answers, Promise))
         if not self._is_damaged(ACCEPTOR + key):
             return ""
         _, state = highest(promised)
@@ -262,6 +264,7 @@ def _is_past(place: Placement, key: str) -> bool:
 def _reason(groups: tuple[Group, ...], answers: Answers, agreed: Agreed) -> str:
     """The reason why a record is not repaired: missing answers, or other nodes that cannot answer either."""
     agreeing = [peer for peer, _ in agreed]
-    unable = sorted([peer for peer, _ in answers if peer not in agreeing])
+    outbid = [peer for peer, _ in of_type(answers, BallotRefused)]
+    unable = sorted([peer for peer, _ in answers if peer not in (*agreeing, *outbid)])
     text = f"{len(agreeing)} of the {max(need for _, need in groups)} other replicas needed have answered"
     return f"{text}, {', '.join(unable)} cannot" if unable else text

@@ -11,13 +11,14 @@ from stormcellar.store.core.messages import (
     Compared,
     Failed,
     Put,
+    RegisterInstance,
     Response,
     Transact,
     Transacted,
     Unable,
 )
 from stormcellar.store.core.options import QUIET, SECOND
-from tests.support.scripted_driver import ScriptedDriver
+from tests.support.scripted_driver import ScriptedDriver, key_of
 
 BOTH = Transact((Access("write", "a", b"1"), Access("write", "b", b"1")))
 
@@ -33,7 +34,9 @@ class MixedCluster(ScriptedDriver):
         super().__init__(3)
 
     def _arrive(self, source: str, peer: str, send: Send) -> None:
-        if isinstance(send.message, Compared) and source in self.earlier:
+        if isinstance(send.message, RegisterInstance):  # the cluster was founded by an earlier release
+            send = Send(peer, replace(send.message, revisions=False))
+        elif isinstance(send.message, Compared) and source in self.earlier:
             send = Send(peer, replace(send.message, registers=False, one_lock_less=False))
         elif isinstance(send.message, Compared) and source in self.locking:
             send = Send(peer, replace(send.message, one_lock_less=False))
@@ -138,3 +141,13 @@ def test_join_while_owner_is_down() -> None:
     cluster.run_for(15)
     cluster.join("n6", by="n1")
     assert isinstance(cluster.call("n6", BOTH), Transacted)
+
+
+def test_founders_freeze_once_they_serve() -> None:
+    """They have not responded to anything but each other's registrations."""
+    cluster = ScriptedDriver(5)
+    cluster.messages.clear()
+    cluster.isolate("n4", "n5")
+    cluster.run_for(1)
+    key = key_of((cluster.names, {"n1", "n2", "n3"}))
+    assert isinstance(cluster.call("n1", Transact((Access("write", key, b"1"),)), 100), Transacted)

@@ -15,6 +15,7 @@ from stormcellar.store.core.messages import (
     Get,
     Increment,
     Put,
+    RegisterInstance,
     Scan,
     Transact,
     Transacted,
@@ -86,7 +87,7 @@ def test_old_value_gets_lasting_revision():
 def test_refused_beside_earlier_release():
     class Mixed(ScriptedDriver):
         def _arrive(self, source, peer, send):
-            if isinstance(send.message, Compared) and source == "n3":
+            if isinstance(send.message, Compared | RegisterInstance) and source == "n3":
                 send = Send(peer, replace(send.message, revisions=False))
             super()._arrive(source, peer, send)
 
@@ -106,7 +107,7 @@ def test_refused_beside_earlier_release():
     ],
 )
 def test_expired_key_never_comes_back(looks, monkeypatch):
-    monkeypatch.setattr("stormcellar.store.core.transactions.expiries.KEYS_MAX", 0)
+    monkeypatch.setattr("stormcellar.store.core.transactions.expiries.BATCH", 0)
     cluster = ScriptedDriver(3)
     cluster.call("n1", Put("k", b"v", LEVEL, 2000))
     cluster.run_for(1)
