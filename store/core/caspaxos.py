@@ -11,6 +11,7 @@ Additions to the paper, argued in docs/design/caspaxos.md:
   so that the next change of the same key needs no Prepare (section 2.2.1 of the paper).
 - *Reads take one round and write nothing* if a majority has accepted the same ballot: that state is chosen,
   and contains every change that was complete before the read began.
+- *A compare that fails is such a read*, so clients that compete for a key do not slow down its disks.
 
 Each attempt uses the placement of one epoch, from its promises to its acceptances. Clients' keys, which
 transactions may lock, are read and changed by `transactions/keys.py`.
@@ -91,7 +92,16 @@ def _quorums(epoch: int, lists: tuple[tuple[str, ...], ...], everyone: bool) -> 
 def read_state(c: RequestContext, key: str, current_quorums: QuorumSource) -> Procedure[Register | Failed]:
     """The state that a majority has accepted, if it is the same one. Otherwise it is settled first, for
     example during a change."""
-    epoch, groups = current_quorums()
+    state = yield from _chosen_state(c, key, current_quorums())
+    if state is not None:
+        return state
+    sometimes("a read found no majority with the same ballot")
+    return (yield from settle(c, key, current_quorums))
+
+
+def _chosen_state(c: RequestContext, key: str, quorums: Quorums) -> Procedure[Register | None]:
+    """The latest state, without a write; None unless a majority has accepted the same ballot."""
+    epoch, groups = quorums
     answers = yield Ask(groups, Query(c.node.next_rid(), epoch, key))
     queried = of_type(answers, Queried)
     states = {answer.accepted: answer.state for _, answer in queried}
@@ -100,8 +110,7 @@ def read_state(c: RequestContext, key: str, current_quorums: QuorumSource) -> Pr
     for accepted, state in states.items():
         if enough(groups, [(peer, answer) for peer, answer in queried if answer.accepted == accepted]):
             return state or ABSENT
-    sometimes("a read found no majority with the same ballot")
-    return (yield from settle(c, key, current_quorums))
+    return None
 
 
 def read_states(
@@ -205,6 +214,10 @@ def _change_state(
         answers: Answers = []
         ready = c.node.proposer.take_ready(key, quorums)
         if ready is None:
+            is_likely = attempts is not None and not attempt and _fails_here(c, key, quorums, decide)
+            latest = (yield from _chosen_state(c, key, quorums)) if is_likely else None
+            if latest is not None and (mismatch := _mismatch(decide(latest))):
+                return mismatch
             ready, answers = yield from _make_ready(c, key, quorums, attempt)
         if ready is not None:
             base = ready.state
@@ -215,6 +228,11 @@ def _change_state(
                 text = "the change may have been made, and the key deleted and forgotten since"
                 return Failed(c.request_id, "contended", text)
             proposed, result = _apply(c, base, attempts, decide)
+            # Once the change has been proposed, only a higher accepted ballot rules out that it is adopted.
+            only_reads = proposed is base and oldest_proposed is None and _mismatch(result) is not None
+            if only_reads and (yield from _chosen_state(c, key, quorums)) == base:
+                c.node.proposer.keep_ready(key, ready)
+                return result
             if proposed is not base and attempts is not None:
                 first_proposed_at = first_proposed_at or c.node.now
                 oldest_proposed = min(oldest_proposed or proposed.version, proposed.version)
@@ -231,6 +249,18 @@ def _change_state(
                 return _unserved(c, groups, answers)
             sometimes("a change ended with an unknown outcome")
             return unconfirmed(c, groups, of_type(answers, Accepted))
+
+
+def _mismatch(decided: object) -> Failed | None:
+    return decided if type(decided) is Failed and decided.code == "mismatch" else None
+
+
+def _fails_here(c: RequestContext, key: str, quorums: Quorums, decide: Decide[T]) -> bool:
+    """Whether this node is a replica, and its own state fails the compare."""
+    if not any(c.node.name in group.peers for group in quorums.groups):
+        return False
+    state = c.node.proposer.own_state(key)
+    return _mismatch(decide(state or ABSENT)) is not None
 
 
 def _make_ready(

@@ -72,6 +72,13 @@ class Proposer:
                 sometimes("a conflicting ballot was met")
                 self.observe(answer.promised)
 
+    def own_state(self, key: str) -> Register | None:
+        """What this node's replica has accepted, which may be outdated or not chosen. None if damaged."""
+        try:
+            return self._replica.acceptor(key).state
+        except DamagedRecord:
+            return None
+
     def take_ready(self, key: str, quorums: Quorums) -> Ready | None:
         """The promises for `key`, removed: a ballot must not be used for two states. None if this node's own
         replica has promised a higher ballot since."""

@@ -11,6 +11,8 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
+from stormcellar.store.core.caspaxos import change_state, owners
+from stormcellar.store.core.component import RequestContext
 from stormcellar.store.core.messages import (
     Accept,
     Delete,
@@ -119,9 +121,19 @@ class MembershipScene:
             self.cluster.run_for(0.01)
         for clients in self.registers[1:]:
             self._lose(clients.key, (Prepare, Accept, Accept))
+            self._choose_again(node, clients.key)
             self._invoke(clients, node, ("cas", "cas", "cas", "write"))
             self._lose_less(clients.key)
         self.cut = frozenset()
+
+    def _choose_again(self, name: str, key: str) -> None:
+        """Begins an identity change, as a repair does. It may leave an old value behind at a high ballot."""
+        if name not in self.cluster.stopped:
+            node, nanos = self.cluster.nodes[name], SECOND // 4
+            c = RequestContext(node, 0, node.now + nanos)
+            node.run(
+                change_state(c, key, owners(c, key), lambda same: (same, None), True), nanos, lambda _: None
+            )
 
     def _change(self) -> None:
         """Each register is changed or read once, by any node."""

@@ -505,7 +505,7 @@ def _believes_locked_values(monkeypatch: pytest.MonkeyPatch) -> None:
     [
         (_confirms_unequal_slots, 0, {}),
         (_ignores_later_changes, 43, {"loss": 0.15}),
-        (_counts_from_the_answer, 104, {}),
+        (_counts_from_the_answer, 476, {}),
         (_believes_locked_values, 1, {"together": True}),
     ],
 )
