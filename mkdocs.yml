@@ -155,6 +155,7 @@ nav:
           - design/caspaxos.md
           - design/transactions.md
           - design/watches.md
+          - design/expiry.md
           - design/data.md
           - design/swim.md
           - design/ownership.md

@@ -44,7 +44,7 @@ from stormcellar.store.persistence.storage import (
 )
 from stormcellar.store.runtime import Runtime
 from stormcellar.store.web.http import CONNECTIONS_MAX as HTTP_CONNECTIONS_MAX
-from stormcellar.store.web.http import PROBES_MAX
+from stormcellar.store.web.http import PROBES_MAX, WAITING_MAX
 
 if sys.platform != "win32":
     import resource
@@ -54,7 +54,14 @@ EXIT_DISK: Final = 74
 """EX_IOERR in sysexits.h."""
 BACKLOG: Final = 1024
 FILES_NEEDED: Final = (
-    CONNECTIONS_MAX + REFUSALS_MAX + HTTP_CONNECTIONS_MAX + PROBES_MAX + FILES_MAX + NODES_MAX + 200
+    CONNECTIONS_MAX
+    + REFUSALS_MAX
+    + HTTP_CONNECTIONS_MAX
+    + WAITING_MAX
+    + PROBES_MAX
+    + FILES_MAX
+    + NODES_MAX
+    + 200
 )
 """Enough for all connections at their limits, so that they cannot take the file descriptors of the storage
 engine, which would end the node. `NODES_MAX` is for links; the rest for logs and the interpreter."""

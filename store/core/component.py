@@ -195,11 +195,13 @@ class NodeContext(ABC):
 
 
 class RequestContext(Struct, frozen=True):
-    """For the procedure of a request: the coordinating node, and the deadline on its monotonic clock."""
+    """For the procedure of a request: the coordinating node, and the deadline on its monotonic clock.
+    A request that sets a TTL adds `ttl_offset` to that clock for the time from which the TTL counts."""
 
     node: NodeContext
     request_id: int
     deadline: int
+    ttl_offset: int | None = None
 
     def late(self) -> bool:
         """Whether the deadline has passed."""

@@ -119,11 +119,11 @@ class Coordinator:
             case Inspect():
                 return self._inspect(c, body.key)
             case Transact():
-                transaction = self._transact(c, body, place)
+                transaction = partial(self._transact, body=body, place=place)
                 has_ttl = any(access.verb == "ttl" for access in body.accesses)
-                return when_time_is_known(c, transaction) if has_ttl else transaction
+                return when_time_is_known(c, transaction) if has_ttl else transaction(c)
             case Watch():
-                return self._watches.watch(c, body)
+                return self._watches.watch(c, body, self.scan)
         raise AssertionError(f"{body} should have been refused")
 
     def _transact(self, c: RequestContext, body: Transact, place: Placement) -> Procedure[Response]:
@@ -253,9 +253,10 @@ def _linearizable(c: RequestContext, body: KeyBody) -> Procedure[Response]:
     if type(body) is Get:  # a pattern that does not match takes longer
         return keys.read(c, body.key, body.revisions)
     match body:
+        case Put(value=value, ttl_ms=0):
+            return keys.change(c, body.key, lambda held: (value,))
         case Put(value=value, ttl_ms=ttl_ms):
-            change = keys.change(c, body.key, lambda held: (value,), ttl_ms)
-            return when_time_is_known(c, change) if ttl_ms else change
+            return when_time_is_known(c, lambda c: keys.change(c, body.key, lambda held: (value,), ttl_ms))
         case Increment(by=by):
             return keys.increment(c, body.key, by)
         case Delete():
@@ -305,18 +306,6 @@ def _bad_revisions(body: Get | Scan) -> str | None:
     if body.revisions and type(body) is Get and body.stale_ms:
         return "a stale read has no revision"
     return None
-
-
-def needs_revisions(body: Body) -> bool:
-    """Whether a node of an earlier release among the owners would break the promise of this request."""
-    match body:
-        case Put():
-            return body.ttl_ms > 0 and body.level == LINEARIZABLE
-        case Get() | Scan():
-            return body.revisions
-        case Transact():
-            return any(access.verb in ("revision", "stat", "ttl") for access in body.accesses)
-    return type(body) is Watch
 
 
 def _bad_transaction(accesses: tuple[Access, ...], place: Placement) -> str | None:

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 from stormcellar.marks import sometimes
 from stormcellar.store.core.admission import admitted, is_read_of_large
 from stormcellar.store.core.component import NodeContext, RequestContext, no_layout
-from stormcellar.store.core.coordinator import Coordinator, needs_revisions
+from stormcellar.store.core.coordinator import Coordinator
 from stormcellar.store.core.data.actor import Actor
 from stormcellar.store.core.data.edits import Edits
 from stormcellar.store.core.data.stale import StaleReads
@@ -56,6 +56,7 @@ from stormcellar.store.core.messages import (
     Traced,
     Transact,
     Unable,
+    needs_revisions,
 )
 from stormcellar.store.core.options import MS, Options
 from stormcellar.store.core.ownership.layout_state import LayoutState
@@ -68,6 +69,7 @@ from stormcellar.store.core.repair.hints import Hints
 from stormcellar.store.core.repair.inventory import Inventory
 from stormcellar.store.core.repair.scrub import Scrub
 from stormcellar.store.core.replica import Replica
+from stormcellar.store.core.revisions import raise_revisions
 from stormcellar.store.core.tasks import Tasks
 from stormcellar.store.core.transactions.expiries import Expiries
 from stormcellar.store.core.transactions.locks import Locks, resolve
@@ -120,7 +122,7 @@ class Node(NodeContext):
         self.proposer = Proposer(self, replica, options.tombstone_grace_nanos)
         self.features = Features(self)
         self._transactions = Transactions(self, self.features.know_changes)
-        watches = Watches(self)
+        change_logs, watches = ChangeLogs(self, replica), Watches(self)
         self._coordinator = Coordinator(self, self._transactions, watches)
 
         # Layout and membership.
@@ -141,8 +143,8 @@ class Node(NodeContext):
             self._edits,
             self._transactions,
             Locks(self, replica),
-            Expiries(self, replica),
-            ChangeLogs(self, replica),
+            Expiries(self, replica, change_logs.is_watched),
+            change_logs,
             watches,
             self._swim,
             self._reachability,
@@ -293,6 +295,8 @@ class Node(NodeContext):
                     return self._scrub.admin(c)
                 case "resolve":
                     return resolve(c, body.arguments)
+                case "revisions":
+                    return raise_revisions(c, body.arguments)
             change = self._layout_state.requests.admin(c, body, self._coordinator.scan)
             if body.arguments.get("conflict") == "stream":
                 return self.features.when_known(c, KNOW_STREAMS, change)
@@ -320,7 +324,9 @@ class Node(NodeContext):
             return no_layout(request_id)
         addresses = {name: self._swim.address(name) for name in place.names}
         known = {name: at for name, at in addresses.items() if at}
-        return Located(request_id, place.layout, known, self.features.know_revisions())
+        return Located(
+            request_id, place.layout, known, self.features.know_revisions(), self._replica.ballot_bound
+        )
 
     def _reply(self, client: int, response: Response) -> None:
         refused = type(response) is Failed and response.code != "mismatch"

@@ -106,7 +106,8 @@ class Replica(Component):
         """No acceptor of this node has ever promised or accepted a ballot with a higher counter. It is
         durable, so it also limits the promises of an acceptor that has lost its record."""
         self.floor: Ballot = tuple(self._journal.note(FLOOR, NO_BALLOT))
-        """The promise of each acceptor without a record: at least as high as those that were dropped."""
+        """A promise of all acceptors, also of those without a record. It is at least as high as the promises
+        that were dropped."""
         self.ballot_counter_seen = self.floor[0]
         self._entered: tuple[int, int] = tuple(self._journal.note(ENTERED, (0, 0)))
         self._gains: Callable[[str], bool] | None = None
@@ -117,7 +118,7 @@ class Replica(Component):
         """Called with the state of a register that a transaction needs, or needed until now."""
         self.acceptor_watcher: AcceptorWatcher = lambda key, before, after: None
         self.expiry_watcher: Callable[[str, int], None] = lambda key, expires_ms: None
-        """Called for a register that has been accepted or found with an expiry."""
+        """Called for a register that has been accepted, repaired or read with an expiry."""
         self.change_watcher: Callable[[str], None] | None = None
         """Called with each register that accepts a ballot."""
 
@@ -183,13 +184,18 @@ class Replica(Component):
         held = cast("Acceptor | None", self._journal.get(ACCEPTOR + key))
         if held is None or (self._gains is not None and self._is_leftover(key, held)):
             return Acceptor(self.floor, NO_BALLOT, None)
-        return held
+        return held if held.promised >= self.floor else replace(held, promised=self.floor)
 
     def restore_acceptor(self, key: str, acceptor: Acceptor) -> None:
         """Replace a damaged acceptor by `acceptor`."""
         self._see(acceptor.promised[0])
         self._journal.put(ACCEPTOR + key, replace(acceptor, dead_since=self._uptime()))
         self.acceptor_watcher(key, None, acceptor)
+        self._note_expiry(key, acceptor.state)
+
+    def _note_expiry(self, key: str, state: Register | None) -> None:
+        if state is not None and state.expires_ms:
+            self.expiry_watcher(key, state.expires_ms)
 
     def forget_acceptor(self, key: str) -> None:
         """Remove the record of the acceptor. `floor` keeps its promise."""
@@ -200,7 +206,7 @@ class Replica(Component):
             self.acceptor_watcher(key, held, Acceptor(self.floor, NO_BALLOT, None))
 
     def raise_floor(self, ballot: Ballot) -> None:
-        """Promise `ballot` for every acceptor that has no record."""
+        """Promise `ballot` for every acceptor."""
         if ballot > self.floor:
             self.floor = ballot
             self._see(ballot[0])
@@ -347,6 +353,7 @@ class Replica(Component):
 
     def _listed_register(self, key: str) -> Fetched | Queried | None:
         held = self.acceptor(key)
+        self._note_expiry(key, held.state)
         if held.state is None:
             return Queried(0, held.accepted, None)
         return (
@@ -363,6 +370,7 @@ class Replica(Component):
         for key, acceptor in zip(keys, held, strict=True):
             if acceptor.state is not None and acceptor.state.is_busy:
                 self.transaction_watcher(key, acceptor.state)
+            self._note_expiry(key, acceptor.state)
         (accepted, state), *others = [(acceptor.accepted, acceptor.state) for acceptor in held]
         if others and sum([size_of(acceptor) for acceptor in held]) > SMALL_BYTES:
             others = []
@@ -404,8 +412,7 @@ class Replica(Component):
             # Without a state before, the node may have gained the key again, with locks from an earlier time.
             if state.lock is not None or state.committed or held.state is None or held.state.is_busy:
                 self.transaction_watcher(question.key, state)
-            if state.expires_ms:
-                self.expiry_watcher(question.key, state.expires_ms)
+            self._note_expiry(question.key, state)
             if self.change_watcher is not None:
                 self.change_watcher(question.key)
         self._journal.when_durable(key, peer, Accepted(question.rid))

@@ -327,7 +327,7 @@ class Server:
                 raise WireError(f"request {request.id} is in progress, and its id was used again")
             client.outstanding.add(request.id)
             code = "overloaded"
-            if not client.operates and isinstance(request.body, Admin):
+            if not client.operates and isinstance(request.body, Admin) and request.body.action != "revisions":
                 code, text = "forbidden", f"only {', '.join(self._operators)} may change the cluster"
             elif len(client.outstanding) > OUTSTANDING_MAX:
                 text = f"{OUTSTANDING_MAX} requests of this connection are in progress"

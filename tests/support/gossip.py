@@ -134,7 +134,8 @@ class Peer:
         raise AssertionError("SWIM runs no procedures")
 
     def next_rid(self) -> int:
-        raise AssertionError("SWIM asks no questions")
+        self._last += 1
+        return self._last
 
     def stamp(self) -> Stamp:
         raise AssertionError("SWIM writes no data")

@@ -1,19 +1,25 @@
 """When a linearizable key expires.
 
 Time never hides a value by itself, because two nodes would disagree on the moment. A node that finds a key
-overdue deletes it by an ordinary change, and only then reports it as absent. So a wrong clock can make a key
-expire early or late, but never bring it back.
+overdue deletes it by an ordinary change, and only then reports it as absent. So no clock can bring a key
+back.
+
+A TTL counts from the latest that the cluster's time can be, and a key is overdue by the earliest, so doubt
+about the time only ever makes a key live longer. docs/design/expiry.md has the argument.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from stormcellar.store.core.component import NodeContext, RequestContext
+from stormcellar.marks import sometimes
+from stormcellar.store.core.component import NEVER, NodeContext, RequestContext
+from stormcellar.store.core.gossip.clocks import PRECISE_NANOS, Bounds
 from stormcellar.store.core.messages import Failed, Register
-from stormcellar.store.core.options import MS
+from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.procedure import Procedure, Sleep
 
 POLL_NANOS: Final = 5 * MS
@@ -21,20 +27,25 @@ POLL_NANOS: Final = 5 * MS
 T = TypeVar("T")
 
 
-def expiry_ms(node: NodeContext, ttl_ms: int) -> int:
-    """The `Register.expires_ms` for a lifetime; 0 is without an end. Of two clocks the later one counts here
-    and the earlier one in `has_expired`, so that a key rather lives too long."""
-    return ttl_ms and max(node.clocks.wall() // MS + ttl_ms, 1)
+def expiry_ms(c: RequestContext, ttl_ms: int) -> int:
+    """The `Register.expires_ms` for a lifetime; 0 is without an end. `c` comes from `when_time_is_known`."""
+    if not ttl_ms:
+        return 0
+    assert c.ttl_offset is not None, "a TTL needs the cluster's time"
+    return max((c.node.now + c.ttl_offset) // MS + 1 + ttl_ms, 1)
 
 
 def has_expired(node: NodeContext, state: Register) -> bool:
-    """False while the cluster's time is not known."""
-    wall = node.clocks.for_events() if state.expires_ms else None
-    return wall is not None and wall // MS >= state.expires_ms
+    """Whether the key is certainly overdue."""
+    return state.expires_ms > 0 and node.clocks.bounds().earliest >= state.expires_ms * MS
 
 
 def may_have_expired(node: NodeContext, state: Register) -> bool:
-    return state.expires_ms > 0 and (node.clocks.agreed() is None or has_expired(node, state))
+    """Whether the key may be overdue by more than `PRECISE_NANOS`, or certainly is overdue."""
+    if not state.expires_ms:
+        return False
+    earliest, latest = node.clocks.bounds()
+    return max(earliest, latest - PRECISE_NANOS) >= state.expires_ms * MS
 
 
 def written(node: NodeContext, state: Register, value: bytes | None, expires_ms: int = 0) -> Register:
@@ -42,10 +53,36 @@ def written(node: NodeContext, state: Register, value: bytes | None, expires_ms:
     return replace(state, value=value, revision=node.proposer.revision(), expires_ms=expires_ms)
 
 
-def when_time_is_known(c: RequestContext, procedure: Procedure[T]) -> Procedure[T | Failed]:
-    """The result of `procedure`, which begins once a majority of the nodes has reported its clock."""
-    while c.node.clocks.agreed() is None:
+def time_at_arrival(c: RequestContext) -> Procedure[int | Failed]:
+    """Waits until the cluster's time is known. Returns a time that is not before the start of that wait, and
+    at most `PRECISE_NANOS` after its end.
+
+    The bounds may be wider by the time that the request has waited, because in a slow network they never get
+    narrower than a round trip."""
+    node, began = c.node, c.node.now
+    while (bounds := node.clocks.bounds()).width > PRECISE_NANOS + node.now - began:
         if c.late():
-            return Failed(c.request_id, "unavailable", "too few nodes have told their time")
+            sometimes("a request failed because the time was not known")
+            return Failed(c.request_id, "unavailable", _why_unknown(bounds))
+        node.clocks.refresh()
         yield Sleep(POLL_NANOS)
-    return (yield from procedure)
+    return bounds.latest - (node.now - began)
+
+
+def _why_unknown(bounds: Bounds) -> str:
+    if bounds.latest >= NEVER:
+        return "a TTL needs the cluster's time, and too few nodes have reported their clocks"
+    return (
+        f"a TTL needs the cluster's time, which is uncertain by {bounds.width / SECOND:,.1f} s; "
+        "correct the nodes' clocks, or start the nodes that are down"
+    )
+
+
+def when_time_is_known(
+    c: RequestContext, begin: Callable[[RequestContext], Procedure[T]]
+) -> Procedure[T | Failed]:
+    """The result of the procedure that `begin` returns for a context in which TTLs can be set."""
+    wall = yield from time_at_arrival(c)
+    if isinstance(wall, Failed):
+        return wall
+    return (yield from begin(replace(c, ttl_offset=wall - c.node.now)))

@@ -11,13 +11,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 from msgspec.structs import replace
 
 from stormcellar.store.core.caspaxos import ABSENT, settle
 from stormcellar.store.core.component import Component, Handlers, NodeContext, RequestContext
 from stormcellar.store.core.data.expiry import may_have_expired
+from stormcellar.store.core.gossip.clocks import Moment
 from stormcellar.store.core.gossip.features import KNOW_REVISIONS
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import NO_BALLOT, Acceptor, Ballot, Found, Get, Response
@@ -48,14 +49,6 @@ ALIGN_NANOS: Final = 60 * SECOND
 """The time for one alignment."""
 ALIGN_AT_ONCE: Final = 50
 PAGE_KEYS: Final = 500
-
-
-class Moment(NamedTuple):
-    """A time by the monotonic and by the wall clock. The first may stand still while a machine is suspended,
-    and the second may be set, so the age of a value is the greater one."""
-
-    now: int
-    wall: int
 
 
 class StaleReads(Component):

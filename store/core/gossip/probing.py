@@ -94,7 +94,6 @@ class Probing:
         self._failed = failed
         self._each_period = each_period
         self._round: list[str] = []
-        self._seq = 0
         self._probe: Probe | None = None
         self._relays: dict[int, Relay] = {}
 
@@ -109,9 +108,9 @@ class Probing:
 
     def ping(self, peer: str) -> int:
         """Ping without waiting for the answer. Returns the number that it will have."""
-        self._seq += 1
-        self._node.send(peer, Ping(self._seq, self._node.epoch, self._updates_for(peer)))
-        return self._seq
+        seq = self._node.clocks.ping_number()
+        self._node.send(peer, Ping(seq, self._node.epoch, self._updates_for(peer)))
+        return seq
 
     # Probing others -----------------------------------------------------------------------------------
 
@@ -158,7 +157,16 @@ class Probing:
     def pinged(self, peer: str, seq: int) -> None:
         node = self._node
         updates = self._updates_for(peer)
-        pong = Pong(seq, node.epoch, updates, node.wall // MS, node.instance_id, streams=True, revisions=True)
+        pong = Pong(
+            seq,
+            node.epoch,
+            updates,
+            node.wall // MS,
+            node.instance_id,
+            streams=True,
+            revisions=True,
+            bounds_ms=node.clocks.report_ms(),
+        )
         node.send(peer, pong)
 
     def ponged(self, peer: str, seq: int) -> None:

@@ -190,7 +190,7 @@ class Swim(Component):
         self._probing.pinged(peer, message.seq)
 
     def _pong(self, peer: str, message: Pong) -> None:
-        self._node.clocks.observe(peer, message.wall_ms)
+        self._node.clocks.ponged(peer, message)
         if not self._quiet:
             held = self.members.get(peer)
             if held is not None:

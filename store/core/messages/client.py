@@ -160,6 +160,7 @@ class Admin(Message, frozen=True, tag=22):
     repair                             compare and repair now all data that the node shares with others, and
                                        answer when done
     scrub                              read now all records of the node, and repair damaged ones
+    revisions  above                   every later write gets a higher revision; open to all clients
     """
 
     action: Annotated[str, Meta(max_length=32)]
@@ -229,6 +230,18 @@ class Transact(Message, frozen=True, tag=24):
 KeyBody = Get | Put | Cas | Delete | Increment | ChangeElements | ChangeFields
 """Requests for one key."""
 Body = KeyBody | Transact | Status | MultiGet | Scan | Locate | Inspect | Admin | Watch
+
+
+def needs_revisions(body: Body) -> bool:
+    """Whether a node of an earlier release among the owners would break the promise of this request."""
+    match body:
+        case Put():
+            return body.ttl_ms > 0 and body.level == "linearizable"
+        case Get() | Scan():
+            return body.revisions
+        case Transact():
+            return any(access.verb in ("revision", "stat", "ttl") for access in body.accesses)
+    return type(body) is Watch
 
 
 class Request(Message, frozen=True, tag=15):
@@ -354,11 +367,12 @@ class Transacted(ClientResponse, frozen=True, tag=37):
 
 class Located(ClientResponse, frozen=True, tag=35):
     """Answers Locate. `addresses`: those of the nodes, as far as they are known. `revisions`: all owners
-    support revisions, expiry and watches."""
+    support revisions, expiry and watches. `revision_bound` is at least the highest revision on the node."""
 
     layout: Layout
     addresses: dict[NodeName, Where]
     revisions: bool = False
+    revision_bound: Natural = 0
 
 
 class Watched(ClientResponse, frozen=True, tag=39):

@@ -53,6 +53,8 @@ class Pong(Message, frozen=True, tag=101):
     streams: bool = False
     revisions: bool = False
     """Both are as in `Compared`, which a node cannot send before it is an owner."""
+    bounds_ms: tuple[Natural, Natural] | None = None
+    """The earliest and the latest that the cluster's time can be, if the sender knows that."""
 
 
 class PingFor(Message, frozen=True, tag=102):

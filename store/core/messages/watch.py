@@ -22,10 +22,12 @@ class Subscribe(Message, frozen=True, tag=106):
 
 class Changed(Message, frozen=True, tag=107):
     """The keys that have changed up to `position`, for the `Subscribe` with this `number`. `has_gap`: the
-    sender no longer knows all changes since the position in that request."""
+    sender no longer knows all changes since the position in that request. `has_registers` is false if the
+    request was the first of a watch, and the sender has no record of any linearizable key that it covers."""
 
     number: Natural
     session: Natural
     position: Natural
     keys: Annotated[tuple[Key, ...], Meta(max_length=BATCH_MAX)] = ()
     has_gap: bool = False
+    has_registers: bool = True

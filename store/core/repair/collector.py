@@ -132,8 +132,6 @@ class Collector(Component):
                 else:
                     if held.state.is_busy:
                         self._replica.transaction_watcher(after, held.state)
-                    if held.state.expires_ms:
-                        self._replica.expiry_watcher(after, held.state.expires_ms)
                     size += len(held.state.value or b"")
                     if size > REGISTER_BYTES:
                         more = True

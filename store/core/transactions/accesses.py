@@ -93,7 +93,7 @@ def _step(c: RequestContext, access: Access, state: Register) -> tuple[Register,
         case "ttl" if value is None:
             return "is absent"
         case "ttl":
-            return replace(state, expires_ms=expiry_ms(node, int(given))), None
+            return replace(state, expires_ms=expiry_ms(c, int(given))), None
         case "incr":
             total = _sum(value, int(given))
             return written(node, state, total, state.expires_ms), total

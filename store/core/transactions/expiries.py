@@ -1,96 +1,140 @@
-"""Deletes the expired keys of this node's replicas, so that watchers learn of it without a read."""
+"""Deletes the expired keys of this node's replicas, so that watchers learn of it without a read.
+
+Only the keys that are due next are kept in memory. The others are found by reading all registers, after each
+start and whenever those in memory run low. Watched keys have a queue of their own, so that they need not wait
+for a million others that expire at the same time.
+"""
 
 from __future__ import annotations
 
-from contextlib import suppress
-from heapq import heappop, heappush
+from collections.abc import Callable
 from typing import Any, Final
 
-from stormcellar.store.core.component import Component, NodeContext, RequestContext
+from stormcellar.store.core.caspaxos import ABSENT
+from stormcellar.store.core.component import NEVER, Component, NodeContext, RequestContext
+from stormcellar.store.core.gossip.clocks import PRECISE_NANOS
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import Failed, Register
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.layout import union
 from stormcellar.store.core.procedure import run_all
-from stormcellar.store.core.replica import Replica
+from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, Replica
+from stormcellar.store.core.transactions.due_keys import DueKeys
 from stormcellar.store.core.transactions.keys import refresh
 
-KEYS_MAX: Final = 100_000
-"""The most keys that are remembered. Others are found by requests, and by the search for deleted registers,
-which also finds them after a restart."""
 BATCH: Final = 64
+"""The most keys of each queue that are deleted concurrently."""
 TURN_MS: Final = 250
 """The first replica of a key deletes it. Each further one waits this much longer, in case it does not."""
 LOOK_MS: Final = 1_000
 """The longest wait, because the cluster's time may jump; also the wait after a failure."""
 DELETE_NANOS: Final = 2 * SECOND
+PAGE: Final = 128
+PAGE_BYTES: Final = 1 << 20
+PAUSE_NANOS: Final = 10 * MS
+"""The search reads so many registers, or so many bytes of values, and then pauses."""
 
 
 class Expiries(Component):
-    def __init__(self, node: NodeContext, replica: Replica) -> None:
+    def __init__(self, node: NodeContext, replica: Replica, is_watched: Callable[[str], bool]) -> None:
         self._node = node
         self._replica = replica
-        self._due: dict[str, int] = {}
-        """For each key, the cluster's time in ms at which this node looks at it again."""
-        self._heap: list[tuple[int, str]] = []
-        """The same, and outdated entries."""
+        self._is_watched = is_watched
+        self._watched, self._others = self._queues = DueKeys(), DueKeys()
         self._timer = 0
-        self._is_deleting = False
+        self._is_deleting = self._is_searching = False
         replica.expiry_watcher = self._expires
 
+    def start(self) -> None:
+        self._search()
+
     def status(self) -> dict[str, Any]:
-        return {"keys_with_ttl": len(self._due)}
+        return {"keys_with_ttl": sum(map(len, self._queues))}
+
+    # Finding the keys --------------------------------------------------------------------------------
 
     def _expires(self, key: str, expires_ms: int) -> None:
         """A renewal costs nothing here: the key is looked at when it would have expired."""
-        peers = union(self._node.placement.replicas(key))
+        peers = union(self._node.placement.replicas(key)) if self._node.epoch else ()
         if self._node.name in peers:
             self._remember(key, expires_ms + TURN_MS * peers.index(self._node.name))
 
     def _remember(self, key: str, due_ms: int) -> None:
-        if len(self._heap) < KEYS_MAX and due_ms < self._due.get(key, due_ms + 1):
-            self._due[key] = due_ms
-            heappush(self._heap, (due_ms, key))
-            if self._heap[0][1] == key:
-                self._wait()
+        before_ms = self._next_ms()
+        (self._watched if self._is_watched(key) else self._others).add(key, due_ms)
+        if self._next_ms() < before_ms:
+            self._wait()
+
+    def _search(self, after: str = AFTER_RESERVED) -> None:
+        """Reads a page of registers, and then the next one."""
+        page, size = self._node.journal.scan(ACCEPTOR, ACCEPTOR + after, PAGE), 0
+        self._is_searching = len(page) == PAGE
+        for storage_key in page:
+            if size > PAGE_BYTES:
+                self._is_searching = True
+                break
+            after = storage_key.removeprefix(ACCEPTOR)
+            state = self._state(after) or ABSENT
+            size += len(state.value or b"")
+            if state.expires_ms:
+                self._expires(after, state.expires_ms)
+        if self._is_searching:
+            self._node.after(PAUSE_NANOS, lambda: self._search(after))
+        else:
+            self._refill()
+
+    def _refill(self) -> None:
+        if not self._is_searching and any(queue.needs_refill for queue in self._queues):
+            for queue in self._queues:
+                queue.reopen()
+            self._is_searching = True
+            self._node.after(PAUSE_NANOS, self._search)
+
+    def _state(self, key: str) -> Register | None:
+        """A damaged register is reported again when it is repaired."""
+        try:
+            return self._replica.acceptor(key).state
+        except DamagedRecord:
+            return None
+
+    # Deleting them -----------------------------------------------------------------------------------
+
+    def _next_ms(self) -> int:
+        return min(self._watched.next_ms, self._others.next_ms)
 
     def _wait(self) -> None:
         self._node.cancel(self._timer)
-        if self._heap and not self._is_deleting:
-            wait_ms = min(max(self._heap[0][0] - self._now_ms(), 1), LOOK_MS)
+        if self._next_ms() < NEVER and not self._is_deleting:
+            wait_ms = min(max(self._next_ms() - self._node.clocks.bounds().earliest // MS, 1), LOOK_MS)
             self._timer = self._node.after(wait_ms * MS, self._delete)
-
-    def _now_ms(self) -> int:
-        return (self._node.clocks.for_events() or self._node.wall) // MS
 
     def _delete(self) -> None:
         self._is_deleting = True
-        overdue = self._overdue()
+        bounds = self._node.clocks.bounds()
+        if bounds.width > PRECISE_NANOS and bounds.latest // MS >= self._next_ms():
+            self._node.clocks.refresh()
+        now_ms = bounds.earliest // MS
+        overdue = self._overdue(now_ms)
 
         def deleted(states: list[Register | Failed]) -> None:
             for key, state in zip(overdue, states, strict=True):
                 if isinstance(state, Failed) or state.expires_ms:
-                    self._remember(key, self._now_ms() + LOOK_MS)
+                    self._remember(key, now_ms + (self._node.now - began) // MS + LOOK_MS)
+            self._refill()
             self._is_deleting = False
             self._wait()
 
-        c = RequestContext(self._node, 0, self._node.now + DELETE_NANOS)
+        began = self._node.now
+        c = RequestContext(self._node, 0, began + DELETE_NANOS)
         self._node.run(run_all([refresh(c, key) for key in overdue]), DELETE_NANOS, deleted)
 
-    def _overdue(self) -> list[str]:
+    def _overdue(self, now_ms: int) -> list[str]:
         """Takes the next keys that are due, and returns those that have not been renewed or replaced."""
-        now_ms, overdue = self._now_ms(), []
-        for _ in range(BATCH):
-            if not self._heap or self._heap[0][0] > now_ms:
-                break
-            due_ms, key = heappop(self._heap)
-            if self._due.get(key) != due_ms:
-                continue
-            del self._due[key]
-            with suppress(DamagedRecord):
-                state = self._replica.acceptor(key).state
-                if state is not None and state.expires_ms > now_ms:
-                    self._expires(key, state.expires_ms)
-                elif state is not None and state.expires_ms:
-                    overdue.append(key)
+        overdue = []
+        for key in dict.fromkeys([key for queue in self._queues for key in queue.take(now_ms, BATCH)]):
+            state = self._state(key)
+            if state is not None and state.expires_ms > now_ms:
+                self._expires(key, state.expires_ms)
+            elif state is not None and state.expires_ms:
+                overdue.append(key)
         return overdue

@@ -19,7 +19,7 @@ from stormcellar.store.core.data.expiry import (
     expiry_ms,
     has_expired,
     may_have_expired,
-    when_time_is_known,
+    time_at_arrival,
     written,
 )
 from stormcellar.store.core.data.scan import found
@@ -73,7 +73,7 @@ def refresh(c: RequestContext, key: str) -> Procedure[Register | Failed]:
         state = with_revision(c, state)
         return state, state
 
-    state = yield from when_time_is_known(c, change_unlocked(c, key, refreshed))
+    state = yield from change_unlocked(c, key, refreshed)
     return replace(state, code="unavailable") if type(state) is Failed and not DEFINITE[state.code] else state
 
 
@@ -100,7 +100,10 @@ def snapshot(c: RequestContext, keys: Sequence[str]) -> Procedure[dict[str, Regi
             ended = {key: finished(key, state, committed) for key, state in held.items()}
             # A key does not expire while a transaction holds it.
             free = [key for key in keys if held[key].lock not in locks]
-            overdue = [key for key in free if may_have_expired(c.node, ended[key])]
+            is_doubtful = any(may_have_expired(c.node, ended[key]) for key in free)
+            if is_doubtful and isinstance(wall := (yield from time_at_arrival(c)), Failed):
+                return wall
+            overdue = [key for key in free if has_expired(c.node, ended[key])]
             if not overdue:
                 return ended
             for refreshed in (yield from run_all([refresh(c, key) for key in overdue])):
@@ -125,7 +128,7 @@ def change(c: RequestContext, key: str, decide: Change, ttl_ms: int = 0) -> Proc
         decided = decide(state.value)
         if decided is None:
             return Failed(c.request_id, "mismatch", "the key holds another value")
-        return written(c.node, state, decided[0], expiry_ms(c.node, ttl_ms)), Done(c.request_id)
+        return written(c.node, state, decided[0], expiry_ms(c, ttl_ms)), Done(c.request_id)
 
     return change_unlocked(c, key, changed)
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 from stormcellar.store.core.component import Component, NodeContext
 from stormcellar.store.core.messages import RESERVED, WAIT_MS_MAX, Changed, Subscribe
 from stormcellar.store.core.options import MS
-from stormcellar.store.core.replica import Replica
+from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, Replica
 
 LOGS_MAX: Final = 10_000
 """A further log replaces the one that has been unused longest."""
@@ -57,10 +57,14 @@ class ChangeLogs(Component):
     def status(self) -> dict[str, Any]:
         return {"watched_prefixes": len(self._logs)}
 
+    def is_watched(self, key: str) -> bool:
+        return bool(self._logs and self._logs_of(key))
+
     def _subscribe(self, peer: str, asked: Subscribe) -> None:
         log = self._log((asked.prefix, asked.exact))
         if asked.session != log.session or not log.forgotten <= asked.position <= log.position:
-            self._node.send(peer, Changed(asked.number, log.session, log.position, has_gap=True))
+            has_registers = asked.session != 0 or self._has_registers(asked)
+            self._node.send(peer, Changed(asked.number, log.session, log.position, (), True, has_registers))
             return
         newer = list(takewhile(lambda key: log.keys[key] > asked.position, reversed(log.keys)))
         keys = tuple(newer[::-1][:PAGE])
@@ -68,6 +72,11 @@ class ChangeLogs(Component):
             log.subscribers[peer, asked.number] = self._node.now
         position = log.keys[keys[-1]] if keys else log.position
         self._node.send(peer, Changed(asked.number, log.session, position, keys))
+
+    def _has_registers(self, asked: Subscribe) -> bool:
+        start = ACCEPTOR + asked.prefix
+        first = self._node.journal.scan(start, ACCEPTOR + AFTER_RESERVED, 1)
+        return first == [start] if asked.exact else bool(first)
 
     def _log(self, topic: Topic) -> ChangeLog:
         if self._replica.change_watcher is None:
@@ -82,12 +91,14 @@ class ChangeLogs(Component):
         return log
 
     def _accepted(self, key: str) -> None:
+        for log in self._logs_of(key):
+            self._append(log, key)
+
+    def _logs_of(self, key: str) -> list[ChangeLog]:
         if key.startswith(RESERVED):
-            return
+            return []
         prefixes = [(key[:length], False) for length in self._lengths if length <= len(key)]
-        for topic in ((key, True), *prefixes):
-            if (log := self._logs.get(topic)) is not None:
-                self._append(log, key)
+        return [self._logs[topic] for topic in ((key, True), *prefixes) if topic in self._logs]
 
     def _append(self, log: ChangeLog, key: str) -> None:
         self._keys += log.keys.pop(key, None) is None

@@ -2,19 +2,22 @@
 
 The client's cursor has a position in the change log of each replica that responds. A change needs a majority,
 so one of these replicas reports it, as long as they are a majority too. Whenever that set of logs changes, or
-one has a gap, the client reads all keys again. docs/design/watches.md has the argument.
+one has a gap, the client reads all keys again. While a replica is missing, it also does so at growing
+intervals. docs/design/watches.md has the argument.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from stormcellar.marks import sometimes
+from stormcellar.store.core.caspaxos import read_state
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
 from stormcellar.store.core.data.scan import covers, multi_get
 from stormcellar.store.core.messages import (
@@ -31,16 +34,34 @@ from stormcellar.store.core.messages import (
 )
 from stormcellar.store.core.options import MS
 from stormcellar.store.core.ownership.layout import Placement, union
-from stormcellar.store.core.procedure import Await, Procedure
+from stormcellar.store.core.procedure import Await, Group, Procedure, run_all
+from stormcellar.store.core.proposer import Quorums
 from stormcellar.store.core.transactions import keys
+from stormcellar.store.core.transactions.streams import ScanKeys
+from stormcellar.store.core.watch.watchable import unwatchable
 
 REPEAT_NANOS: Final = 150 * MS
 SILENT_NANOS: Final = 600 * MS
 """A replica that has not responded for so long is left out of the cursor."""
+AGAIN_MS: Final = 10_000
+AGAIN_MS_MAX: Final = 600_000
+"""The first and the longest interval at which all keys are read while a replica is missing."""
 
 Positions = dict[str, tuple[Natural, Natural]]
 """For each replica, the session of its change log and the position in it."""
-_decode_cursor: Final = msgspec.msgpack.Decoder(tuple[Natural, Positions]).decode
+
+
+class Cursor(msgspec.Struct, frozen=True, array_like=True):
+    """A client's `positions` under the layout of `epoch`. It has read all keys at `read_ms` of the cluster's
+    time, and does so again after `again_ms` if a replica is missing then."""
+
+    epoch: Natural = 0
+    positions: Positions = {}
+    read_ms: Natural = 0
+    again_ms: Natural = 0
+
+
+_decode_cursor: Final = msgspec.msgpack.Decoder(Cursor).decode
 
 
 @dataclass(slots=True)
@@ -63,30 +84,46 @@ class Watches(Component):
         """The times of the first and the last `Subscribe` to each peer since its last response. They outlast
         a request, because the requests for a busy prefix are too short to tell that a replica is silent."""
 
-    def watch(self, c: RequestContext, body: Watch) -> Procedure[Response]:
+    def watch(self, c: RequestContext, body: Watch, scan: ScanKeys) -> Procedure[Response]:
         place, number = self._node.placement, self._node.next_rid()
-        positions = _positions(body.cursor, place)
+        cursor, now_ms = _cursor(body.cursor, place), max(self._node.clocks.wall() // MS, 0)
+        peers = union(place.replicas(body.prefix)) if body.exact else place.names
+        positions, again_ms = cursor.positions, AGAIN_MS
+        if positions and positions.keys() < set(peers) and abs(now_ms - cursor.read_ms) >= cursor.again_ms:
+            positions, again_ms = {}, min(max(2 * cursor.again_ms, AGAIN_MS), AGAIN_MS_MAX)
         self._open[number] = subscription = Subscription()
         try:
-            response = yield from self._reported(c, body, place, number, positions)
+            restarts = yield from self._reported(c, body, place, peers, number, positions)
         finally:
             del self._open[number]
-        if response is not None:
-            return response
+        if isinstance(restarts, Failed):
+            return restarts
         reports = subscription.reports
+        is_unused = not body.cursor and not any(report.has_registers for report in reports.values())
+        if is_unused and (reason := (yield from unwatchable(c, body, scan))):
+            return Failed(c.request_id, "bad-request", reason)
+        reached = {peer: (report.session, report.position) for peer, report in reports.items()}
         changed = sorted({key for report in reports.values() for key in report.keys if key > body.after})
+        if restarts or not (yield from _settle_among(c, place, changed, positions | reached)):
+            sometimes("a watch had to read all keys")
+            return Watched(c.request_id, _encode(Cursor(place.epoch, reached, now_ms, again_ms)), True)
         read = yield from multi_get(c, MultiGet(tuple(changed), "linearizable"), _read)
         assert isinstance(read, FoundMany)
         items = tuple(zip(changed, read.responses, strict=True))
-        return Watched(c.request_id, _cursor(place, positions, reports), False, items)
+        return Watched(c.request_id, _encode(replace(cursor, positions=positions | reached)), False, items)
 
     def _reported(
-        self, c: RequestContext, body: Watch, place: Placement, number: int, positions: Positions
-    ) -> Procedure[Response | None]:
-        """Waits for the replicas. None if their reports are complete, else the response."""
+        self,
+        c: RequestContext,
+        body: Watch,
+        place: Placement,
+        peers: Sequence[str],
+        number: int,
+        positions: Positions,
+    ) -> Procedure[bool | Failed]:
+        """Waits for the reports of `peers`. Returns whether the client has to read all keys."""
         node, subscription = self._node, self._open[number]
         reports = subscription.reports
-        peers = union(place.replicas(body.prefix)) if body.exact else place.names
         until = min(node.now + body.wait_ms * MS, c.deadline - REPEAT_NANOS)
         subscribe = partial(self._subscribe, body, number, positions)
         pending, repeat_at = list(peers), node.now
@@ -101,11 +138,10 @@ class Watches(Component):
             if not pending and not _has_majorities(place, body, reports):
                 break
             if restarts and not pending:
-                sometimes("a watch had to read all keys")
-                return Watched(c.request_id, _cursor(place, {}, reports), True)
+                return True
             has_news = any(report.keys for report in reports.values())
             if not restarts and (has_news or (not pending and node.now >= until)):
-                return None
+                return False
         text = f"{len(reports)} of {len(peers)} replicas answered in time, which is no majority for each key"
         return Failed(c.request_id, "unavailable", text)
 
@@ -131,6 +167,25 @@ class Watches(Component):
             subscription.wake(None)
 
 
+def _settle_among(
+    c: RequestContext, place: Placement, changed: Sequence[str], logs: Collection[str]
+) -> Procedure[bool]:
+    """Reads the `changed` keys from replicas whose `logs` the cursor has. One of those has to accept any
+    later change, whereas others might complete a change without a report. False if a read fails."""
+
+    within = replace(c, deadline=min(c.deadline, c.node.now + SILENT_NANOS))
+
+    def read(key: str) -> Procedure[object]:
+        lists = place.replicas(key)
+        groups = [
+            Group(tuple([peer for peer in peers if peer in logs]), len(peers) // 2 + 1) for peers in lists
+        ]
+        return read_state(within, key, lambda: Quorums(place.epoch, tuple(groups)))
+
+    reads = [read(key) for key in changed if any(peer not in logs for peer in union(place.replicas(key)))]
+    return not any(isinstance(state, Failed) for state in (yield from run_all(reads, SILENT_NANOS)))
+
+
 def _read(c: RequestContext, key: str, level: str) -> Procedure[Found | Failed]:
     return keys.read(c, key, revisions=True)
 
@@ -143,16 +198,15 @@ def _has_majorities(place: Placement, body: Watch, nodes: Collection[str]) -> bo
     )
 
 
-def _positions(cursor: bytes, place: Placement) -> Positions:
-    """None of a cursor that is damaged or from another layout, so that its client starts over."""
+def _cursor(encoded: bytes, place: Placement) -> Cursor:
+    """A cursor that is damaged or from another layout has no positions, so that its client starts over."""
     try:
-        made_in, positions = _decode_cursor(cursor)
+        cursor = _decode_cursor(encoded)
     except (msgspec.DecodeError, ValueError, RecursionError):
-        return {}
-    known = {peer: at for peer, at in positions.items() if peer in place.names}
-    return known if made_in == place.epoch else {}
+        return Cursor()
+    known = {peer: at for peer, at in cursor.positions.items() if peer in place.names}
+    return replace(cursor, positions=known) if cursor.epoch == place.epoch else Cursor()
 
 
-def _cursor(place: Placement, positions: Positions, reports: dict[str, Changed]) -> bytes:
-    reached = {peer: (report.session, report.position) for peer, report in reports.items()}
-    return msgspec.msgpack.encode((place.epoch, positions | reached), order="sorted")
+def _encode(cursor: Cursor) -> bytes:
+    return msgspec.msgpack.encode(cursor, order="sorted")

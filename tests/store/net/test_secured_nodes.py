@@ -66,6 +66,7 @@ def test_operators_change_the_cluster(tmp_path: Path) -> None:
                 security = by_certificate(tmp_path, name)
                 async with connect(*nodes.addresses["n1"], "demo", security=security) as client:
                     await client.put("k", b"v")
+                    await client.admin("revisions", above="1000")  # as every load of a dump does
                     try:
                         await client.admin("bucket", 5, bucket="b", n="1", conflict="lww")
                         codes[name] = "done"
