@@ -16,11 +16,11 @@ from stormcellar.store.cli.commands import Parser, command
 from stormcellar.store.cli.dump_file import DumpedKey, DumpError, DumpFile, entry_line, first_line, last_line
 from stormcellar.store.cli.given_value import STDIN
 from stormcellar.store.cli.output import EXIT_FAILED, Output, print_error, write
-from stormcellar.store.cli.restore import OUTCOMES, Restorer
+from stormcellar.store.cli.restore import OUTCOMES, RETRY_S, Restorer
 from stormcellar.store.cli.session import CommandSession, failure, run
-from stormcellar.store.client.errors import NotServed
+from stormcellar.store.client.errors import NotServed, StoreError, is_temporary
 from stormcellar.store.client.jsonform import Json, failure_json
-from stormcellar.store.client.operations import LEVEL, MERGED, Operations
+from stormcellar.store.client.operations import LEVEL, MERGED, TIMEOUT_S, Operations
 from stormcellar.store.client.read_models import RESTORED
 from stormcellar.store.core.data.streams import NAME_KEPT
 from stormcellar.store.core.messages import RESERVED, Bucket, ReadResponse
@@ -31,6 +31,8 @@ BATCH_BYTES: Final = 4 << 20
 PATIENCE_S: Final = 30.0
 """The default time to try a request again while nodes restart."""
 ADMIN_S: Final = 600.0
+UNKNOWN_ACTION: Final = "action 'revisions' is not one of"
+"""The response of earlier releases."""
 
 
 class Part(NamedTuple):
@@ -44,7 +46,7 @@ class Part(NamedTuple):
 async def dump(session: CommandSession) -> int:
     args, store, keys = session.args, session.store, 0
     buckets = await buckets_of(store, args.prefix, args.timeout)
-    if stopped := write(first_line(buckets)):
+    if stopped := write(first_line(buckets, (await store.locate(args.timeout)).revision_bound)):
         return stopped
     async for level, items in dumped(store, args.prefix, buckets, args.timeout):
         if stopped := write(b"".join([entry_line(key, level, held) for key, held in items])):
@@ -114,6 +116,7 @@ async def load(session: CommandSession) -> int:
         return output.fail(f"buckets are missing; use --buckets, or {commands}", "bad-request", True)
     for name, n, kind in map(astuple, missing):
         await store.admin("bucket", ADMIN_S, bucket=name, n=str(n), conflict=kind)
+    warning = await _raise_revisions(store, args.dump.revision_bound(), args.timeout)
     streams = [bucket.name for bucket in args.dump.buckets if bucket.conflict == "stream"]
     restorer = Restorer(store, args.existing == "overwrite", args.timeout, streams)
     entries, damage = iter(args.dump), ""
@@ -122,10 +125,28 @@ async def load(session: CommandSession) -> int:
             await restorer.restore_all(batch)
     except DumpError as error:
         damage = str(error)
-    return _report(output, restorer, damage)
+    return _report(output, restorer, damage, warning)
 
 
-def _report(output: Output, restorer: Restorer, damage: str) -> int:
+async def _raise_revisions(store: Operations, above: int, patience_s: float) -> str:
+    """Returns a warning if the cluster's release cannot do that."""
+    deadline = store.loop.now() + patience_s
+    while True:
+        try:
+            await store.admin("revisions", min(TIMEOUT_S, patience_s), above=str(above))
+            return ""
+        except StoreError as error:
+            if isinstance(error, NotServed) and (error.code == "forbidden" or UNKNOWN_ACTION in str(error)):
+                return (
+                    "a node of an earlier release could not raise the revisions, so fencing tokens may be "
+                    "lower than before the dump; upgrade the nodes, and load the file again"
+                )
+            if not is_temporary(error) or store.loop.now() >= deadline:
+                raise
+        await store.loop.sleep(RETRY_S)
+
+
+def _report(output: Output, restorer: Restorer, damage: str, warning: str) -> int:
     """Prints the numbers of keys, also if loading ended early, and names those that are not loaded."""
     counts = {str(outcome): restorer.counts[outcome] for outcome in OUTCOMES}
     refused = [{"line": entry.line, "key": entry.key, "error": str(why)} for entry, why in restorer.refused]
@@ -139,8 +160,10 @@ def _report(output: Output, restorer: Restorer, damage: str) -> int:
         problems.append(f"line {entry.line}, key {entry.key!r}: {why}; load the file again to continue")
         sentence, code, definite, _ = failure(why)
         document |= failure_json(code, sentence, definite) | {"line": entry.line}
+    if warning:
+        document["warning"] = warning
     if not output.json:
-        for problem in problems:
+        for problem in filter(None, [warning, *problems]):
             print_error(problem)
     text = ", ".join([f"{count:,} {outcome}" for outcome, count in counts.items()])
     return output.answer(document, f"keys: {text}\n", status=EXIT_FAILED if problems else 0)

@@ -1,11 +1,13 @@
-"""The text format of `kv dump`, which docs/store/README.md describes: JSON lines. The first names the format
-and the buckets, the last one counts the keys, so that a file that was cut off is noticed."""
+"""The text format of `kv dump`, which docs/store/README.md describes: JSON lines. The first names the format,
+the buckets and a bound of the revisions. The last one counts the keys, so that a file that was cut off is
+noticed."""
 
 from __future__ import annotations
 
 import codecs
 import gzip
 import io
+import time
 import zlib
 from collections.abc import Iterable, Iterator
 from typing import IO, Any, Final, NamedTuple
@@ -21,7 +23,8 @@ from stormcellar.store.client.jsonform import Json, parse_json, read_json, read_
 from stormcellar.store.core.messages import Bucket, Found, Natural, ReadResponse
 
 FORMAT: Final = "stormcellar-dump"
-VERSION: Final = 1
+VERSION: Final = 2
+"""Version 1 has no `revision` and `time_ms` in its first line."""
 LINE_MAX: Final = 16 << 20
 """The longest line: 2 MiB of control characters, each as an escape of 6 characters, and the rest."""
 
@@ -44,8 +47,11 @@ class DumpedKey(NamedTuple):
 # Writing -------------------------------------------------------------------------------------------------
 
 
-def first_line(buckets: Iterable[Bucket]) -> bytes:
-    return _line({"format": FORMAT, "version": VERSION, "buckets": [asdict(bucket) for bucket in buckets]})
+def first_line(buckets: Iterable[Bucket], revision_bound: int = 0) -> bytes:
+    """`revision_bound` is as in `Located`."""
+    now_ms = time.time_ns() // 1_000_000
+    bound = {"revision": max(revision_bound, 1_000 * now_ms), "time_ms": now_ms}
+    return _line({"format": FORMAT, "version": VERSION, **bound, "buckets": [*map(asdict, buckets)]})
 
 
 def entry_line(key: str, level: str, content: ReadResponse) -> bytes:
@@ -82,16 +88,27 @@ class DumpFile:
         except (EOFError, zlib.error) as error:
             raise self._refusal(error) from None
         self._line = 0
-        match self._next():
+        match first := self._next():
             case {"format": "stormcellar-dump", "version": int(version), "buckets": [*buckets]}:
-                if version != VERSION:
-                    raise self._refusal(f"version {version} of the format is not known here, only {VERSION}")
+                if not 1 <= version <= VERSION:
+                    raise self._refusal(
+                        f"version {version} of the format is not known here, only 1 to {VERSION}"
+                    )
+                self._revision, self._time_ms = (0, 0) if version == 1 else self._bound(first)
                 self.buckets = [self._bucket(bucket) for bucket in buckets]
             case _:
                 raise self._refusal("this is no file of 'kv dump'")
 
     def close(self) -> None:
         self._file.close()
+
+    def revision_bound(self) -> int:
+        """A number above all revisions that the dumped cluster has given out until now, even after the dump.
+
+        Revisions grow by less than one in a microsecond, so the time in microseconds is such a number. The
+        first line keeps the bound from falling if this machine's clock is behind an earlier one."""
+        now_us = time.time_ns() // 1_000
+        return max(now_us, self._revision + max(now_us - 1_000 * self._time_ms, 0))
 
     def __iter__(self) -> Iterator[DumpedKey]:
         count = 0
@@ -132,6 +149,12 @@ class DumpFile:
         except ValueError as error:
             raise self._refusal(error) from None
         return content
+
+    def _bound(self, first: Json) -> tuple[int, int]:
+        match first:
+            case {"revision": int(revision), "time_ms": int(time_ms)} if min(revision, time_ms) >= 0:
+                return revision, time_ms
+        raise self._refusal('"revision" and "time_ms" must be whole numbers that are not negative')
 
     def _bucket(self, document: Json) -> Bucket:
         try:

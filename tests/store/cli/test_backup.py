@@ -18,7 +18,9 @@ from stormcellar.store.cli.dump_file import DumpedKey, DumpError, DumpFile, entr
 from stormcellar.store.client import Cluster, open_cluster
 from stormcellar.store.config import BucketConfig
 from stormcellar.store.core.messages import (
+    Admin,
     Bucket,
+    Cas,
     Done,
     Failed,
     Found,
@@ -105,7 +107,8 @@ def test_file_that_was_cut_off(pack: Callable[[bytes], bytes], tmp_path: Path) -
 @pytest.mark.parametrize(
     ("line", "damage"),
     [
-        (1, lambda line: line.replace(b'"version":1', b'"version":2')),
+        (1, lambda line: line.replace(b'"version":2', b'"version":3')),
+        (1, lambda line: line.replace(b'"time_ms":', b'"time_ms":-')),
         (1, lambda line: line.replace(b"siblings", b"sablings")),
         (1, lambda line: b"[]"),
         (3, lambda line: b""),
@@ -118,7 +121,7 @@ def test_file_that_was_cut_off(pack: Callable[[bytes], bytes], tmp_path: Path) -
         (9, lambda line: line.replace(b"7", b"8")),
         (9, lambda line: line + b"\n" + line),
     ],
-    ids=range(12),
+    ids=range(13),
 )
 def test_damaged_line_is_named(line: int, damage: Callable[[bytes], bytes], tmp_path: Path) -> None:
     lines = DUMP.splitlines()
@@ -128,6 +131,28 @@ def test_damaged_line_is_named(line: int, damage: Callable[[bytes], bytes], tmp_
     expected = {3: 8}.get(line, line) + damaged.count(b"\n")
     with pytest.raises(DumpError, match=rf"dump, line {expected}: "):
         read(tmp_path / "dump", b"\n".join(lines))
+
+
+def bound(path: Path, first: bytes) -> int:
+    path.write_bytes(first + last_line(0))
+    with closing(DumpFile(str(path))) as file:
+        return file.revision_bound()
+
+
+def test_revision_bound_grows_with_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Also after a cluster was restored by a clock that was ahead, and on a machine whose clock is behind."""
+    now_us, ahead = 1_800_000_000_000_000, 1_900_000_000_000_000
+    monkeypatch.setattr("time.time_ns", lambda: now_us * 1_000)
+    firsts = [
+        b'{"format":"stormcellar-dump","version":1,"buckets":[]}\n',
+        first_line([], 7),
+        first_line([], ahead),
+    ]
+    dumped_us = now_us
+    now_us += 5_000_000
+    assert [bound(tmp_path / "dump", first) for first in firsts] == [now_us, now_us, ahead + 5_000_000]
+    now_us = 0
+    assert [bound(tmp_path / "dump", first) for first in firsts[1:]] == [dumped_us, ahead]
 
 
 # Loading -------------------------------------------------------------------------------------------------
@@ -164,6 +189,8 @@ def test_load_continues_past_problems(node: FakeNode, capsys: pytest.CaptureFixt
     def answer(request: Request) -> Response:
         if isinstance(request.body, Get):
             return Found(request.id, None)
+        if isinstance(request.body, Admin):
+            return Done(request.id)
         assert isinstance(request.body, Put)
         left = codes[request.body.key]
         return Failed(request.id, left.pop(0), "") if left else Done(request.id)
@@ -177,6 +204,22 @@ def test_load_continues_past_problems(node: FakeNode, capsys: pytest.CaptureFixt
     refused = [{"line": 3, "key": "invalid", "error": "bad-request"}]
     assert loaded == {"written": 1, "kept": 0, "expired": 1, "refused": refused}
     assert codes == {"later": [], "invalid": []}
+
+
+def test_load_raises_revisions_first(node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:
+    """An old dump, and a node that is away for a moment and then turns out to be of an earlier release."""
+    bodies, failures = [], [("unavailable", ""), ("bad-request", "action 'revisions' is not one of: join")]
+
+    def answer(request: Request) -> Response:
+        bodies.append(request.body)
+        return Failed(request.id, *failures.pop(0)) if failures else Done(request.id)
+
+    node.answer = answer
+    first = b'{"format":"stormcellar-dump","version":1,"buckets":[]}\n'
+    assert load_lines(node, first + entry_line("k", "linearizable", Found(0, b"v")) + last_line(1)) == 0
+    assert [type(body) for body in bodies] == [Admin, Admin, Cas]
+    assert int(bodies[0].arguments["above"]) > 10**15
+    assert "fencing tokens may be lower" in json.loads(capsys.readouterr().out)["warning"]
 
 
 def test_load_of_stream_that_ends_early(node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:
