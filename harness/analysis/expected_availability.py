@@ -3,7 +3,8 @@
 Availability is a promise of a consistency level, too, so an operation that should have succeeded and did not
 is reported. That is expected if, from the invocation to the completion, no fault began or ended (or had just
 done so), the harness did not stall, clients could reach the coordinator, and the coordinator could exchange
-messages with enough running replicas of the key. All other operations are not judged.
+messages with enough running replicas of the key. Where keys have a TTL, it must also have been able to learn
+the cluster's time. All other operations are not judged.
 """
 
 from __future__ import annotations
@@ -16,9 +17,9 @@ from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.fault import Effect, RequestedFault
+from stormcellar.harness.interfaces.fault import Effect, RequestedFault
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.stalls import Stall
-from stormcellar.harness.workload import Workload
 from stormcellar.store.core.data.levels import parse_level
 from stormcellar.store.core.ownership.layout import Placement
 
@@ -28,6 +29,8 @@ SETTLING_NS: Final = 1_000_000_000
 STRETCH_NS: Final = 10_000_000_000
 """The length of the periods that are judged on their own, so that a node which stops answering in a long
 period without faults is not excused by its earlier answers."""
+
+CLOCK_FAULTS: Final = ("clock", "strobe", "drift")
 
 
 class ClusterState(NamedTuple):
@@ -99,6 +102,12 @@ class ClusterState(NamedTuple):
             for replica in replicas
         )
 
+    def knows_time(self, node: str, nodes: Sequence[str], right_clocks: bool) -> bool:
+        """Whether `node` can learn the time from the clocks of a majority. Wrong clocks only have a certain
+        median if all of them are known, and their number is odd."""
+        reached = self.reachable(node, nodes)
+        return 2 * reached > len(nodes) if right_clocks else reached == len(nodes) and reached % 2 == 1
+
 
 class Timeline:
     """The states of a whole history: `states[i]` from `since[i]` (ns) on, None while it changes."""
@@ -134,6 +143,24 @@ class Timeline:
         first, last = bisect_right(self.since, start) - 1, bisect_right(self.since, end) - 1
         state = self.states[first] if first == last >= 0 else None
         return None if state is None else (self.since[first], state)
+
+
+def with_right_clocks(
+    history: Iterable[Op], requested: Sequence[RequestedFault]
+) -> Callable[[int, int], bool]:
+    """Returns a function that tells whether all clocks were right from one time to another."""
+    skewing = [
+        fault._replace(effects=dict.fromkeys(fault.effects, Effect.DEGRADED))
+        for fault in requested
+        if fault.name in CLOCK_FAULTS
+    ]
+    operations = {f for fault in skewing for f in fault.operations}
+    timeline = Timeline([op for op in history if op.f in operations], skewing)
+    return lambda start, end: (held := timeline.during(start, end)) is not None and not held[1].unknown
+
+
+def _sets_ttl(op: Op) -> bool:
+    return op.f == "acquire" or (isinstance(op.value, dict) and bool(op.value.get("ttl_ms")))
 
 
 def with_linked_keys(
@@ -180,6 +207,7 @@ def should_serve(
     losing = {f for fault in requested for f, effect in fault.effects.items() if effect is Effect.COPY_LOST}
     copy_lost_ns = min([op.time for op in events if op.process == NEMESIS and op.f in losing], default=inf)
     linked_keys = with_linked_keys(events if losing else (), workload, placement)
+    needs_time, right_clocks = any(map(_sets_ttl, events)), with_right_clocks(events, requested)
 
     def judge(invoke: Op, completion: Op | None) -> tuple[str, ...]:
         if completion is None or not isinstance(invoke.process, int):
@@ -193,6 +221,8 @@ def should_serve(
         since, state = held
         node = nodes[invoke.process % concurrency % len(nodes)]
         if node in state.unreliable | state.clients_cut:
+            return ()
+        if needs_time and not state.knows_time(node, nodes, right_clocks(invoke.time, completion.time)):
             return ()
         first = next(workload.steps(invoke))
         keys_of = linked_keys if completion.time >= copy_lost_ns else workload.keys

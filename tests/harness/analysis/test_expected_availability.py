@@ -13,6 +13,7 @@ from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.analysis.expected_availability import SETTLING_NS, should_serve
 from stormcellar.nemesis.compose import FAULTS, Nemesis
 from stormcellar.store.core.ownership.layout import Placement, first_layout
+from stormcellar.workloads.lock import LockWorkload
 from stormcellar.workloads.queue import QueueWorkload
 from stormcellar.workloads.register import RegisterWorkload
 
@@ -248,3 +249,21 @@ def test_availability_of_read_then_write(level: str, owed: bool) -> None:
     judge = should_serve(history, EVERY_FAULT, NODES, 5, PLACE, QueueWorkload(level, 60))
     invoke = Op(time=LONG_AFTER + S, process=NODES.index(OTHERS[0]), f="dequeue", key="r0")
     assert bool(judge(invoke, Op(time=invoke.time + 1, process=invoke.process, type="ok"))) == owed
+
+
+@pytest.mark.parametrize(
+    ("faults", "is_owed"),
+    [
+        (fault("clock-bump", 1), True),
+        (fault("pause", 3, {"nodes": [OTHERS[0]]}), True),
+        (fault("clock-bump", 1) + fault("pause", 3, {"nodes": [OTHERS[0]]}), False),
+        (fault("clock-bump", 1) + fault("pause", 3, {"nodes": [OTHERS[0]]}) + fault("clock-reset", 5), True),
+        (fault("pause", 3, {"nodes": [*OTHERS, REPLICAS[1]]}), False),
+    ],
+)
+def test_locks_need_the_time(faults: list[Op], is_owed: bool) -> None:
+    invoke = Op(time=LONG_AFTER, process=NODES.index(REPLICAS[0]), f="acquire", key="r0", value="0")
+    refused = Op(time=LONG_AFTER + S, process=invoke.process, type="fail", f="acquire", key="r0")
+    judge = should_serve([*faults, invoke], EVERY_FAULT, NODES, 5, PLACE, LockWorkload("linearizable"))
+    assert bool(judge(invoke, refused)) == is_owed
+    assert served(faults, REPLICAS[0], LONG_AFTER)
