@@ -212,6 +212,20 @@ class Service(CommandLine):
             )
         return env
 
+    def client_environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
+        """The variables that lead to the run's databases, so that a scenario's ORM reaches those, too."""
+        of_servers = [
+            name
+            for name in self.placeholders(node, nodes)
+            if name.startswith(tuple(f"{it}_" for it in self.servers))
+        ]
+        values = super().environment(node, nodes)
+        return {
+            name: values[name]
+            for name, text in self._env.items()
+            if _mentions([text], *self.servers, *of_servers)
+        }
+
     def prepare(self, node: Node, nodes: Sequence[Node]) -> Sequence[Sequence[str]]:
         values = self.placeholders(node, nodes)
         own = [[filled(word, values) for word in words] for words in self._steps.get(node.name, ())]

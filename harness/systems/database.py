@@ -115,6 +115,11 @@ class Database:
         """Returns the environment variables for the node's programs."""
         return {}
 
+    def client_environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
+        """Returns the environment variables for the process of simulated clients. `node` is the first
+        node."""
+        return {}
+
     def prepare(self, node: Node, nodes: Sequence[Node]) -> Sequence[str | Sequence[str]]:
         """Returns the commands that create a node's initial data, such as `initdb`. They run once, before the
         node first starts."""

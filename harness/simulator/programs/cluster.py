@@ -187,7 +187,8 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
                 self._running_database.write_files(node)
         except OSError as error:
             raise ClusterError(f"the simulated nodes cannot be prepared: {error}") from None
-        env = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+        own = self._running_database.describe(self.database.client_environment, described[0])
+        env = {**os.environ, **own, "PYTHONPATH": os.pathsep.join(sys.path)}
         log = self._logs / f"{CLIENTS}.log"
         self._servers = RunServers(self._libraries(described), self._preload)
         server = self._servers.server(sys.executable, self._environment(described[0]))

@@ -1,0 +1,27 @@
+"""A simulated scenario that reads the service's variables reaches the run's database."""
+
+import os
+import sys
+
+import pytest
+import redis
+
+from stormcellar import Redis, Scenario, Service, operation, run
+
+pytestmark = [pytest.mark.real, pytest.mark.needs("linux", "cc", "redis-server")]
+
+
+class Direct(Scenario):
+    @operation
+    def count(self):
+        assert "ONLY_FOR_NODES" not in os.environ
+        assert redis.from_url(os.environ["CACHE_URL"]).incr("visits")
+
+
+def test_clients_get_database_variables(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("CACHE_URL", f"unix://{tmp_path}/the-developers.sock")
+    programs = {"app": [sys.executable, "-m", "http.server", "{port}"], "cache": Redis()}
+    service = Service(programs, env={"CACHE_URL": "{cache_url}", "ONLY_FOR_NODES": "{port}"})
+    result = run(service, Direct, cluster="sim", seed=1, faults=[], time_limit=0.2, rate=20)
+    assert result, result.text
