@@ -20,9 +20,10 @@ from stormcellar.harness.api import handover
 from stormcellar.harness.api.caller import Caller, current_caller
 from stormcellar.harness.api.options import Operations, Options, System, read_arguments, seconds_of
 from stormcellar.harness.api.result import SHRINK_S, Result, with_notes
-from stormcellar.harness.api.search import DEFAULT_RUNS, DEFAULT_S, Limits, Search, shrunk
+from stormcellar.harness.api.search import DEFAULT_RUNS, DEFAULT_S, RecordedSearch, shrunk
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.fuzz.search import Limits
 from stormcellar.harness.one_run.repetition import first_difference
 from stormcellar.harness.one_run.run_plan import prepare, run_plan
 from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
@@ -63,7 +64,7 @@ def _run(system: System | None, operations: Operations | None, options: dict[str
     given, definition = read_arguments(system, operations, options)
     caller = current_caller()
     caller.calls += 1
-    handover.offer(caller.calls, definition)
+    handover.offer(caller.calls, definition, given)
     plan = complete(given, (), definition)
     prepare(plan, definition)
     limits = _limits(plan, given, of_search)
@@ -79,7 +80,7 @@ def _run(system: System | None, operations: Operations | None, options: dict[str
             result = shrunk(record(plan, True), shrink_s)
             result = with_notes(result, *_never_chosen(result))
         else:
-            search = Search({**given, "cluster": plan.cluster}, definition, caller, limits, record)
+            search = RecordedSearch({**given, "cluster": plan.cluster}, definition, caller, limits, record)
             result = search.run(plan, shrink_s)
     result = _compared(result, record(result.plan, False)) if repeats else result
     return with_notes(result, *_on_clocks(result))

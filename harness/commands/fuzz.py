@@ -8,22 +8,22 @@ import os
 import secrets
 import time
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
-from concurrent.futures import BrokenExecutor, Executor
+from collections.abc import Mapping, Sequence
+from concurrent.futures import BrokenExecutor
 from datetime import UTC, datetime
-from itertools import count, islice
 from pathlib import Path
 from typing import Any, Final
 
+from stormcellar.checkers.verdict import Status
 from stormcellar.duration import parse_seconds
 from stormcellar.errors import Failed
 from stormcellar.harness.commands.run import USAGE, add_settings, given_settings
-from stormcellar.harness.fuzz.campaign import Campaign, on_dask, processes
+from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.draw import drawn
+from stormcellar.harness.fuzz.search import Limits, Search
 from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.records.run_dir import ROOT, create_run_dir
 from stormcellar.harness.report.checked_file import STYLES
-from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.terminal import Console, Text
 from stormcellar.whole_number import whole
 
@@ -39,9 +39,9 @@ exit codes: the first of these that applies
   254  invalid arguments
   1    a run was invalid; with --mutants, a planted bug was not found
   255  a run was not completed
-  0    a run was valid
+  0    a run was valid; for programs, the runs also checked each operation and fault
   2    a run was unknown
-  3    all runs were vacuous
+  3    the search was vacuous
 """
 CODES: Final = {"invalid": 1, "failed": 255, "valid": 0, "unknown": 2, "vacuous": 3}
 """By the status of a run; the first one present counts."""
@@ -104,16 +104,22 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         args.time = math.inf if args.runs else 60.0
     console = Console()
     try:
-        executor = on_dask(args.dask) if args.dask else processes(args.jobs)
-        seeds = islice(count(campaign.given["seed"]), args.runs)
-        with executor as workers:
-            _play(campaign, workers, args.jobs, seeds, args.time, console)
+        search = Search(campaign, Limits(args.runs, args.time, args.jobs, args.dask), stops_at_failure=False)
+        _play(search, console)
     except BrokenExecutor:
         raise Failed(
             f"a worker process exited unexpectedly; continue with --resume {campaign.path}"
         ) from None
-    _print_results(campaign, console)
     statuses = {result.status for result in campaign.results.values()}
+    if search.space.first_runs and not search.failure:
+        for note in search.evidence().notes(search.space.owed_faults):
+            console.print(Text(note), soft_wrap=True)
+        if (judged := search.verdict()).status is Status.VACUOUS:
+            console.print(
+                Text.assemble(("vacuous", STYLES["vacuous"]), f": {judged.summary}"), soft_wrap=True
+            )
+            statuses.discard("valid")
+    _print_results(campaign, console)
     return next((code for status, code in CODES.items() if status in statuses), CODES["vacuous"])
 
 
@@ -136,19 +142,17 @@ def _print_mutants(args: argparse.Namespace, given: Mapping[str, Any]) -> int:
     if args.time is not None or args.dask or args.resume:
         raise PlanError("--mutants cannot be combined with --time, --dask or --resume")
     from stormcellar.harness.commands.mutant_table import print_table  # few campaigns need it
-    from stormcellar.harness.fuzz.searches import Effort
+    from stormcellar.harness.mutants.trials import Effort
 
     effort = Effort(args.runs) if args.runs else Effort()
     return print_table(args.mutants, given, effort, args.jobs)
 
 
-def _play(
-    campaign: Campaign, executor: Executor, jobs: int, seeds: Iterable[int], limit_s: float, console: Console
-) -> None:
+def _play(search: Search, console: Console) -> None:
     """Shows the progress: on a terminal in one line that changes, else in a line now and then."""
-    ends_s, line_s = time.monotonic() + limit_s, 0.0
-    with StopRequest() as stop, console.status("starting processes") as shown:
-        for _ in campaign.play(executor, jobs, seeds, lambda: stop.requested or time.monotonic() > ends_s):
+    campaign, line_s = search.campaign, 0.0
+    with console.status("starting processes") as shown:
+        for _ in search.play():
             shown.update(_counts(campaign))
             if not console.is_terminal and time.monotonic() > line_s:
                 line_s = time.monotonic() + LINE_S

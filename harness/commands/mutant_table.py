@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from concurrent.futures import Executor, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median
 from typing import Any, Final, NamedTuple
 
 from stormcellar.harness.commands.output import print_line
-from stormcellar.harness.fuzz.campaign import processes
-from stormcellar.harness.fuzz.mutants import Mutant, read_mutants
-from stormcellar.harness.fuzz.searches import Effort, Found, Small, in_process
-from stormcellar.harness.fuzz.single_run import run_seed
+from stormcellar.harness.mutants.changes import Mutant, read_mutants
+from stormcellar.harness.mutants.trials import Effort, Found, Small, in_process, without_change
 
 HEAD: Final = """
 | broken part | found by | runs | CPU s | operations | faults |
@@ -46,28 +44,28 @@ def print_table(paths: Sequence[Path], given: Mapping[str, Any], effort: Effort,
     one was not found, and that is new. Raises `PlanError` or `Failed`."""
     files = [read_mutants(path) for path in paths]
     rows: list[Row] = []
-    with processes(jobs) as unchanged, ThreadPoolExecutor(jobs) as threads:
+    with ThreadPoolExecutor(jobs) as threads:
         for title, mutants in files:
             print_line(f"\n## {title}\n{HEAD}")
-            for row in threads.map(lambda mutant: _row(mutant, given, effort, unchanged), mutants):
+            for row in threads.map(lambda mutant: _row(mutant, given, effort), mutants):
                 print_line(str(row))
                 rows.append(row)
     print_line(f"\n{_totals(rows)}")
     return int(not all(row.runs or row.is_known for row in rows))
 
 
-def _row(mutant: Mutant, given: Mapping[str, Any], effort: Effort, unchanged: Executor) -> Row:
+def _row(mutant: Mutant, given: Mapping[str, Any], effort: Effort) -> Row:
     """Passes over seeds that fail for the same cause without the change."""
     if mutant.unfound:
         return Row(mutant.name, f"not found: {mutant.unfound}", is_known=True)
     given = {"seed": 1, **mutant.given, **given}
     found = in_process(mutant, given, effort)
-    first, runs = found.searches[0].failure, found.searches[0].runs
-    if first is None:
+    first, runs, plan = found.searches[0].failure, found.searches[0].runs, found.searches[0].plan
+    if first is None or plan is None:
         return Row(mutant.name, "not found")
-    if unchanged.submit(run_seed, given, first.seed).result().cause == first.cause:
+    if (unchanged := without_change(mutant, plan)) is not None and unchanged.cause == first.cause:
         later = {**given, "seed": first.seed + 1}
-        return _row(mutant, later, effort._replace(runs=effort.runs - runs), unchanged)
+        return _row(mutant, later, effort._replace(runs=effort.runs - runs))
     return Row(mutant.name, first.cause, *_until_found(found), found.small)
 
 

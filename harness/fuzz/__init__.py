@@ -1,8 +1,9 @@
-"""`harness fuzz`: many simulated runs, each with settings drawn from its own seed.
+"""The search for a failure in many simulated runs.
 
-draw        the plan of a seed
-single_run  the run of one seed
+search      the search: its limits, when it stops, and its verdict
 campaign    the runs of many seeds on an executor, and the folder of their results
-mutants     broken systems, as changes of source text
-searches    how soon runs of one of them fail, and the smallest run
+single_run  the run of one seed
+draw        the plan of a seed
+space       what a search may try on a system
+services    what it tries on a user's programs
 """

@@ -28,7 +28,7 @@ from stormcellar.harness.fuzz.single_run import run_timed
 from stormcellar.harness.generators.seeded import choice, fork
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.planning.plan import Plan, PlanError, replay_command
-from stormcellar.harness.planning.plan_file import read_plan_file
+from stormcellar.harness.planning.plan_file import FORMAT, read_plan_file
 from stormcellar.harness.records import recorded_plan
 from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.runner.signals import SIGNALS
@@ -80,12 +80,12 @@ class Campaign:
         self.path = path
         self.spent_s = 0.0
         """The processor time of the runs that this object has played."""
-        self._definition = definition
+        self.definition = definition
         self.failures = path / "failures"
         self._runs = path / "runs.jsonl"
         options = path / "options.json"
         if given is not None:
-            write_atomically(options, msgspec.json.encode(given))
+            write_atomically(options, msgspec.json.encode({"format": FORMAT, **given}))
         self.given = given or read_plan_file(str(options)).settings
         self.results = {result.seed: result for result in self._recorded()}
         self.coverage = Coverage()
@@ -112,7 +112,7 @@ class Campaign:
             while seed is not None and len(running) < workers and not ends():
                 if min(running.values(), default=seed) < self._learns_below(seed):
                     break
-                future = executor.submit(run_timed, self.given, seed, self.model(seed), self._definition)
+                future = executor.submit(run_timed, self.given, seed, self.model(seed), self.definition)
                 running[future] = seed
                 seed = next(missing, None)
             for future in wait(running, POLL_S, FIRST_COMPLETED).done:
@@ -142,7 +142,7 @@ class Campaign:
         return None if example is None else self.plan(example)
 
     def plan(self, seed: int) -> Plan:
-        return drawn(self.given, seed, self.model(seed), self._definition)[0]
+        return drawn(self.given, seed, self.model(seed), self.definition)[0]
 
     def _keep(self, result: Trial) -> None:
         if result.is_failure:

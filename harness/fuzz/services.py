@@ -9,12 +9,18 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
+from msgspec.structs import replace
+
+from stormcellar.harness.analysis.promises import is_linearizable
 from stormcellar.harness.assembly.catalog import FAULTS
 from stormcellar.harness.assembly.definition import Definition
+from stormcellar.harness.fuzz.space import Space, some_faults
 from stormcellar.harness.generators.seeded import choice, fork
 from stormcellar.harness.interfaces.fault import FaultSpec
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.scenario.declarations import class_of, is_scenario
 from stormcellar.harness.service.description import Service
@@ -64,6 +70,36 @@ CONCURRENCIES: Final = (3, 5, 10)
 LAGS: Final = ((), ("lag=5",), ("lag=50",))
 MIXED_MAX: Final = 4
 """The most faults in a random mix."""
+
+
+class ProgramSpace(Space):
+    """What a search tries on a system whose nodes are programs."""
+
+    first_runs = len(STAGES)
+
+    @property
+    def owed_faults(self) -> Sequence[str]:
+        is_open = "faults" not in self.given and "nodes" in self.fixed
+        return applicable(self.supported, self.usual, self.definition) if is_open else ()
+
+    def proposal(self, number: int, seed: int) -> dict[str, Any]:
+        options = super().proposal(number, seed)
+        own = {name: getattr(self.usual, name) for name in (self.fixed - {"faults"}) | self.given.keys()}
+        names = applicable(self.supported, replace(self.usual, **{**options, **self.given}), self.definition)
+        mix = partial(some_faults, names, fork(seed, "faults"))
+        growing = settings_of_run(number, seed, stages_for(names, self.definition), mix, own)
+        world = {text.partition("=")[0]: text for text in (*options.get("world", ()), *growing["world"])}
+        growing["world"] = tuple(world.values())
+        return options | {name: value for name, value in growing.items() if name not in own}
+
+    def fitting(self, plan: Plan) -> dict[str, Any]:
+        """The other settings already fit the length of the run."""
+        return {"rate": super().fitting(plan)["rate"]}
+
+    def finished(self, plan: Plan, workload: Workload) -> Plan:
+        if "stop_on_violation" in self.given or not is_linearizable(plan):
+            return plan
+        return replace(plan, stop_on_violation=workload.stream() is not None)
 
 
 def applicable(supported: Collection[str], plan: Plan, definition: Definition) -> list[str]:

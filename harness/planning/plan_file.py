@@ -22,6 +22,7 @@ from stormcellar.harness.planning.settings import flag
 FIELDS: Final = {flag(name).removeprefix("--"): name for name in SETTINGS}
 RECORDED: Final = frozenset(
     {
+        "format",
         "argv",
         "versions",
         "demo",
@@ -37,6 +38,10 @@ RECORDED: Final = frozenset(
     }
 )
 """Fields of `plan.json` that are no settings."""
+FORMAT: Final = 2
+"""The format of run directories and of the folders of searches, which is written into their plans. Format 1
+has no number. Format 2 added `max_skew_s` to plans, `incidents` to events, and `evidence` to the runs of a
+search."""
 SCHEDULE: Final = "schedule.jsonl"
 """The operations and faults of a shrunk run, in its directory."""
 
@@ -72,6 +77,7 @@ def read_plan_file(path: str) -> PlanFile:
         raise PlanError(
             f"{path} is empty: a plan has at least one setting; leave out --plan for the defaults"
         )
+    check_format(path, found)
     if found.get("demo"):
         demo = str(found["demo"]).partition("/")[0]
         raise PlanError(f"{path} is part of a demo, which is repeated by: harness demo {demo}")
@@ -82,6 +88,14 @@ def read_plan_file(path: str) -> PlanFile:
     if "versions" in found and Path(settings.get("schedule", "")).name == SCHEDULE and beside.is_file():
         settings["schedule"] = str(beside)  # the directory of a shrunk run may have been moved
     return PlanFile(path, settings, bool(found.get("objects")))
+
+
+def check_format(path: object, recorded: Mapping[str, Any]) -> None:
+    """Raises `PlanError` for a file of a later release, which this one might misread."""
+    if (number := recorded.get("format", 1)) not in range(1, FORMAT + 1):
+        raise PlanError(
+            f"{path} has format {number!r}, and this release reads 1 to {FORMAT}: upgrade Stormcellar"
+        )
 
 
 def read_settings(path: str, fields: Mapping[str, object]) -> dict[str, Any]:

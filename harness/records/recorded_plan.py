@@ -6,20 +6,26 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
+from msgspec.structs import asdict
 
 from stormcellar.harness.planning.plan import SERVICE, Plan, PlanError
+from stormcellar.harness.planning.plan_file import FORMAT, check_format
 from stormcellar.harness.records.atomic_write import write_atomically
 
 
 def save(plan: Plan, path: Path) -> None:
     """Raises `ArtifactsError`."""
-    write_atomically(path, msgspec.json.format(msgspec.json.encode(plan), indent=2) + b"\n")
+    write_atomically(
+        path, msgspec.json.format(msgspec.json.encode({"format": FORMAT, **asdict(plan)}), indent=2) + b"\n"
+    )
 
 
 def load(path: Path) -> Plan:
     """The plan, not validated. Raises `PlanError`."""
     try:
         recorded = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        check_format(path, recorded)
+        recorded.pop("format", None)
         described = {} if "offers" in recorded else _offers_before(recorded)
         return msgspec.convert(recorded | described, Plan)
     except OSError as error:

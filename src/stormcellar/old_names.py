@@ -43,6 +43,8 @@ MODULES = {
     "harness.definition": "harness.assembly.definition",
     "harness.fault": "harness.interfaces.fault",
     "harness.fault_ledger": "harness.interfaces.fault_ledger",
+    "harness.fuzz.mutants": "harness.mutants.changes",
+    "harness.fuzz.searches": "harness.mutants.trials",
     "harness.janitor": "harness.records.janitor",
     "harness.majority": "harness.runner.majority",
     "harness.moved": "old_names",
@@ -78,6 +80,17 @@ ATTRIBUTES = {
         "running_project": "harness.cluster.containers.running_project",
     },
     "harness.commands.compare": {"SIGNIFICANCE": "harness.compare.words"},
+    "harness.fuzz.draw": {
+        **dict.fromkeys(
+            ("AT_ALL_LEVELS", "BY_PROMISES", "CONCURRENCIES", "FAULT_S", "INJECTIONS_MAX", "WORKLOADS"),
+            "harness.fuzz.space",
+        ),
+        **dict.fromkeys(
+            ("LEAVE", "STORE_LEVELS", "STORE_WORKLOADS", "USUAL", "WEAK_LEVELS"), "systems.store_space"
+        ),
+        "OF_STORE": "harness.fuzz.space:OF_LIBRARY",
+        "_faults": "harness.fuzz.space:some_faults",
+    },
     "harness.fuzz.single_run": {
         "FAILURES": "harness.one_run.trial",
         "summarized": "harness.one_run.trial",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final, Literal
+from typing import TYPE_CHECKING, Final, Literal
 
 import trio
 
@@ -25,6 +25,9 @@ from stormcellar.store.net.channel import dial as dial_directly
 from stormcellar.store.net.secret import Secret
 from stormcellar.store.net.security import PLAIN, Security
 from stormcellar.systems import Client, Database, Node
+
+if TYPE_CHECKING:
+    from stormcellar.harness.fuzz.space import Space
 
 CLUSTER: Final = "stormcellar"
 NETWORKS: Final = {
@@ -114,6 +117,11 @@ class Store(Database):
         plan, conditions = self.plan, parse_conditions(self.plan.world)
         options = conditions.options(NETWORKS[self.network], self.timing.options(), spares)
         return SimCluster(plan.nodes, plan.replication, plan.seed, options)
+
+    def search_space(self) -> type[Space]:
+        from stormcellar.systems.store_space import StoreSpace  # only a search needs it
+
+        return StoreSpace
 
     async def _status(self, node: Node) -> Mapping[str, object]:
         """Empty if the node does not answer."""

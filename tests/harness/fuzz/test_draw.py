@@ -9,7 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar.harness.commands.run import add_settings, plan_of
-from stormcellar.harness.fuzz.draw import _faults, drawn
+from stormcellar.harness.fuzz.draw import drawn
+from stormcellar.harness.fuzz.space import some_faults
 from stormcellar.harness.planning.plan import Plan, PlanError, node_names, replay_command
 
 SEEDS = range(40)
@@ -80,7 +81,7 @@ def test_impossible_settings_are_refused(given: dict[str, Any]) -> None:
 
 
 def test_forgetting_faults_are_not_chosen() -> None:
-    chosen = {fault for seed in range(200) for fault in _faults(["files"], seed)}
+    chosen = {fault for seed in range(200) for fault in some_faults(["files"], seed)}
     assert chosen == {"files:flip"}
 
 

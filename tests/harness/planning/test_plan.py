@@ -244,3 +244,12 @@ def test_settings_of_file_and_command_line(system, tmp_path):
 def test_refused_options_of_system(system, words, said):
     with pytest.raises(PlanError, match=said):
         catalog.assemble(made("--system", system, *words.split()))
+
+
+def test_later_format_is_refused(tmp_path: Path) -> None:
+    path = tmp_path / "plan.json"
+    recorded_plan.save(Plan(), path)
+    path.write_text(path.read_text().replace(f'"format": {FORMAT}', f'"format": {FORMAT + 1}'))
+    for read in (recorded_plan.load, lambda it: read_plan_file(str(it))):
+        with pytest.raises(PlanError, match="upgrade"):
+            read(path)

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from stormcellar.harness import cli
-from stormcellar.harness.fuzz.mutants import Mutant, read_mutants
-from stormcellar.harness.fuzz.searches import Effort, in_process
 from stormcellar.harness.fuzz.single_run import run_seed
+from stormcellar.harness.mutants.changes import Mutant, read_mutants
+from stormcellar.harness.mutants.trials import Effort, in_process
 from stormcellar.harness.planning.plan import PlanError
 
 FILES = sorted((Path(__file__).parents[2] / "mutants").glob("*.toml"))
@@ -176,3 +176,45 @@ def test_deep_nesting_is_refused(tmp_path: Path) -> None:
     (tmp_path / "mutants.toml").write_text("title = " + "[" * 5000 + "]" * 5000)
     with pytest.raises(PlanError, match="nested too deeply"):
         read_mutants(tmp_path / "mutants.toml")
+
+
+TEST = """
+from pathlib import Path
+from stormcellar import Scenario, operation
+from shop.stock import taken
+
+class Stock(Scenario):
+    @operation
+    def take(self):
+        assert taken(3) == 2
+
+def test_stock(chaos_run):
+    chaos_run(Stock, faults=[], time_limit=0.1, rate=50)
+"""
+OF_TEST = """
+title = "Stock"
+test = "tests/test_stock.py::test_stock"
+mutants = [
+    { name = "broken", file = "shop/stock.py", old = "left - 1", new = "left" },
+    { name = "equivalent", file = "shop/stock.py", old = "left - 1", new = "-1 + left" },
+]
+"""
+
+
+@pytest.mark.real
+@pytest.mark.needs("linux")
+def test_mutants_of_pytest_test(shop: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    Path("tests").mkdir()
+    Path("tests/test_stock.py").write_text(TEST)
+    Path("shop/stock.py").write_text("def taken(left):\n    return left - 1\n")
+    shop.write_text(OF_TEST)
+    assert cli.main(["fuzz", "--mutants", str(shop), "--runs", "2", "--jobs", "1"]) == 1
+    rows = [line.split(" | ")[:3] for line in capfd.readouterr().out.splitlines()]
+    assert ["| broken", "rules: take", "1"] in rows
+    assert ["| equivalent", "not found", "-"] in rows
+
+
+def test_missing_test_is_refused(shop: Path) -> None:
+    shop.write_text('test = "test_none.py::test_it"' + SHOP.format(old="ajar"))
+    with pytest.raises(PlanError, match="FILE::NAME"):
+        read_mutants(shop)

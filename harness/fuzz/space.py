@@ -1,0 +1,142 @@
+"""What a search may try on a system. The base class chooses at random among settings that any system has."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, ClassVar, Final
+
+from stormcellar.checkers.ladder import LINEARIZABLE
+from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.definition import Definition
+from stormcellar.harness.generators.seeded import choice, fork, shuffled, uniform_int
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import Plan, node_names
+
+INJECTIONS_MAX: Final = 40
+"""Of all faults together, as clients send as fast as they can before each."""
+FAULT_S: Final = 2.0
+"""At most one fault is chosen for each such time, as a run goes on until all have had an effect."""
+CONCURRENCIES: Final = (3, 10, 20)
+OF_LIBRARY: Final = ("revisions", "expiry", "watch", "stale-reads", "incr", "read-model", "backup")
+"""The workloads that need more than the operations of a `Client`."""
+WORKLOADS: Final = tuple(
+    [name for name in catalog.WORKLOADS if not name.startswith("txn-") and name not in OF_LIBRARY]
+)
+"""Without those that have two names."""
+AT_ALL_LEVELS: Final = ("kv", "set", "set-full", "counter", "cart")
+"""The workloads that every level must pass."""
+BY_PROMISES: Final = (*AT_ALL_LEVELS, "register", "list-append", "rw-register")
+"""Those that a `Database` must pass: they are judged by what its level promises."""
+
+
+class Space:
+    """`usual` is the plan without any random choice, and `given` has the settings that the user has fixed.
+    `supported` are the faults that the cluster has and the user has not left out."""
+
+    options: ClassVar[Mapping[str, tuple[Any, ...]]] = {
+        "nodes": tuple(map(node_names, (3, 4, 5, 7))),
+        "time_limit_s": (5.0, 10.0, 30.0),
+        "fault_interval_s": (0.5, 2.0, 5.0, 10.0),
+        "rate": (50.0, 100.0, 200.0),
+        "concurrency": CONCURRENCIES,
+    }
+    """The values of each setting, by the field of `Plan`."""
+    pairs: ClassVar[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
+        "world": {
+            "latency": ("", "", "0", "3"),
+            "jitter": ("", "", "0", "3"),
+            "loss": ("", "", "0.01", "0.02"),
+            "duplicate": ("", "", "0.1", "0.5"),
+            "order": ("", "drawn"),
+            "unsynced": ("", "lost", "torn"),
+        },
+    }
+    """The settings of the form NAME=VALUE. An empty value leaves the name as it is."""
+    slow: ClassVar[frozenset[str]] = frozenset({"latency=3", "jitter=3"})
+    """Conditions and workloads for few clients, because many that compete for a key would run out of time."""
+    operations_max: ClassVar[int] = 500
+    """The most operations before the time limit, so that a run takes a few seconds."""
+    first_runs: ClassVar[int] = 0
+    """The number of runs that are not left to chance. If there are any, the search must also check each
+    operation and each fault, because it makes too few runs to rely on their number."""
+
+    def __init__(
+        self, usual: Plan, given: Mapping[str, Any], supported: Sequence[str], definition: Definition
+    ) -> None:
+        self.usual = usual
+        self.given = given
+        self.supported = supported
+        self.definition = definition
+        self.fixed = usual.defaults.keys() | given.keys()
+        """The settings that the user or the system's own defaults have decided."""
+
+    @property
+    def owed_faults(self) -> Sequence[str]:
+        """The faults that the first runs go through."""
+        return ()
+
+    def proposal(self, number: int, seed: int) -> dict[str, Any]:
+        """The settings for the run with this number, counted from 0. Those in `given` replace them."""
+        chosen = {name: choice(fork(seed, name), values) for name, values in self.options.items()}
+        chosen |= {name: _pairs(values, fork(seed, name)) for name, values in self.pairs.items()}
+        chosen = {name: value for name, value in chosen.items() if name not in self.fixed}
+        return (
+            chosen
+            | self.workload_and_level(seed)
+            | {"faults": some_faults(self.supported, fork(seed, "faults"))}
+        )
+
+    def workload_and_level(self, seed: int) -> dict[str, str]:
+        levels = tuple(self.usual.promises) or (self.usual.level,)
+        return {
+            "level": choice(fork(seed, "level"), levels),
+            "workload": choice(fork(seed, "workload"), WORKLOADS),
+        }
+
+    def fitting(self, plan: Plan) -> dict[str, Any]:
+        """New values for those settings of a proposal that must fit the others."""
+        faults = tuple(sorted(self.possible_faults(plan)[: int(plan.time_limit_s / FAULT_S)]))
+        is_slow = not self.slow.isdisjoint({plan.workload, *plan.world, *plan.set})
+        return {
+            "concurrency": min(CONCURRENCIES) if is_slow else plan.concurrency,
+            "rate": max(1.0, min(plan.rate, self.operations_max // plan.time_limit_s)),
+            "fault_interval_s": max(plan.fault_interval_s, len(faults) * plan.time_limit_s / INJECTIONS_MAX),
+            "faults": faults,
+        }
+
+    def possible_faults(self, plan: Plan) -> Sequence[str]:
+        return plan.faults
+
+    def finished(self, plan: Plan, workload: Workload) -> Plan:
+        """The plan with the settings that depend on its workload."""
+        return plan
+
+    def must_pass(self, plan: Plan) -> bool:
+        """Whether a violation would break the promise of the level."""
+        if {plan.promises.get(level, level) for level in plan.levels} == {LINEARIZABLE}:
+            return True
+        return plan.workload in (BY_PROMISES if plan.promises else AT_ALL_LEVELS)
+
+
+def _pairs(values: Mapping[str, tuple[str, ...]], seed: int) -> tuple[str, ...]:
+    chosen = {name: choice(fork(seed, name), allowed) for name, allowed in values.items()}
+    return tuple([f"{name}={value}" for name, value in chosen.items() if value])
+
+
+def some_faults(supported: Sequence[str], seed: int) -> tuple[str, ...]:
+    """Any number of the `supported` faults, each with all its kinds or targets, or with one, which
+    may have an amount. At most one fault destroys copies: each leaves a good one, two together might not.
+    Kinds that make a node forget are left out, because no system promises to survive them."""
+    names = shuffled(seed, supported)[: uniform_int(fork(seed, "number"), len(supported) + 1)]
+    losing = [name for name in names if catalog.FAULTS[name].loses_copies]
+    faults = []
+    for name in [name for name in names if name not in losing[1:]]:
+        kinds = catalog.FAULTS[name].kinds
+        forgetting = catalog.FAULTS[name].forgetting
+        survivable = tuple([kind for kind in kinds if kind not in forgetting])
+        kind = choice(fork(seed, name), kinds[""].targets if "" in kinds else survivable)
+        forms = [f"{name}:{kind}"] if forgetting else [name, f"{name}:{kind}"]
+        if amount := (kinds.get(kind) or kinds[""]).amount:
+            forms.append(f"{name}:{kind}={amount.draw(fork(seed, f'{name} amount'))}")
+        faults.append(choice(fork(seed, f"{name} or kind"), forms))
+    return tuple(faults)
