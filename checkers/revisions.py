@@ -29,7 +29,7 @@ from itertools import accumulate
 from math import inf
 from typing import Any, Final, NamedTuple
 
-from stormcellar.checkers.history import Op, Operation, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.checkers.violations import Violation, judged
 
@@ -42,7 +42,7 @@ LATE_NS: Final = 1_000_000_000
 class Sighting(NamedTuple):
     """The key had `value` (None: it was absent) at some moment between the positions `start` and `end`."""
 
-    by: Operation
+    by: OpPair
     start: float
     end: int
     value: Any
@@ -52,14 +52,14 @@ class Sighting(NamedTuple):
 class KeyHistory:
     """`puts` are by value, `revisions` too. Operations that failed are left out."""
 
-    puts: dict[Any, Operation] = field(default_factory=dict)
-    removals: list[Operation] = field(default_factory=list)
-    renewals: list[Operation] = field(default_factory=list)
+    puts: dict[Any, OpPair] = field(default_factory=dict)
+    removals: list[OpPair] = field(default_factory=list)
+    renewals: list[OpPair] = field(default_factory=list)
     sightings: list[Sighting] = field(default_factory=list)
     revisions: dict[Any, int] = field(default_factory=dict)
     violations: list[Violation] = field(default_factory=list)
 
-    def saw(self, by: Operation, entry: list[Any]) -> None:
+    def saw(self, by: OpPair, entry: list[Any]) -> None:
         value, revision = entry
         self.sightings.append(Sighting(by, by.start, by.end or 0, value))
         if value is not None and self.revisions.setdefault(value, revision) != revision:
@@ -168,7 +168,7 @@ class Revisions:
             yield Violation("early-expiry", f"value {last.value} has expired early", [last.by, seen.by])
 
 
-def _note_result(keys: dict[str, KeyHistory], operation: Operation) -> None:
+def _note_result(keys: dict[str, KeyHistory], operation: OpPair) -> None:
     result, key = _result(operation), operation.key or ""
     match operation.f:
         case "put" | "txn":
@@ -196,7 +196,7 @@ def _note_result(keys: dict[str, KeyHistory], operation: Operation) -> None:
                 _note_entries(keys, operation, result["view"])
 
 
-def _note_entries(keys: dict[str, KeyHistory], operation: Operation, entries: dict[str, list[Any]]) -> None:
+def _note_entries(keys: dict[str, KeyHistory], operation: OpPair, entries: dict[str, list[Any]]) -> None:
     covered = operation.invoke.value["keys"]
     for name in covered:
         keys[name].saw(operation, entries.get(name, [None, 0]))
@@ -204,7 +204,7 @@ def _note_entries(keys: dict[str, KeyHistory], operation: Operation, entries: di
         keys[name].violations.append(Violation("out-of-range", "it was not asked for", [operation]))
 
 
-def _written(name: str, put: Operation) -> tuple[int, int | None]:
+def _written(name: str, put: OpPair) -> tuple[int, int | None]:
     """The revision that a successful write gave the key, and the one that was its condition."""
     result = _result(put)
     if put.f == "txn":
@@ -231,24 +231,24 @@ def _conditions(name: str, key: KeyHistory, values: dict[int, Any]) -> Iterator[
                 yield Violation("broken-condition", text, [put])
 
 
-def _lives_until_ns(key: KeyHistory, value: Any, put: Operation) -> float:
+def _lives_until_ns(key: KeyHistory, value: Any, put: OpPair) -> float:
     renewals = [each for each in key.renewals if each.outcome == "ok" and _result(each)["entry"][0] == value]
     return max([each.invoke.time for each in (put, *renewals)]) + EARLY * _ttl_ns(put)
 
 
-def _result(operation: Operation) -> Any:
+def _result(operation: OpPair) -> Any:
     assert operation.completion is not None
     return operation.completion.value
 
 
-def _ttl_ns(put: Operation) -> int:
+def _ttl_ns(put: OpPair) -> int:
     return int(put.invoke.value["ttl_ms"]) * 1_000_000
 
 
-def _end(operation: Operation) -> float:
+def _end(operation: OpPair) -> float:
     """An operation with an unknown outcome may take effect at any later time."""
     return operation.end or 0 if operation.outcome == "ok" else inf
 
 
-def _end_ns(operation: Operation) -> float:
+def _end_ns(operation: OpPair) -> float:
     return operation.completion.time if operation.completion and operation.outcome == "ok" else inf

@@ -12,7 +12,7 @@ from stormcellar.checkers.transactions.models import MODELS, REAL_TIME
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.keyed import Keyed
-from stormcellar.harness.workload import Workload
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.workloads import maelstrom, revisions
 from stormcellar.workloads.bank import BankWorkload
 from stormcellar.workloads.cart import CARTS, CartWorkload, cart_names

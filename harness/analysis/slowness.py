@@ -8,12 +8,11 @@ from collections.abc import Callable, Sequence
 from math import inf
 from typing import Final
 
-from stormcellar.harness.fault_ledger import FaultEntry
-from stormcellar.harness.plan import Plan
-
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.recovery import FaultFreePeriod
 from stormcellar.harness.analysis.node_errors import fault_in_words
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.runner.backlog import Timed, timed, usual_latencies, was_abandoned
 
 QUEUE_SHARE: Final = 0.5

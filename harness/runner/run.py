@@ -14,10 +14,6 @@ from typing import Final, NamedTuple
 
 import trio
 from msgspec.structs import replace
-from stormcellar.harness.fault import RequestedFault
-from stormcellar.harness.plan import SIMULATED, Plan
-from stormcellar.harness.run_dir import RunDir, append_lines
-from stormcellar.harness.workload import Workload
 
 from stormcellar import marks
 from stormcellar.checkers.history import NEMESIS, QUIET, Op
@@ -35,6 +31,10 @@ from stormcellar.harness.cluster.base import (
     client_nodes,
 )
 from stormcellar.harness.generators.generator import Generator
+from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.planning.plan import SIMULATED, Plan
+from stormcellar.harness.records.run_dir import RunDir, append_lines
 from stormcellar.harness.runner.backlog import DRAIN_MAX_NS
 from stormcellar.harness.runner.crash_loops import STABLE_S, crash_loop, exits_in
 from stormcellar.harness.runner.interpreter import interpret

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol, runtime_checkable
 
-from stormcellar.harness.workload import Workload
-
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Cluster
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.simulator.world.world import World
 
 

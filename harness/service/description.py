@@ -14,9 +14,9 @@ from secrets import token_hex
 from typing import Any, Final
 
 import cloudpickle
-from stormcellar.harness.plan import NODES_MAX, node_names
 
 from stormcellar.harness.cluster.local.command_line import CommandLine, filled, words_of
+from stormcellar.harness.planning.plan import NODES_MAX, node_names
 from stormcellar.harness.service import arguments
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
 from stormcellar.harness.service.servers import Server

@@ -4,6 +4,7 @@ import argparse
 import json
 import shlex
 import sys
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -15,6 +16,7 @@ from stormcellar.harness.assembly import catalog
 from stormcellar.harness.commands import run
 from stormcellar.harness.planning import plan as plans
 from stormcellar.harness.planning.plan import Plan, PlanError, node_names
+from stormcellar.harness.planning.plan_file import FORMAT, read_plan_file
 from stormcellar.harness.records import recorded_plan
 from stormcellar.harness.records.atomic_write import ArtifactsError
 
