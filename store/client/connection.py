@@ -23,9 +23,12 @@ from stormcellar.store.core.messages import (
     Body,
     Failed,
     HelloClient,
+    Report,
     Request,
     Response,
+    Status,
     coordinators_ms,
+    needs_revisions,
 )
 from stormcellar.store.net.address import Address
 from stormcellar.store.net.channel import Channel, Outbox, dial
@@ -74,6 +77,7 @@ class Client(Operations):
         self.responses = 0
         """The number of responses so far."""
         self._over: StoreError | None = None
+        self._knows_revisions = False
 
     @classmethod
     async def open(
@@ -121,6 +125,11 @@ class Client(Operations):
     async def exchange(self, body: Body, timeout_s: float, has_alternative: bool = False) -> Response:
         """As `request`, by a caller that has just looked at `over`, which takes a system call.
         `has_alternative`: see `Request`."""
+        if not self._knows_revisions and needs_revisions(body):
+            deadline = trio.current_time() + timeout_s
+            if refused := await self._check_release(timeout_s):
+                return refused
+            timeout_s = max(deadline - trio.current_time(), 0.001)
         self._last_id = number = self._last_id + 1
         try:
             # An invalid request would end the connection for all callers.
@@ -152,6 +161,27 @@ class Client(Operations):
         if waiter.is_abandoned:
             raise Lost(f"{self._where} did not answer, and is frozen or cut off from the other nodes")
         raise Lost(f"{self._where} did not answer within {timeout_s:g} s")
+
+    async def _check_release(self, timeout_s: float) -> Failed | None:
+        """A node of an earlier release closes the connection on a request that it cannot decode, which would
+        leave the outcome of all requests in progress unknown. So such a node is refused beforehand."""
+        try:
+            report = await self.exchange(Status(), timeout_s)
+        except Lost as error:
+            raise NotSent(str(error)) from None
+        if type(report) is Failed and report.code == "overloaded":
+            return report
+        if not isinstance(report, Report):
+            raise NotSent(f"{self._where} did not report its status")
+        if "watched_prefixes" not in report.status:
+            missing = "revisions, watches, locks or a TTL at level linearizable"
+            return Failed(
+                0, "unavailable", f"{self._where} must be upgraded first, because it has no {missing}"
+            )
+        self._knows_revisions = True
+        if self._over is not None:
+            raise NotSent(str(self._over))
+        return None
 
     def overdue_s(self) -> float:
         """How long the oldest request has been waiting for its response."""

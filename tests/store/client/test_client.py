@@ -347,6 +347,7 @@ def test_transaction_with_all_steps() -> None:
     steps = [(word, verb, b"v" if has_value else None) for word, (verb, has_value) in VERBS.items()]
 
     async def node(script: Script) -> None:
+        await script.answer(Report((await script.request()).id, {"watched_prefixes": 0}))
         request = await script.request()
         assert isinstance(request.body, Transact)
         assert [(access.verb, access.value) for access in request.body.accesses] == [
@@ -359,6 +360,22 @@ def test_transaction_with_all_steps() -> None:
         assert await client.transact(accesses) == (None,) * len(steps)
         with pytest.raises(ValueError, match="'absent' takes no value"):
             Access("absent", "k", b"v")
+
+    scripted(node, test)
+
+
+def test_old_node_gets_no_revisions() -> None:
+    async def node(script: Script) -> None:
+        await script.answer(Report((await script.request()).id, {}))
+        request = await script.request()
+        assert isinstance(request.body, Get)
+        await script.answer(Found(request.id, b"v"))
+
+    async def test(client: Client) -> None:
+        with pytest.raises(NotServed) as refused:
+            await client.put_if("k", b"v", 0)
+        assert (refused.value.code, refused.value.definite) == ("unavailable", True)
+        assert await client.get("k") == b"v"
 
     scripted(node, test)
 
