@@ -6,7 +6,7 @@ import pytest
 
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.cluster.node_config import PACE
-from stormcellar.harness.plan import Plan, node_names
+from stormcellar.harness.planning.plan import Plan, node_names
 from stormcellar.harness.simulator.world.cluster import SimOptions
 from tests.support.judged import judged
 from tests.support.seeds import seeds
