@@ -80,6 +80,7 @@ class Service(CommandLine):
         self.cwd = arguments.directory("cwd", cwd)
         self.ready_s = arguments.time_limit("ready_s", ready_s)
         self.ready = arguments.health_path(ready)
+        self.health_needs_all = True
         self.shared = arguments.shared_paths(shared, self.cwd)
         nodes = 1 if nodes is None and isinstance(programs, type | Server) else nodes
         names = names_of_nodes(nodes, tuple(programs) if isinstance(programs, Mapping) else None)

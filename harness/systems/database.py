@@ -89,6 +89,10 @@ class Database:
     """The absolute paths of the files and directories that simulated processes may really use. The simulator
     keeps them away from everything else of yours."""
 
+    health_needs_all: bool = False
+    """Whether `healthy` may depend on every other node, as a service's does on its database. It is then not
+    awaited while a fault has one of them down or paused, because that would keep the fault from ending."""
+
     queried: Collection[str] = ()
     """The nodes to which other nodes are expected to send queries. See `queries`."""
 

@@ -427,7 +427,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     async def _is_ready(self, node: str) -> bool:
         has_clients = node in (*self.client_nodes, *self.spares)
-        return not has_clients or await self._running_database.serves(self._places[node].node)
+        asks_health = not self.database.health_needs_all or set(self.states().values()) == {"up"}
+        return not has_clients or await self._running_database.serves(self._places[node].node, asks_health)
 
     def _forget(self, name: str) -> None:
         self._processes[name].send(signal.SIGKILL)  # its workers, or its other programs, may still run

@@ -110,8 +110,8 @@ class Clients:
     async def once(self) -> None:
         await self._running.once()
 
-    async def serves(self, node: str) -> bool:
-        return await self._running.serves(self._by_name[node], node in self.nodes)
+    async def serves(self, node: str, asks_health: bool) -> bool:
+        return await self._running.serves(self._by_name[node], asks_health and node in self.nodes)
 
     def not_serving(self, nodes: Sequence[str]) -> str:
         return self._running.not_serving(nodes)

@@ -486,7 +486,8 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             is_recovering = self.world.now < until and self._launcher.is_syncing(described.home)
             if is_worker:
                 return True
-            if not is_recovering and await self._clients.ask("serves", node):
+            asks_health = not self.database.health_needs_all or set(self.states().values()) == {"up"}
+            if not is_recovering and await self._clients.ask("serves", node, asks_health):
                 return await self._takes_connections(described)
             if self.world.now >= until:
                 return False

@@ -92,3 +92,14 @@ def test_other_protocols_still_start(cluster, behavior):
     result = run(service, Idle, cluster=cluster, seed=1, faults=[], time_limit=0.1)
     assert result.valid, result.text
     assert any("had not accepted a connection" in note for note in result.notes) == (behavior != "accepts")
+
+
+def test_health_does_not_prolong_faults():
+    """The health check needs `db`, which cannot be restarted while the end of the pause waits for it."""
+    asks_db = "urlopen('http://{db}', timeout=1)\n        self.send_response(200)"
+    source = SERVER.replace("self.send_response(503 if time.monotonic() < warm_at else 200)", asks_db)
+    app = [sys.executable, "-c", f"from urllib.request import urlopen{source}", "{host}", "{port}", 0, 0]
+    service = Service({"app": app, "db": server(0, 0)}, clients=["app"], ready="/health")
+    faults = ["pause:app", "kill:db"]
+    result = run(service, Pages, cluster="sim", seed=1, faults=faults, time_limit=8, fault_interval=1, rate=5)
+    assert max(entry.healed_s - entry.intended_s for entry in result.ledger) < 5
