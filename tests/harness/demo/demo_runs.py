@@ -24,16 +24,16 @@ from stormcellar.harness.records.run_dir import RunDir
 SEED = 1
 
 
-def for_10_s(demo: DemoOfRuns) -> DemoOfRuns:
+def shortened(demo: DemoOfRuns, time_limit_s: float) -> DemoOfRuns:
     """Long enough for its claims, with any seed."""
-    return replace(demo, settings={**demo.settings, "time_limit_s": 10.0})
+    return replace(demo, settings={**demo.settings, "time_limit_s": time_limit_s})
 
 
 DEMOS: dict[str, DemoOfRuns] = {
     demo.name: demo
     for demo in (
         *(cap.DEMO, pacelc.DEMO, services.DEMO, traces.DEMO),
-        *(for_10_s(quorum.DEMO), for_10_s(transactions.DEMO)),
+        *(shortened(quorum.DEMO, 14.0), shortened(transactions.DEMO, 10.0)),
     )
 }
 LEFT_OUT = r"two-and-one-.*|all-in-eu-[^l].*|n5-.*|n3-r1-w2|n3-r2-w1|.*-participant|.*-partition"
