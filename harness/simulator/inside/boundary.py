@@ -11,6 +11,7 @@ from typing import Any, NoReturn
 
 from stormcellar.harness.simulator.inside.kernel import kernel, real_exit
 from stormcellar.harness.simulator.inside.sharing import library_folders
+from stormcellar.harness.simulator.protocol import actions
 
 LEAVES = {
     "os.system": "starts a program that is not in Python",
@@ -69,7 +70,7 @@ def refuse(act: str, why: str = UNCONTROLLED) -> NoReturn:
     if kernel.link is None:
         raise LeftSimulation(message)
     line = f"{message}\n".encode(errors="replace")
-    kernel.act("refusal", line)
+    kernel.act(actions.Refuse, line)
     kernel.end(1)
     real_exit(1)
 

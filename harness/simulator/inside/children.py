@@ -13,6 +13,7 @@ from stormcellar.harness.simulator.inside import signals
 from stormcellar.harness.simulator.inside.boundary import refuse
 from stormcellar.harness.simulator.inside.kernel import error, kernel
 from stormcellar.harness.simulator.inside.scheduler import Strand, scheduler
+from stormcellar.harness.simulator.protocol import actions, events
 
 INIT = 1
 """The parent of a node's programs, and of orphans."""
@@ -51,7 +52,7 @@ def _has_ended(pid: int, status: int) -> None:
 
 def _reap(pid: int) -> None:
     del _children[pid]
-    kernel.act("reap", pid)
+    kernel.act(actions.Reap, pid)
 
 
 def _wait(which: int, options: int) -> tuple[int, int]:
@@ -74,7 +75,12 @@ def _wait(which: int, options: int) -> tuple[int, int]:
 
 
 def _is_in_group(pid: int, which: int) -> bool:
-    return which <= 0 and bool(kernel.call("getpgid", pid) == (-which or kernel.call("getpgid", 0)))
+    return which <= 0 and _group_of(pid) == (-which or _group_of(0))
+
+
+def _group_of(pid: int) -> int:
+    group: int = kernel.call(actions.GetGroup, pid)
+    return group
 
 
 def waitpid(pid: int, options: int, /) -> tuple[int, int]:
@@ -104,10 +110,6 @@ def _is_orphaned() -> None:
     _parent = INIT
 
 
-def _asking(call: str) -> Callable[..., Any]:
-    return lambda *values: kernel.call(call, *map(int, values))
-
-
 def install() -> None:
     functions: dict[str, Callable[..., Any]] = {
         "getpid": lambda: kernel.pid,
@@ -117,12 +119,16 @@ def install() -> None:
         "wait3": lambda options: _wait4(-1, options),
         "wait4": _wait4,
         "waitid": _waitid,
-        "getpgrp": lambda: kernel.call("getpgid", 0),
-        "setpgrp": lambda: kernel.call("setpgid", 0, 0),
-        **{call: _asking(call) for call in ("getpgid", "setpgid", "getsid", "setsid")},
+        "getpgrp": lambda: _group_of(0),
+        "setpgrp": lambda: kernel.call(actions.SetGroup, 0, 0),
+        "getpgid": lambda pid: _group_of(int(pid)),
+        "setpgid": lambda pid, group: kernel.call(actions.SetGroup, int(pid), int(group)),
+        "getsid": lambda pid: kernel.call(actions.GetSession, int(pid)),
+        "setsid": lambda: kernel.call(actions.NewSession),
     }
     for name, function in functions.items():
         setattr(os, name, staticmethod(function))  # `subprocess` stores some in a class
     if hasattr(os, "pidfd_open"):  # asyncio and trio then wait in a thread, as on an older kernel
         del os.pidfd_open
-    kernel.handlers |= {"child": _has_ended, "orphaned": _is_orphaned}
+    kernel.on(events.ChildExited, _has_ended)
+    kernel.on(events.Orphaned, _is_orphaned)

@@ -11,7 +11,8 @@ from typing import Any, Literal
 from stormcellar.harness.simulator.inside.kernel import is_loopback, kernel
 from stormcellar.harness.simulator.inside.options import BUFFER_BYTES, RCVBUF, Options
 from stormcellar.harness.simulator.inside.polling import ERR, HUP, IN, OUT, READ_HUP
-from stormcellar.harness.simulator.inside.replicas import Route, Shareable
+from stormcellar.harness.simulator.inside.replicas import Shareable
+from stormcellar.harness.simulator.protocol import Route, actions, events
 
 ROOM_BYTES = 2 * BUFFER_BYTES
 """The data that a connection takes while its receiver does not read: the buffers of both ends."""
@@ -106,7 +107,7 @@ class Endpoint(Shareable):
             self.other.received += data
             self.other.changed()
         elif data:
-            kernel.act("data", self.number, data, traceparent)
+            kernel.act(actions.Send, self.number, data, traceparent)
 
     def consume(self, size: int) -> None:
         """Removes received data, which makes room for the sender."""
@@ -118,7 +119,7 @@ class Endpoint(Shareable):
             return
         self.uncredited += size
         if self.uncredited >= CREDIT_BYTES:
-            kernel.act("room", self.number, self.uncredited)
+            kernel.act(actions.GiveRoom, self.number, self.uncredited)
             self.uncredited = 0
 
     def add_datagram(self, data: bytes, sender: Any) -> None:
@@ -135,7 +136,7 @@ class Endpoint(Shareable):
             patience = self.options.patience()
             if patience != (USUAL_PATIENCE if is_new else self._patience):
                 self._patience = patience
-                kernel.act("patience", self.number, *patience)
+                kernel.act(actions.SetPatience, self.number, *patience)
 
     def linger(self) -> None:
         """The end that closes first keeps its port in the state TIME_WAIT."""
@@ -226,12 +227,12 @@ def end_connection(end: Endpoint, resets: bool = False) -> None:
     elif connections.pop(end.number, None) is not None:
         if not resets:
             end.linger()
-        kernel.act("reset" if resets else "close", end.number)
+        kernel.act(actions.Abort if resets else actions.Close, end.number)
 
 
 def stop_listening(end: Endpoint) -> None:
     del listeners[end.port]
-    kernel.act("unlisten", end.port)
+    kernel.act(actions.Unlisten, end.port)
     while end.arrived:
         waiting = end.arrived.popleft()
         end_connection(waiting, resets=True)
@@ -244,7 +245,7 @@ def stop_listening(end: Endpoint) -> None:
 def _accepted(port: Any, number: int, peer: Any) -> None:
     listener = listeners.get(port)
     if listener is None:
-        kernel.act("reset", number)
+        kernel.act(actions.Abort, number)
         return
     end = connections[number] = Endpoint(listener.family)
     end.state, end.number, end.peer, end.port = "connected", number, peer, port
@@ -270,7 +271,7 @@ def _refused(number: int, reason: int) -> None:
         connections[number].fail(reason)
 
 
-def _data(number: int, data: bytes, traceparent: str = "") -> None:
+def _data(number: int, data: bytes, traceparent: str) -> None:
     if number in connections:
         connections[number].received += data
         connections[number].traceparent = traceparent
@@ -316,14 +317,12 @@ def _unreachable(port: int, target: Any) -> None:
 
 
 def install() -> None:
-    kernel.handlers |= {
-        "accepted": _accepted,
-        "connected": _connected,
-        "refused": _refused,
-        "data": _data,
-        "ended": _ended,
-        "reset": _reset,
-        "room": _has_room,
-        "datagram": _datagram,
-        "unreachable": _unreachable,
-    }
+    kernel.on(events.Accepted, _accepted)
+    kernel.on(events.Connected, _connected)
+    kernel.on(events.Failed, _refused)
+    kernel.on(events.Data, _data)
+    kernel.on(events.Ended, _ended)
+    kernel.on(events.Reset, _reset)
+    kernel.on(events.Room, _has_room)
+    kernel.on(events.Datagram, _datagram)
+    kernel.on(events.Unreachable, _unreachable)

@@ -18,6 +18,8 @@ from stormcellar.harness.simulator.inside import c_sockets, durable
 from stormcellar.harness.simulator.inside.boundary import refuse, refuse_escape
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.scheduler import scheduler
+from stormcellar.harness.simulator.protocol import events
+from stormcellar.harness.simulator.protocol.order import CLIENTS, Order
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -71,7 +73,7 @@ class Disk:
                 durable.keep_contents(self.home, self.kept, os.fsdecode(path))
 
     def set_state(self, is_full: bool, slowness: float) -> None:
-        """Handles the simulator's event `disk`."""
+        """Handles the simulator's event `Disk`."""
         if is_full and not self.is_full:
             ctypes.c_int.in_dll(preloaded(), "sim_disk_has_a_rest").value = True
         ctypes.c_int.in_dll(preloaded(), "sim_disk_is_full").value = is_full
@@ -98,16 +100,16 @@ def set_clients_working(are_working: bool) -> None:
     ctypes.c_int.in_dll(preloaded(), "sim_is_client").value = are_working
 
 
-def begin(order: dict[str, Any]) -> None:
+def begin(order: Order) -> None:
     """Sets up the process after its fork."""
-    disk.home, disk.kept = order["home"], order["kept"]
-    disk.set_state(*order["disk"])
-    kernel.handlers["disk"] = disk.set_state
+    disk.home, disk.kept = order.home, order.kept
+    disk.set_state(*order.disk)
+    kernel.on(events.Disk, disk.set_state)
     os.fsync = os.fdatasync = disk.sync  # type: ignore[assignment]
     os.sync = lambda: disk.sync_in_c(None, True)
     library = preloaded()
-    reseed(order["seed"])
-    if order["argv"] != "clients":  # their directory is the user's own
+    reseed(order.seed)
+    if order.argv != CLIENTS:  # their directory is the user's own
         home = os.fsencode(os.path.realpath(disk.home))
         (ctypes.c_char * PATH_MAX).in_dll(library, "sim_home").value = home
     kernel.c_wall = ctypes.c_longlong.in_dll(library, "sim_wall_ns")
@@ -120,7 +122,7 @@ def begin(order: dict[str, Any]) -> None:
         "sim_on_sleep",
         ctypes.CFUNCTYPE(None, ctypes.c_longlong)(lambda ns: scheduler.sleep(ns / 1e9)),
     )
-    if library.sim_isolate(os.fsencode(order["isolation"])):
+    if library.sim_isolate(os.fsencode(order.isolation)):
         refuse("has too many shared paths", "so name the directories that contain them instead")
 
 

@@ -30,6 +30,7 @@ from stormcellar.harness.simulator.inside.kernel import kernel, real_exit
 from stormcellar.harness.simulator.inside.link import Link
 from stormcellar.harness.simulator.inside.priority import priorities
 from stormcellar.harness.simulator.inside.scheduler import scheduler
+from stormcellar.harness.simulator.protocol import actions
 
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
 SIGACTION_BYTES = 256
@@ -95,7 +96,7 @@ def _before() -> None:
     global _birth
     if scheduler.current not in _forkers:
         return
-    pid, seed = kernel.call("new_pid")
+    pid, seed = kernel.call(actions.NewPid)
     kernel.is_inside = True
     replicas.share(replicas.inheritance(), pid)
     # The program must not get a SIGCHLD for the process in between.
@@ -116,7 +117,7 @@ def _in_parent() -> None:
     _libc.sigaction(signal.SIGCHLD.value, birth.sigchld, None)
     children.add(birth.pid)
     _born[scheduler.current] = birth.pid
-    kernel.call("fork", birth.pid, fds=[birth.theirs.fileno()])
+    kernel.call(actions.Fork, birth.pid, fds=[birth.theirs.fileno()])
     birth.theirs.close()
 
 

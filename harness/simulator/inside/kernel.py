@@ -9,9 +9,12 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, TypeVarTuple
 
 from stormcellar.harness.simulator.inside.link import Link
+from stormcellar.harness.simulator.protocol import Message, ProtocolError
+from stormcellar.harness.simulator.protocol.actions import Action, Call, Exit, Killed
+from stormcellar.harness.simulator.protocol.events import NAMES, Answer, ChildExited, Event, Signal
 
 FREE_TURNS = 100
 """Turns of an event loop that take no time between two waits. Further ones take `TURN_NS`, so that a program
@@ -24,14 +27,15 @@ REAL_DATE_S = time.time()
 real_monotonic_ns = time.monotonic_ns
 """The machine's own clock, saved before `clocks.py` replaces it."""
 real_exit = os._exit
-SIGNALLING = frozenset({"signal", "child"})
+SIGNALLING = frozenset({NAMES[Signal], NAMES[ChildExited]})
 """The events that may end the process."""
+
+Fields = TypeVarTuple("Fields")
 
 
 class Kernel:
     """`now`: virtual nanoseconds. `hosts`: the addresses of all hosts by name; `address`: that of this one.
-    `wall_offset`: the time since 1970 is ahead of `now` by this. `handlers`: the functions that take the
-    simulator's events, by kind."""
+    `wall_offset`: the time since 1970 is ahead of `now` by this."""
 
     def __init__(self) -> None:
         self.now = 0
@@ -40,14 +44,15 @@ class Kernel:
         """The virtual time at which the monotonic clock of this host was zero."""
         self.hosts: dict[str, str] = {}
         self.address = ""
-        self.handlers: dict[str, Callable[..., None]] = {}
+        self._handlers: dict[str, Callable[..., None]] = {}
+        """The function that takes the fields of each event, by the name of its type."""
         self.link: Link | None = None
         self.c_wall: Any = None
         """The wall clock of libraries in C, a `ctypes.c_longlong`."""
         self._quiet_until = 0
         """No event arrives before this time."""
-        self._actions: list[tuple[Any, ...]] = []
-        self._events: list[tuple[Any, ...]] = []
+        self._actions: list[Message] = []
+        self._events: list[Message] = []
         """Events that have arrived, but are not handled yet."""
         self._turns = 0
         self.readings = 0
@@ -63,11 +68,22 @@ class Kernel:
         self.is_inside = False
         """Replicas may be inconsistent at this moment, so a kill has to wait."""
         self._answers: list[tuple[int, Any]] = []
-        self.handlers["answer"] = lambda *answer: self._answers.append(answer)
+        self.on(Answer, lambda *answer: self._answers.append(answer))
 
-    def act(self, *action: Any) -> None:
-        """Asks the simulator for an action at the end of this turn: its kind and its values."""
-        self._actions.append(action)
+    def on(self, kind: Callable[[*Fields], Event], handler: Callable[[*Fields], None]) -> None:
+        """Lets `handler` take the fields of each event of this type."""
+        self._handlers[kind.__name__] = handler
+
+    def check_handlers(self) -> None:
+        """Raises `ProtocolError` unless every event has a handler. An error at the time of the event would
+        be raised in a thread of the program, which might swallow it."""
+        if unhandled := [name for name in NAMES.values() if name not in self._handlers]:
+            raise ProtocolError(f"a simulated process does not handle {', '.join(unhandled)}")
+
+    def act(self, kind: Callable[[*Fields], Action], *values: *Fields) -> None:
+        """Asks the simulator for an action at the end of this turn, as in `act(Close, number)`. The type
+        checker compares the values with the fields of `kind`, so the process need not build the action."""
+        self._actions.append((kind.__name__, *values))
 
     def pass_time(self, until: int | None) -> None:
         """Waits for the first event, or until the time `until`."""
@@ -81,14 +97,14 @@ class Kernel:
         if self.has_relatives:  # a process that dies publishes its replicas, so they must be up to date first
             events.sort(key=lambda event: event[0] in SIGNALLING)
         for kind, *values in events:
-            self.handlers[kind](*values)
+            self._handlers[kind](*values)
         self.is_inside = False
 
-    def call(self, name: str, *values: Any, fds: Sequence[int] = ()) -> Any:
+    def call(self, kind: Callable[[*Fields], Call], *values: *Fields, fds: Sequence[int] = ()) -> Any:
         """A system call that concerns other processes, which the simulator answers. No other thread runs
         meanwhile. `fds` are real descriptors that go with it."""
         self.has_relatives = True
-        self.act("call", name, *values)
+        self.act(kind, *values)
         while not self._answers:
             self._exchange(None, fds)
             self._handle_events()
@@ -143,7 +159,7 @@ class Kernel:
         if self.c_wall is not None:
             self.c_wall.value = self.now + self.wall_offset
 
-    def end(self, status: int, how: str = "exit") -> None:
+    def end(self, status: int, how: type[Exit | Killed] = Exit) -> None:
         """Sends the last actions, and the exit status, which is negative for a signal."""
         self.is_inside = True
         self.publish()

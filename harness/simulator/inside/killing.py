@@ -12,6 +12,7 @@ from stormcellar.harness.simulator.inside import preemption, signals
 from stormcellar.harness.simulator.inside.files import preloaded
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.scheduler import scheduler
+from stormcellar.harness.simulator.protocol import actions, events
 
 
 class Countdown:
@@ -24,7 +25,7 @@ class Countdown:
         if event == "line" and not (kernel.has_relatives and _is_in_kernel(frame)):
             self._left -= 1
             if self._left <= 0:
-                signals.die(signal.SIGKILL, "killed")
+                signals.die(signal.SIGKILL, actions.Killed)
         return self.trace
 
     def arm(self) -> None:
@@ -50,7 +51,7 @@ def disarm() -> None:
 
 
 def install() -> None:
-    kernel.handlers["kill"] = _begin
+    kernel.on(events.Doom, _begin)
 
 
 def _begin(lines: int, calls: int) -> None:

@@ -11,11 +11,7 @@ from typing import Any, ClassVar
 
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.polling import Pollable, open_files
-
-Key = tuple[int, int]
-"""The name of a shared object: the process that first shared it, and its descriptor there."""
-Route = tuple[str, Any]
-"""A socket in the network's events: `connection` and a number, or `listener` or `receiver` and a port."""
+from stormcellar.harness.simulator.protocol import Key, Route, actions, events
 
 
 class Shareable(Pollable):
@@ -138,14 +134,14 @@ def publish() -> None:
         state, audience = (file.holders, file.snapshot()), file.audience()
         if state != file.published:
             file.published = state
-            kernel.act("share", key, file.route(), sorted(file.holders), sorted(audience), state[1])
+            kernel.act(actions.Share, key, file.route(), sorted(file.holders), sorted(audience), state[1])
         if kernel.pid not in audience or len(audience) == 1:
             del _replicas[key]
         elif file.is_watched:
             watched.append(key)
     if not set(watched) <= set(_watched):  # a needless turn now and then is cheaper than frequent reports
         _watched = watched
-        kernel.act("watch", watched)
+        kernel.act(actions.Watch, watched)
 
 
 def after_fork() -> None:
@@ -178,5 +174,6 @@ def _drop(file: Shareable, pid: int) -> None:
 
 
 def install() -> None:
-    kernel.handlers |= {"shared": _update, "exited": _has_exited}
+    kernel.on(events.Shared, _update)
+    kernel.on(events.Exited, _has_exited)
     kernel.publish = publish

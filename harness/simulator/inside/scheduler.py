@@ -18,6 +18,7 @@ from typing import Any
 from stormcellar.harness.simulator.inside import garbage
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.priority import HALF, SPAN_NS, priority_of
+from stormcellar.harness.simulator.protocol import actions
 
 new_lock = _thread.allocate_lock
 """Python's own lock factory, saved before it is replaced."""
@@ -147,7 +148,7 @@ class Scheduler:
         self.current.stopped_s += seconds
         if (more_s := self.current.stopped_s - self._stopped_s) > 0:
             self._stopped_s += more_s
-            kernel.act("held up", more_s)
+            kernel.act(actions.HeldUp, more_s)
         self.sleep(seconds)
 
     def sleep(self, seconds: float) -> None:
@@ -204,7 +205,7 @@ class Scheduler:
         spans of time have no lag."""
         until = kernel.now + self.lag_ns * (priority_of(_LAG, kernel.now) - HALF) // HALF
         if kernel.now < until:
-            kernel.act("held up", (until - kernel.now) / 1e9)
+            kernel.act(actions.HeldUp, (until - kernel.now) / 1e9)
         while kernel.now < until:
             self._pass_time(until)
 

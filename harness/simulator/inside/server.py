@@ -37,10 +37,9 @@ from stormcellar.harness.simulator.inside.polling import open_files
 from stormcellar.harness.simulator.inside.priority import priorities
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 from stormcellar.harness.simulator.inside.sharing import inherited as shared_modules
+from stormcellar.harness.simulator.protocol import ProtocolError, events
+from stormcellar.harness.simulator.protocol.order import CLIENTS, Inheritance, Order
 from stormcellar.harness.stacks.sitecustomize import write_stacks
-
-CLIENTS = "clients"
-"""Stands in place of a command line, and means the process that runs all clients."""
 
 
 def serve(control: socket) -> None:
@@ -58,7 +57,7 @@ def serve(control: socket) -> None:
             if pid == 0:
                 control.close()
                 theirs.close()
-                _begin(own, value, fds)
+                _begin(own, Order(*value), fds)
             own.close()
             link.send(pid, [theirs.fileno()])
             theirs.close()
@@ -68,9 +67,11 @@ def serve(control: socket) -> None:
             link.send(files.why_not_preloaded())
         elif kind == "status":
             link.send(os.waitstatus_to_exitcode(real_waitpid(value, 0)[1]))
-        else:
+        elif kind == "import":
             _import(*value)
             link.send(None)
+        else:
+            raise ProtocolError(f"{kind!r} is not a request to the fork server")
 
 
 def _import(names: list[str], env: dict[str, str]) -> None:
@@ -89,13 +90,13 @@ def _import(names: list[str], env: dict[str, str]) -> None:
     gc.freeze()
 
 
-def _begin(own: socket, order: dict[str, Any], fds: list[int]) -> None:
+def _begin(own: socket, order: Order, fds: list[int]) -> None:
     """Runs the process, and does not return. `fds` are the real descriptors that it inherits."""
     status = 1
     try:
         forking.die_with_server()
-        if inherited := order.get("inherited"):  # they may need the number that the link has
-            moved = fcntl.fcntl(own, fcntl.F_DUPFD_CLOEXEC, max([*inherited["real"], 2]) + 1)
+        if order.inherited:  # its descriptors may need the number that the link has
+            moved = fcntl.fcntl(own, fcntl.F_DUPFD_CLOEXEC, max([*Inheritance(*order.inherited).real, 2]) + 1)
             own.close()
             own = socket(fileno=moved)
         _take_over(order, fds)
@@ -108,36 +109,37 @@ def _begin(own: socket, order: dict[str, Any], fds: list[int]) -> None:
         for stream in (sys.stdout, sys.stderr):
             with suppress(Exception):  # the program may have closed or replaced it
                 stream.flush()
-        kernel.end(status & 0xFF if "inherited" in order or kernel.pid != order["pid"] else status)
+        kernel.end(status & 0xFF if order.inherited or kernel.pid != order.pid else status)
         real_exit(status & 0xFF)
 
 
-def _take_over(order: dict[str, Any], fds: list[int]) -> None:
+def _take_over(order: Order, fds: list[int]) -> None:
     """Gives the process its directory, log, environment, seed and address."""
-    log = os.open(order["log"], os.O_CREAT | os.O_APPEND | os.O_WRONLY, 0o644)
+    log = os.open(order.log, os.O_CREAT | os.O_APPEND | os.O_WRONLY, 0o644)
     for fd in (1, 2):
         os.dup2(log, fd)
     os.close(log)
     faulthandler.enable(2)
     faulthandler.register(boundary.STUCK_SIGNAL, 2, chain=True)
-    kernel.pid = order["pid"]
-    if "inherited" in order:
-        spawning.inherit(order["inherited"], fds)
+    kernel.pid = order.pid
+    if order.inherited:
+        spawning.inherit(Inheritance(*order.inherited), fds)
     _open_streams()
-    os.chdir(order["cwd"])
+    os.chdir(order.cwd)
     os.environ.clear()
-    os.environ.update(order["env"])
+    os.environ.update(order.env)
     kernel.take_marks = marks.take
-    kernel.handlers["stacks"] = _write_stacks
-    kernel.hosts, kernel.address = order["hosts"], order["address"]
-    kernel.boot = order["boot"]
-    lingering.update(order["lingering"])
-    randomness.begin(order["seed"])
-    priorities.seed = order["priorities"]
-    kernel.handlers["calm"] = priorities.make_equal
-    scheduler.lag_ns = round(order["lag_ms"] * 1e6)
+    kernel.on(events.Stacks, _write_stacks)
+    kernel.hosts, kernel.address = order.hosts, order.address
+    kernel.boot = order.boot
+    lingering.update(order.lingering)
+    randomness.begin(order.seed)
+    priorities.seed = order.priorities
+    kernel.on(events.Calm, priorities.make_equal)
+    scheduler.lag_ns = round(order.lag_ms * 1e6)
     files.begin(order)
     boundary.install()
+    kernel.check_handlers()
 
 
 def _open_streams() -> None:
@@ -161,16 +163,16 @@ def _write_stacks() -> None:
     sys.settrace(trace)
 
 
-def _run(order: dict[str, Any]) -> int:
+def _run(order: Order) -> int:
     try:
-        if order["argv"] == CLIENTS:
+        if order.argv == CLIENTS:
             program.add_python_path()
             from stormcellar.harness.simulator.inside import clients
 
             clients.serve()
         else:
             preemption.begin()
-            program.run(order["argv"])
+            program.run(order.argv)
         return 0
     except SystemExit as end:
         if end.code is not None and not isinstance(end.code, int):

@@ -14,6 +14,7 @@ from stormcellar.harness.simulator.inside.endpoints import Endpoint
 from stormcellar.harness.simulator.inside.kernel import error, kernel, real_exit
 from stormcellar.harness.simulator.inside.polling import open_files
 from stormcellar.harness.simulator.inside.scheduler import scheduler
+from stormcellar.harness.simulator.protocol import actions, events
 
 _wakeup_fd = -1
 _interval_ns = 0
@@ -33,7 +34,7 @@ def install() -> None:
     os.kill = _kill
     os.killpg = lambda group, number: _kill(-group, number)
     os.abort = partial(die, signal.SIGABRT)
-    kernel.handlers["signal"] = arrived
+    kernel.on(events.Signal, arrived)
 
 
 def _set_wakeup_fd(fd: int, *, warn_on_full_buffer: bool = True) -> int:
@@ -53,7 +54,7 @@ def _kill(pid: int, number: int) -> None:
     elif not kernel.has_relatives and pid != -kernel.pid:
         raise error(errno.ESRCH)
     else:
-        kernel.call("kill", int(pid), int(number))
+        kernel.call(actions.Kill, int(pid), int(number))
         scheduler.interrupt()
 
 
@@ -63,7 +64,7 @@ def _raise(number: int) -> None:
         scheduler.interrupt()
 
 
-def die(number: int, how: str = "exit") -> NoReturn:
+def die(number: int, how: type[actions.Exit | actions.Killed] = actions.Exit) -> NoReturn:
     """Ends the process by a signal. What it has sent before still reaches the simulator."""
     kernel.end(-number, how)
     _raise_signal(number)

@@ -26,6 +26,7 @@ from stormcellar.harness.simulator.inside.endpoints import (
 from stormcellar.harness.simulator.inside.kernel import ANY_HOSTS, error, is_loopback, kernel
 from stormcellar.harness.simulator.inside.polling import open_files
 from stormcellar.harness.simulator.inside.sharing import inherited, shareable_modules
+from stormcellar.harness.simulator.protocol import actions
 from stormcellar.marks import declare
 from stormcellar.trace_context import traceparent
 
@@ -206,7 +207,7 @@ class Socket:
         end = self._end
         holder = (receivers if end.state == "datagrams" else listeners).get(port)
         kind = "receiver" if end.state == "datagrams" else "listener"
-        is_foreign = holder is None and kernel.has_relatives and kernel.call("is_routed", kind, port)
+        is_foreign = holder is None and kernel.has_relatives and kernel.call(actions.IsRouted, (kind, port))
         if end.options[options.REUSEPORT] and (is_foreign or (holder and holder.options[options.REUSEPORT])):
             refuse("shares a port between two sockets")
         if holder is not None or is_foreign:
@@ -233,7 +234,7 @@ class Socket:
             _report_modules()
         end.state = "listening"
         listeners[end.port] = end
-        kernel.act("listen", end.port, min(max(operator.index(backlog), 0), BACKLOG_MAX))
+        kernel.act(actions.Listen, end.port, min(max(operator.index(backlog), 0), BACKLOG_MAX))
 
     def accept(self) -> tuple[Socket, Any]:
         self._wait(lambda: self._end.arrived or self._end.state != "listening")
@@ -241,7 +242,7 @@ class Socket:
             raise error(errno.EOPNOTSUPP if self._end.state == "datagrams" else errno.EINVAL)
         end = self._end.arrived.popleft()
         end.is_queued = False
-        kernel.act("taken", end.port, end.number)
+        kernel.act(actions.Take, end.port, end.number)
         if _reporter != kernel.pid:  # a worker that has inherited its listener
             _report_modules()
         return Socket(self.family, self.type, self.proto, end.fd), self._shown(end.peer)
@@ -287,7 +288,7 @@ class Socket:
         end.number = next(_numbers)
         end.state, end.is_outcome_due = "connecting", True
         connections[end.number] = end
-        kernel.act("connect", end.number, host, port, end.own)
+        kernel.act(actions.Connect, end.number, host, port, end.own)
         end.report_patience(is_new=True)
 
     def connect_ex(self, address: Any) -> int:
@@ -390,7 +391,7 @@ class Socket:
             end.own = ("0.0.0.0", end.port)
         if end.port not in receivers:
             receivers[end.port] = end
-            kernel.act("receive", end.port)
+            kernel.act(actions.Receive, end.port)
 
     # Sending -----------------------------------------------------------------------------------------
 
@@ -474,7 +475,7 @@ class Socket:
         if end.error or end.is_shut:
             raise error(end.take_error() or errno.EPIPE)
         self._receive_datagrams()
-        kernel.act("datagram", (own, end.port), kernel.address_of(host), port, data)
+        kernel.act(actions.SendDatagram, (own, end.port), kernel.address_of(host), port, data)
         return len(data)
 
     # The end -----------------------------------------------------------------------------------------
@@ -498,7 +499,7 @@ class Socket:
                     end.other.changed()
                 else:
                     end.linger()
-                    kernel.act("shut", end.number)
+                    kernel.act(actions.Shut, end.number)
             end.is_shut |= how != socket.SHUT_RD
             end.is_ended |= how != socket.SHUT_WR
         else:
@@ -523,7 +524,7 @@ class Socket:
         elif end.state != "datagrams":
             end_connection(end)
         elif receivers.pop(end.port, None):
-            kernel.act("unreceive", end.port)
+            kernel.act(actions.Unreceive, end.port)
         end.state = "closed"
         end.forget()
 
@@ -642,7 +643,7 @@ def _report_modules() -> None:
     """Reports the imported modules. A process that has begun to serve has imported what it needs."""
     global _reporter
     _reporter = kernel.pid
-    kernel.act("loaded", shareable_modules())
+    kernel.act(actions.Loaded, shareable_modules())
     declare(besides=inherited)
 
 

@@ -23,6 +23,8 @@ from stormcellar.harness.simulator.inside import children, program, replicas, se
 from stormcellar.harness.simulator.inside.boundary import is_asking, refuse
 from stormcellar.harness.simulator.inside.kernel import error, kernel, real_exit
 from stormcellar.harness.simulator.inside.polling import FIRST_FD, Pollable, open_files
+from stormcellar.harness.simulator.protocol import actions
+from stormcellar.harness.simulator.protocol.order import Inheritance
 
 STANDARD = (0, 1, 2)
 _real_fork_exec, _real_spawn = _posixsubprocess.fork_exec, os.posix_spawn
@@ -73,7 +75,7 @@ def _order(
     cwd: str,
     descriptors: Descriptors,
     umask: int = -1,
-) -> tuple[dict[str, Any], list[int]]:
+) -> tuple[actions.Exec, list[int]]:
     """What the fork server needs to start the program, and the real descriptors that go with it."""
     descriptors = descriptors | {semaphore.fd: semaphore.fd for semaphore in semaphores.named()}
     files = {fd: open_files.get(own) for fd, own in descriptors.items()}
@@ -82,15 +84,15 @@ def _order(
     replicas.share(list(simulated.values()), pid)
     if umask < 0:
         os.umask(umask := os.umask(0))
-    inherited = {
-        "simulated": {fd: replicas.export(file) for fd, file in simulated.items()},
-        "real": list(real),
-        "next_fd": Pollable.next_fd,
-        "ignored": [int(each) for each in signal.valid_signals() if signal.getsignal(each) == signal.SIG_IGN],
-        "umask": umask,
-        "relatives": children.relatives() if pid == kernel.pid else (kernel.pid, {}),
-    }
-    return {"argv": arguments, "env": dict(env), "cwd": cwd, "inherited": inherited}, list(real.values())
+    inherited = Inheritance(
+        simulated={fd: replicas.export(file) for fd, file in simulated.items()},
+        real=list(real),
+        next_fd=Pollable.next_fd,
+        ignored=[int(each) for each in signal.valid_signals() if signal.getsignal(each) == signal.SIG_IGN],
+        umask=umask,
+        relatives=children.relatives() if pid == kernel.pid else (kernel.pid, {}),
+    )
+    return actions.Exec(arguments, dict(env), cwd, tuple(inherited)), list(real.values())
 
 
 def _spawn(
@@ -114,11 +116,11 @@ def _spawn(
     arguments = _arguments(path, argv, variables, folder)
     for fd in descriptors.values():
         os.fstat(fd)  # raises for a bad descriptor
-    pid: int = kernel.call("new_pid")[0]
+    pid: int = kernel.call(actions.NewPid)[0]
     kernel.is_inside = True
     order, fds = _order(pid, arguments, variables, folder, descriptors, umask)
     children.add(pid)
-    kernel.call("spawn", pid, order, has_session, group, fds=fds)
+    kernel.call(actions.Spawn, pid, has_session, group, *order, fds=fds)
     return pid
 
 
@@ -215,29 +217,29 @@ def _execve(path: Any, argv: Sequence[Any], env: Mapping[Any, Any] | None = None
             os.close(file.fd)
     order, fds = _order(kernel.pid, arguments, variables, os.getcwd(), descriptors)
     kernel.publish()
-    kernel.act("exec", order)
+    kernel.act(actions.Exec, *order)
     kernel.flush(fds)
     real_exit(0)
 
 
-def inherit(inherited: Mapping[str, Any], fds: list[int]) -> None:
+def inherit(inherited: Inheritance, fds: list[int]) -> None:
     """Gives a new program what `_order` has described. `fds` are the real descriptors, as they arrived."""
     kernel.has_relatives = True
-    above = max([*inherited["real"], *STANDARD]) + 1
+    above = max([*inherited.real, *STANDARD]) + 1
     copies = [_real_fcntl(fd, fcntl.F_DUPFD_CLOEXEC, above) for fd in fds]
     for fd in fds:
         _real_close(fd)
-    for fd, copy in zip(inherited["real"], copies, strict=True):
+    for fd, copy in zip(inherited.real, copies, strict=True):
         _real_dup2(copy, fd)
         _real_close(copy)
-    Pollable.next_fd = max(inherited["next_fd"], FIRST_FD)
-    for fd, exported in inherited["simulated"].items():
+    Pollable.next_fd = max(inherited.next_fd, FIRST_FD)
+    for fd, exported in inherited.simulated.items():
         replicas.adopt(exported, fd)
-    for number in inherited["ignored"]:
+    for number in inherited.ignored:
         signal.signal(number, signal.SIG_IGN)
-    os.umask(inherited["umask"])
-    children.begin(*inherited["relatives"])
-    sockets.number_apart(kernel.pid, inherited["next_fd"])
+    os.umask(inherited.umask)
+    children.begin(*inherited.relatives)
+    sockets.number_apart(kernel.pid, inherited.next_fd)
 
 
 def _as_spawn(name: str) -> Any:

@@ -15,6 +15,7 @@ from stormcellar.harness.simulator.inside.endpoints import CREDIT_BYTES, ROOM_BY
 from stormcellar.harness.simulator.inside.options import Options
 from stormcellar.harness.simulator.native.page import Page
 from stormcellar.harness.simulator.native.threads import Threads
+from stormcellar.harness.simulator.protocol import actions
 
 FIRST_PORT, PORTS = 1_024, 64_000
 FEW_BYTES: Final = 16_384
@@ -46,7 +47,9 @@ class Connections:
     Python programs. `name` is the prefix of the sockets' names, and `act` asks the simulator for an
     action."""
 
-    def __init__(self, name: str, page: Page, threads: Threads, act: Callable[..., None]) -> None:
+    def __init__(
+        self, name: str, page: Page, threads: Threads, act: Callable[[actions.Action], None]
+    ) -> None:
         self._name = name
         self._page = page
         self._threads = threads
@@ -61,34 +64,34 @@ class Connections:
 
     def listen(self, thread: int, host: str, port: int, backlog: int, _: int) -> None:
         self._listeners[port] = f"{host}:{port}"
-        self._act("listen", port, backlog)
+        self._act(actions.Listen(port, backlog))
 
     def set_option(self, thread: int, peer: str, level: int, name: int, value: int) -> None:
         for connection in self._open.values():
             if connection.peer == peer:
                 with suppress(OSError):
                     connection.options.set((level, name), value)
-                self._act("patience", connection.number, *connection.options.patience())
+                self._act(actions.SetPatience(connection.number, *connection.options.patience()))
 
     # The simulator's events --------------------------------------------------------------------------
 
     def accepted(self, port: int, number: int, peer: tuple[str, int]) -> None:
         """To the server, every peer is on loopback, as on the cluster `local`. Servers reject others by
         default."""
-        self._act("taken", port, number)
+        self._act(actions.Take(port, number))
         local, address = socket.socket(socket.AF_UNIX), f"127.0.0.1:{FIRST_PORT + -number % PORTS}"
         local.setblocking(False)
         local.bind(f"\0{self._name}/{address}/{number}")
         if local.connect_ex(f"\0{self._name}/{self._listeners[port]}"):  # the server has closed its listener
             local.close()
-            self._act("reset", number)
-            self._act("unlisten", port)
+            self._act(actions.Abort(number))
+            self._act(actions.Unlisten(port))
             return
         self._open[number] = self._by_file[local.fileno()] = Connection(number, address, local)
         self._output.register(local, select.EPOLLIN)
         self._wake_all()
 
-    def data(self, number: int, data: bytes, traceparent: str = "") -> None:
+    def data(self, number: int, data: bytes, traceparent: str) -> None:
         if connection := self._open.get(number):
             connection.unsent += data
             connection.traceparent = traceparent
@@ -119,7 +122,7 @@ class Connections:
         for connection in [each for each in self._open.values() if each.unsent]:
             self._feed(connection)
         written: dict[int, bytearray] = {}
-        endings: dict[int, str] = {}
+        endings: dict[int, actions.Action] = {}
         causes = {}
         while ready := sorted([self._by_file[file] for file, _ in self._output.poll(0)], key=_age):
             size = 0
@@ -131,23 +134,24 @@ class Connections:
                 self._wake_all()
         for number, data in written.items():
             if data:
-                self._act("data", number, bytes(data), causes[number])
+                self._act(actions.Send(number, bytes(data), causes[number]))
             if number in endings:
-                self._act(endings[number], number)
+                self._act(endings[number])
 
     def close(self) -> None:
         for connection in self._open.values():
             connection.local.close()
         self._output.close()
 
-    def _read(self, connection: Connection, into: bytearray, endings: dict[int, str]) -> int:
+    def _read(self, connection: Connection, into: bytearray, endings: dict[int, actions.Action]) -> int:
+        ending: type[actions.Close | actions.Abort] = actions.Close
         try:
-            data, ending = connection.local.recv(min(connection.room, CREDIT_BYTES)), "close"
+            data = connection.local.recv(min(connection.room, CREDIT_BYTES))
         except ConnectionResetError:  # the server has closed it without reading everything
-            data, ending = b"", "reset"
+            data, ending = b"", actions.Abort
         into += data
         if not data:
-            endings[connection.number] = ending
+            endings[connection.number] = ending(connection.number)
             self._forget(connection)
             return 0
         connection.room -= len(data)
@@ -167,7 +171,7 @@ class Connections:
             del connection.unsent[:size]
             connection.uncredited += size
             if connection.uncredited >= CREDIT_BYTES:
-                self._act("room", connection.number, connection.uncredited)
+                self._act(actions.GiveRoom(connection.number, connection.uncredited))
                 connection.uncredited = 0
             self._wake_reader(connection)
         if connection.is_ending:

@@ -14,6 +14,7 @@ from typing import Any, Final
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.simulator.machine import SERVER_LIBRARY, preloading
 from stormcellar.harness.simulator.native.server import Server, refusal
+from stormcellar.harness.simulator.protocol.order import Order
 
 LIBRARY: Final = SERVER_LIBRARY
 ELF_64: Final = b"\x7fELF\x02\x01"
@@ -38,7 +39,7 @@ class Launcher:
         preloading(LIBRARY, self._scratch)
         self._scratch.chmod(0o711)  # the server may become another user
 
-    def start(self, order: Mapping[str, Any], fds: Sequence[int] = ()) -> tuple[int, Any]:
+    def start(self, order: Order, fds: Sequence[int] = ()) -> tuple[int, Any]:
         """Returns the process id, and the link to the server, which waits for its first turn."""
         server = Server(order, preloading(LIBRARY, self._scratch), self._scratch)
         self._servers[server.process.pid] = server

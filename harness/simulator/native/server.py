@@ -22,6 +22,8 @@ from stormcellar.harness.simulator.native.connections import Connections
 from stormcellar.harness.simulator.native.disk import Disk
 from stormcellar.harness.simulator.native.page import Page, Request
 from stormcellar.harness.simulator.native.threads import Threads, Unsupported
+from stormcellar.harness.simulator.protocol import Message, ProtocolError, actions, events
+from stormcellar.harness.simulator.protocol.order import Order
 
 FIRST_PID: Final = 5_000_000
 """Real process ids end at 4,194,304."""
@@ -32,10 +34,10 @@ DOOM_TURNS: Final = 8
 class Server:
     """Has the methods of `inside.link.Link`: `send` begins a turn, and `receive` returns its result.
 
-    `order` is that of `ProgramHost.begin`, and `preload` is the environment that loads the libraries.
-    `scratch` is a directory that any user can enter. Raises `ClusterError`."""
+    `preload` is the environment that loads the libraries, and `scratch` is a directory that any user can
+    enter. Raises `ClusterError`."""
 
-    def __init__(self, order: Mapping[str, Any], preload: Mapping[str, str], scratch: Path) -> None:
+    def __init__(self, order: Order, preload: Mapping[str, str], scratch: Path) -> None:
         self._order = order
         self._file = os.memfd_create("stormcellar")
         os.ftruncate(self._file, ctypes.sizeof(Page))
@@ -43,18 +45,18 @@ class Server:
         self._folder = Path(mkdtemp(prefix=f"{scratch.name}-", dir=scratch))
         self._folder.chmod(0o1733)  # the server may become another user
         page.folder, page.harness_pid = bytes(self._folder), os.getpid()
-        page.boot, page.seed = order["boot"], order["seed"]
-        page.first_pid = FIRST_PID + PIDS_APART * order["pid"]
-        self._actions: list[tuple[Any, ...]] = []
+        page.boot, page.seed = order.boot, order.seed
+        page.first_pid = FIRST_PID + PIDS_APART * order.pid
+        self._actions: list[Message] = []
         self._result: Any = None
         requests: dict[Request, Callable[..., int | None]] = {}
         self._threads = Threads(page, requests)
         self.process = self._spawn(preload)
         self._threads.begin(self.process.pid)
         self._connections = connections = Connections(self._folder.name, page, self._threads, self._act)
-        self.home: str = order["home"]
-        self.disk = disk = Disk(page, order["home"], order["kept"])
-        disk.set_state(*order["disk"])
+        self.home = order.home
+        self.disk = disk = Disk(page, order.home, order.kept)
+        disk.set_state(*order.disk)
         requests |= {
             Request.LISTEN: connections.listen,
             Request.OPTION: connections.set_option,
@@ -63,53 +65,56 @@ class Server:
             Request.COPIED: disk.count_as_synced,
             Request.ESCAPE: self._stop_escape,
         }
-        self._events: dict[str, Callable[..., None]] = {
-            "accepted": connections.accepted,
-            "data": connections.data,
-            "ended": connections.ended,
-            "reset": connections.reset,
-            "refused": connections.reset,
-            "room": connections.room,
-            "disk": disk.set_state,
-            "signal": self._threads.signal_all,
-            "kill": self._doom,
-            "calm": lambda: None,  # its threads are never held up
-            "stacks": lambda: None,  # only Python programs can show theirs
+        handlers: dict[type, Callable[..., None]] = {
+            events.Accepted: connections.accepted,
+            events.Data: connections.data,
+            events.Ended: connections.ended,
+            events.Reset: connections.reset,
+            events.Failed: connections.reset,
+            events.Room: connections.room,
+            events.Disk: disk.set_state,
+            events.Signal: self._threads.signal_all,
+            events.Doom: self._doom,
+            events.Calm: lambda: None,  # its threads are never held up
+            events.Stacks: lambda: None,  # only Python programs can show theirs
         }
+        self._handlers = {events.NAMES[kind]: handler for kind, handler in handlers.items()}
 
     def _spawn(self, preload: Mapping[str, str]) -> subprocess.Popen[bytes]:
         order = self._order
-        with open(order["log"], "ab") as log, fixed_addresses():
+        with open(order.log, "ab") as log, fixed_addresses():
             try:
                 return subprocess.Popen(
-                    order["argv"],
+                    order.argv,
                     stdin=self._file,
                     stdout=log,
                     stderr=log,
-                    cwd=order["cwd"],
-                    env={**order["env"], **preload, "STORMCELLAR_ISOLATION": order["isolation"]},
+                    cwd=order.cwd,
+                    env={**order.env, **preload, "STORMCELLAR_ISOLATION": order.isolation},
                     start_new_session=True,
                 )
             except OSError as error:
                 os.close(self._file)
-                raise ClusterError(f"cannot run {order['argv'][0]}: {error.strerror}") from None
+                raise ClusterError(f"cannot run {order.argv[0]}: {error.strerror}") from None
 
-    def send(self, turn: tuple[int, int, int, list[tuple[Any, ...]]]) -> None:
-        now, self._page.wall_offset, _, events = turn
+    def send(self, turn: tuple[int, int, int, list[Message]]) -> None:
+        now, self._page.wall_offset, _, arrived = turn
         self._page.now = max(self._page.now, now)
         try:
             self._threads.run()
-            for kind, *values in events:
-                self._events[kind](*values)
+            for kind, *values in arrived:
+                if kind not in self._handlers:
+                    raise ProtocolError(f"a real server does not handle the event {kind}")
+                self._handlers[kind](*values)
             self._connections.settle()
         except Unsupported as act:
-            raise refusal(self._order["argv"][0], str(act)) from None
+            raise refusal(self._order.argv[0], str(act)) from None
         if self._threads.turns_left <= 0:
-            self._act("killed", None)
+            self._act(actions.Killed(None))
         elif self._page.pids[0] <= 0:
-            self._act("exit", None)
-        actions, self._actions = self._actions, []
-        self._result = self._page.now, self._threads.next_time(), actions, {}
+            self._act(actions.Exit(None))
+        asked, self._actions = self._actions, []
+        self._result = self._page.now, self._threads.next_time(), asked, {}
 
     def receive(self) -> Any:
         return self._result
@@ -123,15 +128,15 @@ class Server:
         os.close(self._file)
         rmtree(self._folder, ignore_errors=True)
 
-    def _act(self, *action: Any) -> None:
-        self._actions.append(action)
+    def _act(self, action: actions.Action) -> None:
+        self._actions.append((type(action).__name__, *action))
 
     def _stop_escape(self, thread: int, path: str, kind: int, *_: int) -> None:
         act, remedy = ESCAPES[kind]
         try:  # the first word of its command line may be a wrapper, such as setpriv
             name = Path(f"/proc/{self._page.threads[thread].pid}/comm").read_text().strip()
         except OSError:
-            name = Path(self._order["argv"][0]).name
+            name = Path(self._order.argv[0]).name
         raise ClusterError(f"{name} {act.format(path)}, {remedy.format(path)}")
 
     def _doom(self, lines: int, calls: int) -> None:

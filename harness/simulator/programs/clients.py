@@ -12,6 +12,7 @@ from stormcellar.harness.simulator.inside.clients import PORT, complete, framed
 from stormcellar.harness.simulator.inside.endpoints import CREDIT_BYTES
 from stormcellar.harness.simulator.programs.host import Program, ProgramHost, last_line
 from stormcellar.harness.simulator.programs.process import Process
+from stormcellar.harness.simulator.protocol import actions, events
 from stormcellar.harness.simulator.world.world import SECOND, Future, World
 
 CONNECTION: Final = -1
@@ -42,7 +43,7 @@ class ClientsHost(ProgramHost):
         data = framed(_pickled((number, method, _pickled(arguments))))
         self._waiting[number] = answer
         if self._early is None:
-            self._clients.post("data", CONNECTION, data)
+            self._clients.post(events.Data(CONNECTION, data, ""))
         else:
             self._early.append(data)
         self._world.at(self._world.now + int(timeout_s * SECOND), answer.fail, NoAnswer(method))
@@ -51,21 +52,21 @@ class ClientsHost(ProgramHost):
         finally:
             del self._waiting[number]
 
-    def act(self, process: Process, at: int, kind: str, values: tuple[Any, ...]) -> None:
-        if kind == "listen" and values[0] == PORT:
-            process.post("accepted", PORT, CONNECTION, ("harness", 0))
+    def act(self, process: Process, at: int, action: actions.HostAction) -> None:
+        if isinstance(action, actions.Listen) and action.port == PORT:
+            process.post(events.Accepted(PORT, CONNECTION, ("harness", 0)))
             for data in self._early or ():
-                process.post("data", CONNECTION, data)
+                process.post(events.Data(CONNECTION, data, ""))
             self._early = None
-        elif kind == "data" and values[0] == CONNECTION:
-            self._received += values[1]
-            self._uncredited += len(values[1])
+        elif isinstance(action, actions.Send) and action.connection == CONNECTION:
+            self._received += action.data
+            self._uncredited += len(action.data)
             if self._uncredited >= CREDIT_BYTES:
-                process.post("room", CONNECTION, self._uncredited)
+                process.post(events.Room(CONNECTION, self._uncredited))
                 self._uncredited = 0
             self._world.at(at, self._take)
         else:
-            super().act(process, at, kind, values)
+            super().act(process, at, action)
 
     def _take(self) -> None:
         """Passes on all complete answers, in the order of their requests, as that of their arrival depends on

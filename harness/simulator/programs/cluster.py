@@ -42,6 +42,7 @@ from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.programs.warm_starts import RunServers
 from stormcellar.harness.simulator.programs.wires import Station, Wires
 from stormcellar.harness.simulator.programs.workers import SimulatedWorkers
+from stormcellar.harness.simulator.protocol import events
 from stormcellar.harness.simulator.world.clock import EPOCH_NS, WallClock
 from stormcellar.harness.simulator.world.conditions import USUAL, Conditions
 from stormcellar.harness.simulator.world.host_faults import SERVE_LIMIT_S, HostFaults, probed
@@ -287,7 +288,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
     async def show_stacks(self) -> None:
         for host in self._hosts.values():
             for process in host.processes.values():
-                process.post("stacks")
+                process.post(events.Stacks())
         await self.sleep(POLL_S)
 
     async def teardown(self) -> None:

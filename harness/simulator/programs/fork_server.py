@@ -8,12 +8,13 @@ import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import stormcellar
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.simulator.inside.link import Link
 from stormcellar.harness.simulator.machine import fixed_addresses, not_loaded
+from stormcellar.harness.simulator.protocol.order import Order
 
 SOURCES: Final = Path(stormcellar.__file__).parent.parent
 START: Final = (
@@ -29,7 +30,7 @@ STUCK_S: Final = 60.0
 class Starter(Protocol):
     """What starts simulated processes: a `ForkServer`, or a `native.launcher.Launcher` for real servers."""
 
-    def start(self, order: Mapping[str, Any], fds: Sequence[int] = ()) -> tuple[int, Link]: ...
+    def start(self, order: Order, fds: Sequence[int] = ()) -> tuple[int, Link]: ...
     def status(self, pid: int) -> int: ...
     def load(self, modules: Sequence[str], env: Mapping[str, str]) -> None: ...
 
@@ -66,7 +67,7 @@ class ForkServer:
         self._loaded: set[str] = set()
         self._pending: list[tuple[list[str], Mapping[str, str]]] = []
 
-    def start(self, order: Mapping[str, Any], fds: Sequence[int] = ()) -> tuple[int, Link]:
+    def start(self, order: Order, fds: Sequence[int] = ()) -> tuple[int, Link]:
         """The process id, and the connection to the process, which waits for its first turn. `fds` are the
         real descriptors that it inherits."""
         try:
@@ -78,7 +79,7 @@ class ForkServer:
             while self._pending:
                 self._link.send(("import", self._pending.pop(0)))
                 self._link.receive()
-            self._link.send(("start", dict(order)), fds)
+            self._link.send(("start", tuple(order)), fds)
             pid = self._link.receive()
         except (EOFError, ConnectionError):
             raise ClusterError("the interpreter of the simulated programs has ended") from None

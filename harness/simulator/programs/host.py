@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import assert_never
 
 from stormcellar.harness.cluster.base import NodeState
 from stormcellar.harness.simulator.inside.durable import keep_all, lose_unsynced
 from stormcellar.harness.simulator.programs.fork_server import Starter
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.programs.wires import Station, Wires
+from stormcellar.harness.simulator.protocol import actions, events
+from stormcellar.harness.simulator.protocol.order import Order
 from stormcellar.harness.simulator.world.clock import WallClock
 from stormcellar.harness.simulator.world.disk import DiskState
 from stormcellar.harness.simulator.world.network import Network
@@ -96,74 +98,76 @@ class ProgramHost:
             keep_all(Path(self._home), Path(self._kept))
 
     def begin(self, program: Program) -> Process:
-        order = {
-            "argv": program.arguments if isinstance(program.arguments, str) else list(program.arguments),
-            "env": dict(program.env),
-            "cwd": program.cwd,
-            "log": str(program.log),
-            "address": self.station.address,
-            "hosts": self._hosts,
-            "boot": self._boot,
-            "home": self._home,
-            "kept": self._kept,
-            "isolation": self.isolation,
-            "lag_ms": self.lag_ms,
-            **self.new_process(),
-        }
+        order = Order(
+            argv=program.arguments if isinstance(program.arguments, str) else list(program.arguments),
+            env=dict(program.env),
+            cwd=program.cwd,
+            log=str(program.log),
+            address=self.station.address,
+            hosts=self._hosts,
+            boot=self._boot,
+            home=self._home,
+            kept=self._kept,
+            isolation=self.isolation,
+            lag_ms=self.lag_ms,
+        )
         name = self.name if program.name == "" else f"{self.name} ({program.name})"
-        process = self.processes[program.name] = Process(self._world, program.server, self, name, order)
+        process = Process(self._world, program.server, self, name, self.for_new_process(order))
+        self.processes[program.name] = process
         return process
 
     # `Owner` of its processes ------------------------------------------------------------------------
 
-    def new_process(self) -> dict[str, Any]:
+    def for_new_process(self, order: Order) -> Order:
         self._last_pid += 1
         rng = self._world.random(f"{self.name} process {self._last_pid}")
-        return {
-            "pid": self._last_pid,
-            "seed": rng.getrandbits(62),
-            "priorities": 0 if self._is_calm else rng.getrandbits(62),
-            "lingering": dict(self.station.lingering),
-            "disk": (self.disk.full, self.disk.slowness),
-        }
+        return order._replace(
+            pid=self._last_pid,
+            seed=rng.getrandbits(62),
+            priorities=0 if self._is_calm else rng.getrandbits(62),
+            lingering=tuple(self.station.lingering.items()),
+            disk=(self.disk.full, self.disk.slowness),
+        )
 
     def wall_offset(self) -> int:
         return self.clock.read(self._world.now) - self._world.now
 
-    def act(self, process: Process, at: int, kind: str, values: tuple[Any, ...]) -> None:
+    def act(self, process: Process, at: int, action: actions.HostAction) -> None:
         wires, station = self._wires, self.station
-        match kind:
-            case "data":
-                wires.data(process, at, *values)
-            case "connect":
-                wires.connect(station, process, at, *values)
-            case "close":
-                wires.close(process, at, *values)
-            case "reset":
-                wires.close(process, at, values[0], "reset")
-            case "shut":
-                wires.shut(process, at, *values)
-            case "listen":
-                port, station.backlogs[port] = values
+        match action:
+            case actions.Send():
+                wires.data(process, at, *action)
+            case actions.HeldUp():
+                self.held_up_s += action.duration_s
+            case actions.Connect():
+                wires.connect(station, process, at, *action)
+            case actions.Close():
+                wires.close(process, at, action.connection)
+            case actions.Abort():
+                wires.close(process, at, action.connection, resets=True)
+            case actions.Shut():
+                wires.shut(process, at, action.connection)
+            case actions.Listen(port, backlog):
+                station.backlogs[port] = backlog
                 if station.listeners.get(port) is not process:
                     station.listeners[port], station.unaccepted[port] = process, 0
-            case "taken":
-                station.unaccepted[values[0]] -= 1
-                station.accepting.add(values[0])
-            case "held up":
-                self.held_up_s += values[0]
-            case "room":
-                wires.room(process, at, *values)
-            case "patience":
-                wires.set_patience(process, at, *values)
-            case "unreceive":
-                station.receivers.pop(values[0], None)
-            case "unlisten":
-                station.listeners.pop(values[0], None)
-            case "receive":
-                station.receivers[values[0]] = process
-            case "datagram":
-                wires.datagram(station, at, *values)
+            case actions.Take():
+                station.unaccepted[action.port] -= 1
+                station.accepting.add(action.port)
+            case actions.GiveRoom():
+                wires.room(process, at, *action)
+            case actions.SetPatience():
+                wires.set_patience(process, at, *action)
+            case actions.Unreceive():
+                station.receivers.pop(action.port, None)
+            case actions.Unlisten():
+                station.listeners.pop(action.port, None)
+            case actions.Receive():
+                station.receivers[action.port] = process
+            case actions.SendDatagram():
+                wires.datagram(station, at, *action)
+            case _:
+                assert_never(action)
 
     def ended(self, process: Process, status: int) -> None:
         if process.is_stopping:
@@ -199,7 +203,7 @@ class ProgramHost:
         if not self._is_calm:
             self._is_calm = True
             for process in self.processes.values():
-                process.post("calm")
+                process.post(events.Calm())
 
     def log(self, text: str) -> None:
         """Does nothing, because the host's programs write their own logs."""
@@ -214,7 +218,7 @@ class ProgramHost:
 
     def _tell_disk(self) -> None:
         for process in self.processes.values():
-            process.post("disk", self.disk.full, self.disk.slowness)
+            process.post(events.Disk(self.disk.full, self.disk.slowness))
 
     def lose_power(self, surviving: Callable[[int], int]) -> int:
         """Ends the processes, of which others hear nothing more; returns the number of lost bytes.

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 import re
 import signal
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from itertools import chain
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from stormcellar import marks
 from stormcellar.harness.cluster.base import ClusterError
@@ -16,17 +16,19 @@ from stormcellar.harness.simulator.inside.boundary import STUCK_SIGNAL, WAY_OUT
 from stormcellar.harness.simulator.inside.link import Link
 from stormcellar.harness.simulator.programs import fork_server
 from stormcellar.harness.simulator.programs.fork_server import Starter
+from stormcellar.harness.simulator.protocol import Key
+from stormcellar.harness.simulator.protocol.actions import Action, Exit, Killed, decoded
+from stormcellar.harness.simulator.protocol.events import Accepted, Ended, Event, encoded
+from stormcellar.harness.simulator.protocol.order import Order
 from stormcellar.harness.simulator.world.world import MS, US, World
 
 START_NS: Final = 200 * MS
 """The time that a program takes to load."""
-PATIENT: Final = frozenset({"accepted", "ended"})
+PATIENT: Final = frozenset({Accepted, Ended})
 """Events that may wait up to `PATIENCE_NS` for another event, because turns are the main cost of a run."""
 PATIENCE_NS: Final = MS
 SERVICE_US: Final = 50
 """The mean duration of a turn, in which further events have to wait."""
-
-Action = tuple[Any, ...]
 
 
 class Family(Protocol):
@@ -37,7 +39,7 @@ class Family(Protocol):
     is_paused: bool
 
     def wall_offset(self) -> int: ...
-    def carry_out(self, member: Member, at: int, actions: list[Action]) -> None:
+    def carry_out(self, member: Member, at: int, asked: list[Action]) -> None:
         """Does what the process has asked for in a turn that ended at the time `at`."""
 
 
@@ -45,17 +47,17 @@ class Member:
     """`pid`, `group` and `session` are the ids that the program sees. `order` describes the process to the
     fork server. `watched` has the keys of the shared objects that it may be waiting for."""
 
-    def __init__(self, world: World, server: Starter, family: Family, order: Mapping[str, Any]) -> None:
+    def __init__(self, world: World, server: Starter, family: Family, order: Order) -> None:
         self.order = order
-        self.pid: int = order["pid"]
+        self.pid = order.pid
         self.group: int = self.pid
         self.session: int = self.pid
         self.parent: Member | None = None
         self.is_running = True
         self.is_doomed = self.was_killed = False
         self.turns = 0
-        self.watched: frozenset[Any] = frozenset()
-        self.inbox: list[tuple[Any, ...]] = []
+        self.watched: frozenset[Key] = frozenset()
+        self.inbox: list[Event] = []
         self._world = world
         self._server = server
         self._family = family
@@ -87,11 +89,10 @@ class Member:
         """The real descriptors that came with the last turn."""
         return self._link.take_fds()
 
-    def post(self, *event: Any) -> None:
-        """Delivers an event: its kind and its values."""
+    def post(self, event: Event) -> None:
         if self.is_running:
             self.inbox.append(event)
-            self.wake_at(self._world.now + (PATIENCE_NS if event[0] in PATIENT else 0))
+            self.wake_at(self._world.now + (PATIENCE_NS if type(event) in PATIENT else 0))
 
     def wake_at(self, time: int) -> None:
         time = max(time, self._busy_until, self._world.now)
@@ -126,15 +127,15 @@ class Member:
         self._close_fds()
         self._link.receive()
 
-    def _exchange(self, events: list[tuple[Any, ...]]) -> tuple[int, int | None, list[Action]]:
+    def _exchange(self, events: list[Event]) -> tuple[int, int | None, list[Action]]:
         """Lets the process run until it waits. Returns the time then, the time until which it waits, and its
         actions."""
         world = self._world
         try:
-            self._link.send((world.now, self._family.wall_offset(), world.quiet_until(), events))
+            self._link.send((world.now, self._family.wall_offset(), world.quiet_until(), encoded(events)))
             now, until, actions, reached = self._link.receive()
             marks.add(reached)
-            return now, until, actions
+            return now, until, decoded(actions)
         except TimeoutError:
             before = self._family.log.stat().st_size
             self.kill(STUCK_SIGNAL)
@@ -143,7 +144,7 @@ class Member:
                 f"{name} has computed for {fork_server.STUCK_S:g} s without waiting{place}; {WAY_OUT}"
             ) from None
         except (EOFError, ConnectionError):  # a signal has ended it
-            return world.now, None, [("killed" if self.is_doomed else "exit", None)]
+            return world.now, None, [Killed(None) if self.is_doomed else Exit(None)]
 
     def reap(self) -> int:
         """Waits for the end of the real process, and returns its exit status."""

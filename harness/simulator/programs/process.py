@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import errno
 import signal
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, assert_never
 
 from stormcellar.harness.cluster.workers import is_helper
-from stormcellar.harness.simulator.inside.replicas import Key, Route
 from stormcellar.harness.simulator.programs.fork_server import Starter
-from stormcellar.harness.simulator.programs.member import Action, Member
+from stormcellar.harness.simulator.programs.member import Member
 from stormcellar.harness.simulator.programs.relatives import Relatives
-from stormcellar.harness.simulator.programs.routes import EVENTS, Routes
+from stormcellar.harness.simulator.programs.routes import Routes
+from stormcellar.harness.simulator.protocol import actions, events
+from stormcellar.harness.simulator.protocol.order import Order
 from stormcellar.harness.simulator.world.world import US, World
 from stormcellar.old_names import keep_attributes
 
@@ -28,11 +29,11 @@ class Owner(Protocol):
 
     name: str
 
-    def new_process(self) -> dict[str, Any]:
-        """The part of an order that differs for each process: its id, its seeds and the host's state."""
+    def for_new_process(self, order: Order) -> Order:
+        """The order with a new id, new seeds and the present state of the host."""
 
     def wall_offset(self) -> int: ...
-    def act(self, process: Process, at: int, kind: str, values: tuple[Any, ...]) -> None:
+    def act(self, process: Process, at: int, action: actions.HostAction) -> None:
         """Carries out an action that the process has asked for."""
 
     def ended(self, process: Process, status: int) -> None:
@@ -46,12 +47,10 @@ class Process:
     """To the host and the network, a program is one process. As in a container, its descendants are paused
     and killed with it, and do not outlive it."""
 
-    def __init__(
-        self, world: World, server: Starter, owner: Owner, name: str, order: Mapping[str, Any]
-    ) -> None:
+    def __init__(self, world: World, server: Starter, owner: Owner, name: str, order: Order) -> None:
         """`name` identifies the program in messages."""
         self.name = name
-        self.log = Path(order["log"])
+        self.log = Path(order.log)
         self.is_running = True
         self.is_paused = False
         self.is_stopping = False
@@ -61,10 +60,10 @@ class Process:
         self._world = world
         self._server = server
         self._owner = owner
-        self._rng = world.random(f"children of {name} {order['pid']}")
+        self._rng = world.random(f"children of {name} {order.pid}")
         self._is_doomed = False
         self._routes = Routes()
-        self._unborn: dict[int, dict[str, Any]] = {}
+        self._unborn: dict[int, Order] = {}
         """The orders of children that have an id but do not exist yet."""
         self._first = Member(world, server, self, order)
         self._members = Relatives({self._first.pid: self._first})
@@ -74,19 +73,19 @@ class Process:
     def turns(self) -> int:
         return sum(member.turns for member in self._members.values())
 
-    def post(self, *event: Any) -> None:
-        """Delivers an event to the processes that it concerns: its kind and its values."""
-        if event[0] not in EVENTS:
+    def post(self, event: events.Event) -> None:
+        """Delivers an event to the processes that it concerns."""
+        if not isinstance(event, events.SocketEvent):
             for member in self._members.running():
-                member.post(*event)
+                member.post(event)
             return
         holding = self._routes.of_event(event)
         if len(self._members) == 1:
-            self._first.post(*event)
+            self._first.post(event)
         elif holding is not None:
             for member in self._in_any_order(holding.pids):
                 if len(holding.pids) == 1 or holding.key in member.watched:
-                    member.post(*event)
+                    member.post(event)
                 else:
                     member.inbox.append(event)
 
@@ -98,125 +97,120 @@ class Process:
 
     # What processes ask for --------------------------------------------------------------------------
 
-    def carry_out(self, member: Member, at: int, actions: list[Action]) -> None:
-        for kind, *values in actions:
-            match kind:
-                case "loaded":
-                    self._server.load(values[0], member.order["env"])
-                case "share":
-                    self._share(member, at, *values)
-                case "watch":
-                    member.watched = frozenset(values[0])
-                case "call":
-                    self._call(member, at, *values)
-                case "reap":
-                    self._members.pop(values[0], None)
-                case "exec":
+    def carry_out(self, member: Member, at: int, asked: list[actions.Action]) -> None:
+        for action in asked:
+            if isinstance(action, actions.HostAction):
+                if self._routes.note(member.pid, action):
+                    self._owner.act(self, at, action)
+                continue
+            match action:
+                case actions.Share():
+                    self._share(member, at, action)
+                case actions.Watch(keys):
+                    member.watched = frozenset(keys)
+                case actions.Loaded(modules):
+                    self._server.load(modules, member.order.env)
+                case actions.Reap(pid):
+                    self._members.pop(pid, None)
+                case actions.Exec():
                     fds = member.take_fds()
                     member.reap()
-                    member.order = {
-                        **member.order,
-                        **self._owner.new_process(),
-                        "pid": member.pid,
-                        **values[0],
-                    }
+                    order = self._owner.for_new_process(member.order)._replace(pid=member.pid)
+                    member.order = _with_program(order, action)
                     member.load(at, fds)
-                case "refusal":  # a parent would only start another child, so the whole program stops
+                case actions.Refuse(line):  # a parent would only start another child, so the program stops
                     with self.log.open("ab") as log:
-                        log.write(values[0])
+                        log.write(line)
                     self._end(1)
                     return
-                case "killed" if self._is_doomed:
+                case actions.Killed() if self._is_doomed:
                     self.kill()
                     self._owner.killed(self)
                     return
-                case "exit" | "killed":
-                    self._exit(member, at, values[0])
+                case actions.Exit(status) | actions.Killed(status):
+                    self._exit(member, at, status)
                     return
-                case _ if self._routes.note(member.pid, kind, tuple(values)):
-                    self._owner.act(self, at, kind, tuple(values))
+                case _:
+                    self._call(member, at, action)
 
-    def _share(
-        self,
-        sender: Member,
-        at: int,
-        key: Key,
-        route: Route | None,
-        holders: list[int],
-        audience: list[int],
-        snapshot: Any,
-    ) -> None:
+    def _share(self, sender: Member, at: int, share: actions.Share) -> None:
         """Passes on the state of a shared object (`harness/simulator/inside/replicas.py`)."""
-        if route is not None:
-            self._close(at, self._routes.share(route, key, holders))
-        for member in self._in_any_order([pid for pid in audience if pid != sender.pid]):
-            member.inbox.append(("shared", key, holders, snapshot))
-            if key in member.watched:
+        if share.route is not None:
+            self._close(at, self._routes.share(share.route, share.key, share.holders))
+        for member in self._in_any_order([pid for pid in share.audience if pid != sender.pid]):
+            member.inbox.append(events.Shared(share.key, share.holders, share.snapshot))
+            if share.key in member.watched:
                 member.wake_at(at)
 
-    def _close(self, at: int, actions: list[tuple[str, Any]]) -> None:
-        for kind, name in actions:
-            self._owner.act(self, at, kind, (name,))
+    def _close(self, at: int, closing: list[actions.HostAction]) -> None:
+        for action in closing:
+            self._owner.act(self, at, action)
 
-    def _call(self, caller: Member, at: int, name: str, *values: Any) -> None:
+    def _call(self, caller: Member, at: int, call: actions.Call) -> None:
         """A new child has to exist at once, because the next actions share objects with it. All other calls
         wait until the world has reached the caller's time."""
-        if name in ("fork", "spawn"):
-            self._add_child(caller, at, *values)
+        if isinstance(call, actions.Fork | actions.Spawn):
+            self._add_child(caller, at, call)
             at += self._fork_ns()
-        self._world.at(at, self._answer, caller, name, values)
+        self._world.at(at, self._answer, caller, call)
 
-    def _add_child(
-        self,
-        parent: Member,
-        at: int,
-        pid: int,
-        program: Mapping[str, Any] = {},
-        has_session: bool = False,
-        group: int = -1,
-    ) -> None:
-        """Without a `program`, the child is a fork of its parent."""
-        child = Member(self._world, self._server, self, {**parent.order, **self._unborn.pop(pid), **program})
+    def _add_child(self, parent: Member, at: int, call: actions.Fork | actions.Spawn) -> None:
+        child = Member(self._world, self._server, self, self._unborn.pop(call.pid))
         self._members.add_child(parent, child)
-        if has_session:
-            child.group = child.session = pid
-        elif group >= 0:
-            child.group = group or pid
-        if program:
-            child.load(at, parent.take_fds())
-        else:
+        if isinstance(call, actions.Fork):
             child.attach(*parent.take_fds())
             child.wake_at(at + self._fork_ns())
+            return
+        if call.has_session:
+            child.group = child.session = child.pid
+        elif call.group >= 0:
+            child.group = call.group or child.pid
+        child.order = _with_program(child.order, call)
+        child.load(at, parent.take_fds())
 
     def _fork_ns(self) -> int:
         return int(self._rng.expovariate(1 / FORK_US) * US)
 
-    def _answer(self, caller: Member, name: str, values: tuple[Any, ...]) -> None:
+    def _answer(self, caller: Member, call: actions.Call) -> None:
         if not caller.is_running:
             return
-        result: Any = None
         try:
-            if name == "new_pid":
-                order = self._owner.new_process()
-                self._unborn[order["pid"]], result = order, (order["pid"], order["seed"])
-            elif name == "is_routed":
-                result = values in self._routes
-            elif name == "kill":
-                for member in self._members.reached_by(caller, values[0]):
-                    self._signal(member, values[1])
-            elif name in ("getpgid", "setpgid", "getsid", "setsid"):
-                result = getattr(self._members, name)(caller, *values)
+            caller.post(events.Answer(0, self._result_of(caller, call)))
         except OSError as failure:
-            caller.post("answer", failure.errno, None)
-        else:
-            caller.post("answer", 0, result)
+            caller.post(events.Answer(failure.errno or errno.EIO, None))
+
+    def _result_of(self, caller: Member, call: actions.Call) -> Any:
+        """Carries out a system call, and raises its errors."""
+        match call:
+            case actions.NewPid():
+                order = self._owner.for_new_process(caller.order)
+                self._unborn[order.pid] = order
+                return order.pid, order.seed
+            case actions.IsRouted(route):
+                return route in self._routes
+            case actions.GetGroup(pid):
+                return self._members.getpgid(caller, pid)
+            case actions.GetSession(pid):
+                return self._members.getsid(caller, pid)
+            case actions.SetGroup(pid, group):
+                self._members.setpgid(caller, pid, group)
+            case actions.NewSession():
+                self._members.setsid(caller)
+            case actions.Kill(pid, number):
+                for member in self._members.reached_by(caller, pid):
+                    self._signal(member, number)
+            case actions.Fork() | actions.Spawn():
+                pass  # the child exists already
+            case _:
+                assert_never(call)
+        return None
 
     def _signal(self, member: Member, number: int) -> None:
         if number == signal.SIGKILL and member.is_running:
             member.kill()
             self._exit(member, self._world.now, -number)
         elif number:
-            member.post("signal", number)
+            member.post(events.Signal(number))
 
     def _exit(self, member: Member, at: int, status: int | None) -> None:
         """Handles the exit of a process. `status` is None if a real signal has killed it."""
@@ -255,7 +249,7 @@ class Process:
         return [
             member
             for member in self._members.running()
-            if member is not self._first and not is_helper(member.order["argv"])
+            if member is not self._first and not is_helper(member.order.argv)
         ]
 
     def doom(self, lines: int, calls: int) -> None:
@@ -268,7 +262,7 @@ class Process:
     def doom_worker(self, member: Member, lines: int, calls: int) -> None:
         """Ends one process in the middle of its work."""
         member.is_doomed = True
-        member.post("kill", lines, calls)
+        member.post(events.Doom(lines, calls))
 
     def kill_worker(self, member: Member) -> None:
         self._signal(member, signal.SIGKILL.value)
@@ -276,9 +270,13 @@ class Process:
     def terminate(self) -> None:
         """Sends SIGTERM to the first process, which has to pass it on."""
         self.is_stopping = True
-        self._first.post("signal", signal.SIGTERM.value)
+        self._first.post(events.Signal(signal.SIGTERM.value))
 
     def kill(self, by: int = signal.SIGKILL) -> None:
         self.is_running = False
         for member in self._members.values():
             member.kill(by)
+
+
+def _with_program(order: Order, program: actions.Exec | actions.Spawn) -> Order:
+    return order._replace(argv=program.argv, env=program.env, cwd=program.cwd, inherited=program.inherited)

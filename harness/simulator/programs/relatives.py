@@ -6,6 +6,7 @@ import errno
 
 from stormcellar.harness.simulator.inside.kernel import error
 from stormcellar.harness.simulator.programs.member import Member
+from stormcellar.harness.simulator.protocol import events
 
 
 class Relatives(dict[int, Member]):
@@ -23,18 +24,18 @@ class Relatives(dict[int, Member]):
     def bury(self, member: Member, status: int) -> None:
         """Tells the relatives of a process that it has exited."""
         for other in list(self.values()):
-            other.inbox.append(("exited", member.pid))
+            other.inbox.append(events.Exited(member.pid))
             if other.watched:  # it may wait for the end of a pipe that the dead process held
                 other.wake_at(0)
             if other.parent is member:
                 other.parent = None
-                other.post("orphaned")
+                other.post(events.Orphaned())
                 if not other.is_running:
                     del self[other.pid]
         if member.parent is None:
             self.pop(member.pid, None)
         else:
-            member.parent.post("child", member.pid, status)
+            member.parent.post(events.ChildExited(member.pid, status))
 
     def reached_by(self, caller: Member, pid: int) -> list[Member]:
         """The processes that the first argument of kill(2) means."""

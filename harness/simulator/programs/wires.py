@@ -12,12 +12,13 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVarTuple
 
 from stormcellar.harness.cluster.base import Side
 from stormcellar.harness.cluster.interference import CLIENTS, Conversation, Interference
 from stormcellar.harness.simulator.inside.endpoints import TIME_WAIT_NS
 from stormcellar.harness.simulator.programs.process import Process
+from stormcellar.harness.simulator.protocol import actions, events
 from stormcellar.harness.simulator.world.network import Network, Packet
 from stormcellar.harness.simulator.world.world import MS, SECOND, US, World
 from stormcellar.harness.traces.messages import Dialogue, MessageTraces
@@ -38,6 +39,8 @@ BYTE_NS: Final = 8
 HEADER_BYTES: Final = 40
 RESET_NS: Final = 100 * US
 """The time until both ends know of a reset that the network has made up."""
+
+Fields = TypeVarTuple("Fields")
 
 
 @dataclass(eq=False, slots=True)
@@ -109,8 +112,10 @@ class Segment:
 
     end: End
     number: int
-    kind: str
+    kind: Callable[..., Any]
+    """`actions.Connect`, or the type of the event that it causes."""
     values: tuple[Any, ...]
+    """The fields of `kind` after the connection's number, which differs between the ends."""
     sent_at: int
     span: OpenSpan | None = None
     arrived: bool = False
@@ -118,7 +123,7 @@ class Segment:
 
     @property
     def size(self) -> int:
-        return HEADER_BYTES + (len(self.values[0]) if self.kind == "data" else 0)
+        return HEADER_BYTES + (len(self.values[0]) if self.kind is events.Data else 0)
 
 
 class Wires:
@@ -149,7 +154,7 @@ class Wires:
         end = self._ends[process, number] = End(station, process, number, talk, Dialogue())
         end.other = End(server, None, 0, talk, end.dialogue, is_server=True)
         end.other.other = end
-        self._send(end, at, "connect", port, own)
+        self._send(end, at, actions.Connect, address, port, own)
 
     def data(self, process: Process, at: int, number: int, data: bytes, cause: str) -> None:
         """Sends data from a process. `cause` is the trace context in which it sends them."""
@@ -168,7 +173,7 @@ class Wires:
             case ("reset", _):
                 for each in (end, end.other):
                     each.is_forgotten = True
-                    self._world.at(at + RESET_NS, self._abort, each, "reset")
+                    self._world.at(at + RESET_NS, self._abort, each, events.Reset)
             case ("disconnect", 0):
                 _, stop = next(self._pieces(len(data), is_loopback=False))
                 self._write(end, at, data[:stop], cause)
@@ -180,7 +185,7 @@ class Wires:
     def _leave(self, end: End) -> None:
         """Closes a client's end as if its program had given up. The program gets an error."""
         if end.process is not None:
-            self._tell(end, "refused", errno.ECONNABORTED)
+            self._tell(end, events.Failed, errno.ECONNABORTED)
             self.close(end.process, self._world.now, end.number)
 
     def _write(self, end: End, at: int, data: bytes, cause: str) -> None:
@@ -193,7 +198,7 @@ class Wires:
         cause = span.traceparent if span else ""
         for start, stop in self._pieces(len(data), end.station is end.other.station):
             last = span if stop == len(data) else None
-            self._send(end, at + start * BYTE_NS, "data", data[start:stop], cause, span=last)
+            self._send(end, at + start * BYTE_NS, events.Data, data[start:stop], cause, span=last)
 
     def _pieces(self, size: int, is_loopback: bool) -> Iterator[tuple[int, int]]:
         """Splits a write as a network may. A piece is either as large as possible, or ends after a number of
@@ -209,26 +214,26 @@ class Wires:
     def room(self, process: Process, at: int, number: int, size: int) -> None:
         """The process has read this many bytes, so the other end may send as many again."""
         if end := self._ends.get((process, number)):
-            self._send(end, at, "room", size)
+            self._send(end, at, events.Room, size)
 
     def shut(self, process: Process, at: int, number: int) -> None:
         if end := self._ends.get((process, number)):
             self._finish(end, at)
 
-    def close(self, process: Process, at: int, number: int, how: str = "ended") -> None:
+    def close(self, process: Process, at: int, number: int, resets: bool = False) -> None:
         if end := self._ends.pop((process, number), None):
             end.process = None
             if not end.station.is_on:
                 end.is_forgotten = True
-            elif how == "ended":
-                self._finish(end, at)
+            elif resets:
+                self._send(end, at, events.Reset)
             else:
-                self._send(end, at, how)
+                self._finish(end, at)
 
     def _finish(self, end: End, at: int) -> None:
         if end.port:
             end.station.lingering[end.port] = at + TIME_WAIT_NS
-        self._send(end, at, "ended")
+        self._send(end, at, events.Ended)
 
     def end(self, process: Process) -> None:
         """Closes what a process has left open."""
@@ -261,7 +266,7 @@ class Wires:
         if now < first:
             self._world.at(first, self._keep_alive, end, patience)
         elif now >= last and now > first:
-            self._abort(end, "refused", errno.ETIMEDOUT)
+            self._abort(end, events.Failed, errno.ETIMEDOUT)
         else:
             self._signal(end, partial(self._probed, end.other))
             self._world.at(now + patience.interval_s * SECOND, self._keep_alive, end, patience)
@@ -269,7 +274,7 @@ class Wires:
     def _probed(self, end: End) -> None:
         """The kernel answers a probe, also while the process is paused."""
         if end.is_forgotten:
-            self._signal(end, partial(self._abort, end.other, "reset"))
+            self._signal(end, partial(self._abort, end.other, events.Reset))
         else:
             self._signal(end, partial(self._hear, end.other))
 
@@ -281,17 +286,24 @@ class Wires:
         if end.station.is_on:
             self._carry(end.station, end.other.station, self._world.now, Packet(HEADER_BYTES, arrive))
 
-    def _abort(self, end: End, event: str, *values: Any) -> None:
+    def _abort(self, end: End, kind: Callable[[int, *Fields], events.Event], *values: *Fields) -> None:
         """Aborts a connection at one end, without telling the other end."""
         end.is_forgotten = True
         if end.process is not None:
-            self._tell(end, event, *values)
+            self._tell(end, kind, *values)
             del self._ends[end.process, end.number]
             end.process = None
 
     # Packets -----------------------------------------------------------------------------------------
 
-    def _send(self, end: End, at: int, kind: str, *values: Any, span: OpenSpan | None = None) -> None:
+    def _send(
+        self,
+        end: End,
+        at: int,
+        kind: Callable[[int, *Fields], events.Event | actions.Connect],
+        *values: *Fields,
+        span: OpenSpan | None = None,
+    ) -> None:
         segment = Segment(end.other, end.sent, kind, values, at, span)
         end.sent += 1
         self._transmit(segment, at, RESEND_NS)
@@ -302,9 +314,9 @@ class Wires:
         if segment.arrived or source.is_forgotten or not source.station.is_on:
             return
         segment.tries += 1
-        limit_ns = CONNECT_LIMIT_NS if segment.kind == "connect" else RESEND_LIMIT_NS
+        limit_ns = CONNECT_LIMIT_NS if segment.kind is actions.Connect else RESEND_LIMIT_NS
         if at - segment.sent_at >= (source.patience.user_timeout_ms * MS or limit_ns):
-            self._abort(source, "refused", errno.ETIMEDOUT)
+            self._abort(source, events.Failed, errno.ETIMEDOUT)
             return
         packet = Packet(segment.size, partial(self._arrive, segment))
         self._carry(source.station, segment.end.station, at, packet)
@@ -334,7 +346,7 @@ class Wires:
         if end.is_forgotten:
             self._probed(end)
             return
-        if segment.kind == "connect" and end.station.has_no_room(segment.values[0]):
+        if segment.kind is actions.Connect and end.station.has_no_room(segment.values[1]):
             return
         segment.arrived, end.heard_at = True, self._world.now
         end.early[segment.number] = segment
@@ -345,43 +357,43 @@ class Wires:
     def _take(self, end: End, segment: Segment) -> None:
         if self._traces and segment.span:
             self._traces.arrived(segment.span, lost=segment.tries - 1)
-        if segment.kind == "connect":
+        if segment.kind is actions.Connect:
             self._accept(end, *segment.values)
         elif end.process is None:
-            if segment.kind == "data":
-                self._send(end, self._world.now, "reset")
-        elif segment.kind in ("reset", "refused"):
+            if segment.kind is events.Data:
+                self._send(end, self._world.now, events.Reset)
+        elif segment.kind in (events.Reset, events.Failed):
             self._abort(end, segment.kind, *segment.values)
         else:
             self._tell(end, segment.kind, *segment.values)
-            if segment.kind == "ended":
+            if segment.kind is events.Ended:
                 end.port = 0
 
-    def _accept(self, end: End, port: Any, peer: Any) -> None:
+    def _accept(self, end: End, address: str, port: Any, peer: Any) -> None:
         process = end.station.listeners.get(port)
         if process is None:
-            self._send(end, self._world.now, "refused", errno.ECONNREFUSED)
+            self._send(end, self._world.now, events.Failed, errno.ECONNREFUSED)
             return
         end.process, end.number = process, next(self._accepted)
         end.port = port if isinstance(port, int) else 0
         end.station.unaccepted[port] += 1
         self._ends[process, end.number] = end
-        process.post("accepted", port, end.number, peer)
-        self._send(end, self._world.now, "connected")
+        process.post(events.Accepted(port, end.number, peer))
+        self._send(end, self._world.now, events.Connected)
 
-    def _tell(self, end: End, kind: str, *values: Any) -> None:
+    def _tell(self, end: End, kind: Callable[[int, *Fields], events.Event], *values: *Fields) -> None:
         if end.process is not None:
-            end.process.post(kind, end.number, *values)
+            end.process.post(kind(end.number, *values))
 
     def _receive(self, source: Station, target: Station, port: int, data: bytes, sender: Any) -> None:
         if not target.is_on:
             return
         if port in target.receivers:
-            target.receivers[port].post("datagram", port, data, sender)
+            target.receivers[port].post(events.Datagram(port, data, sender))
         else:
             arrive = partial(self._unreachable, source, sender[1], (target.address, port))
             self._carry(target, source, self._world.now, Packet(HEADER_BYTES, arrive))
 
     def _unreachable(self, source: Station, port: int, target: tuple[str, int]) -> None:
         if port in source.receivers:
-            source.receivers[port].post("unreachable", port, target)
+            source.receivers[port].post(events.Unreachable(port, target))
