@@ -22,6 +22,8 @@ from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomi
 PYTHON_LIBRARY: Final = Path(__file__).with_name("inside")
 SERVER_LIBRARY: Final = Path(__file__).with_name("native") / "library"
 ISOLATION_LIBRARY: Final = Path(__file__).with_name("isolation")
+COMMON: Final = Path(__file__).with_name("common")
+"""The headers with the code that the libraries share."""
 INSTALL: Final = (
     "install a compiler and the headers of the GNU C library (`apt install gcc libc6-dev`), or use real "
     "processes with `--cluster local`, or pytest without `--chaos-sim`"
@@ -30,33 +32,51 @@ ERRORS_SHOWN: Final = 3
 ADDR_NO_RANDOMIZE: Final = 0x0040000
 OPTIONS: Final = ("-O1", "-shared", "-fPIC", "-fno-delete-null-pointer-checks")
 """The last is needed because the C library's headers rule out null pointers that its functions accept."""
+LINKED: Final = ("-ldl", "-pthread")
+"""These libraries became a part of the C library only in glibc 2.34."""
 
 
 @cache
 def compiled(*sources: Path) -> bytes:
     """The shared library that these C files of one folder make. Raises `ClusterError`.
 
-    It is kept beside Python's own compiled files if that folder is writable, because compiling takes longer
-    than a short run."""
+    Compiling takes longer than a short run, so the library is kept beside Python's own compiled files or, if
+    that folder is read-only, in the user's cache."""
     if not (compiler := shutil.which("cc")):
         raise ClusterError(f"the simulator needs a C compiler, and there is no `cc` on PATH; {INSTALL}")
     folder = sources[0].parent
-    inputs = [file.read_bytes() for file in (*sources, *sorted(folder.glob("*.h")))]
+    inputs = [
+        file.read_bytes() for file in (*sources, *sorted(folder.glob("*.h")), *sorted(COMMON.glob("*.h")))
+    ]
     machine = OPTIONS, platform.machine(), platform.libc_ver(), Path(compiler).resolve()
-    kept = folder / "__pycache__" / f"library.{sha256(repr((inputs, machine)).encode()).hexdigest()[:16]}.so"
-    with suppress(OSError):
-        return kept.read_bytes()
+    name = f"library.{sha256(repr((inputs, machine)).encode()).hexdigest()[:16]}.so"
+    places = [place / name for place in _caches(folder)]
+    for kept in places:
+        with suppress(OSError):
+            if kept.stat().st_uid in (os.getuid(), 0, folder.stat().st_uid):  # others must not plant code
+                return kept.read_bytes()
     library = _compile(compiler, sources)
-    with suppress(OSError, ArtifactsError):
-        kept.parent.mkdir(exist_ok=True)
-        write_atomically(kept, library)
+    for kept in places:
+        with suppress(OSError, ArtifactsError):
+            kept.parent.mkdir(parents=True, exist_ok=True)
+            write_atomically(kept, library)
+            break
     return library
+
+
+def _caches(folder: Path) -> list[Path]:
+    """The places for the library of this folder, the best first. A user without a home has only one."""
+    own = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"))
+    return [
+        folder / "__pycache__",
+        *([own / "stormcellar"] if own.parent.is_dir() and own.is_absolute() else []),
+    ]
 
 
 def _compile(compiler: str, sources: Sequence[Path]) -> bytes:
     with TemporaryDirectory(prefix="stormcellar-") as directory:
         library = Path(directory, "library.so")
-        words = [compiler, *OPTIONS, "-o", str(library), *map(str, sources), "-ldl", "-pthread"]
+        words = [compiler, *OPTIONS, "-o", str(library), *map(str, sources), *LINKED]
         try:
             subprocess.run(words, check=True, capture_output=True, text=True, errors="replace")
             return library.read_bytes()

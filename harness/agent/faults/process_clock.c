@@ -151,7 +151,13 @@ int clock_gettime(clockid_t clock, struct timespec *at)
     return result;
 }
 
-int gettimeofday(struct timeval *restrict at, void *restrict zone)
+#if __GLIBC__ == 2 && __GLIBC_MINOR__ < 31
+typedef struct timezone time_zone;
+#else
+typedef void time_zone;
+#endif
+
+int gettimeofday(struct timeval *restrict at, time_zone *restrict zone)
 {
     REAL(gettimeofday);
     int result = real(at, zone);

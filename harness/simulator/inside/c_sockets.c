@@ -2,25 +2,15 @@
  *
  * Their calls are passed on to the simulated sockets of Python (c_sockets.py).
  */
-#define _GNU_SOURCE
-#undef _FORTIFY_SOURCE
-#include <dlfcn.h>
-#include <errno.h>
+#include "../common/replacing.h"
 #include <fcntl.h>
 #include <netdb.h>
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #define FIRST_FILE (1 << 20) /* as in polling.py */
-#define REAL(name) \
-    ({ \
-        static __typeof__(name) *real; \
-        if (!real) real = (__typeof__(name) *)dlsym(RTLD_NEXT, #name); \
-        real; \
-    })
 #define PYTHON(type, name) ((type)dlsym(RTLD_DEFAULT, name))
 
 enum call { SOCKET, CONNECT, SEND, RECV, POLL, CLOSE, SET_OPTION, GET_OPTION, OWN_NAME, PEER_NAME, FLAGS, RESOLVE };
@@ -55,7 +45,8 @@ static long pass_on(enum call call, long file, const void *data, long size, long
 int socket(int family, int type, int protocol)
 {
     int is_ip = family == AF_INET || family == AF_INET6;
-    return is_ip && sim_on_socket ? pass_on(SOCKET, family, NULL, type, protocol) : REAL(socket)(family, type, protocol);
+    return is_ip && sim_on_socket ? pass_on(SOCKET, family, NULL, type, protocol)
+                                  : REAL(socket)(family, type, protocol);
 }
 
 int connect(int file, __CONST_SOCKADDR_ARG to, socklen_t size)
@@ -73,7 +64,8 @@ ssize_t recv(int file, void *data, size_t size, int flags)
     return is_simulated(file) ? pass_on(RECV, file, data, size, flags) : REAL(recv)(file, data, size, flags);
 }
 
-int poll(struct pollfd *files, nfds_t count, int ms)
+/* Some headers claim that `poll` only writes to `files`. */
+REPLACE(int, poll, struct pollfd *files, nfds_t count, int ms)
 {
     for (nfds_t i = 0; i < count; i++)
         if (is_simulated(files[i].fd)) return pass_on(POLL, 0, files, count, ms);
@@ -127,7 +119,8 @@ int getpeername(int file, __SOCKADDR_ARG name, socklen_t *size)
         va_start(more, command); \
         long value = va_arg(more, long); \
         va_end(more); \
-        return is_simulated(file) ? pass_on(FLAGS, file, NULL, command, (int)value) : REAL(name)(file, command, value); \
+        return is_simulated(file) ? pass_on(FLAGS, file, NULL, command, (int)value) \
+                                  : REAL(name)(file, command, value); \
     }
 CONTROL(fcntl)
 CONTROL(fcntl64)

@@ -3,12 +3,9 @@
  * A simulated id may also be the id of a real process of the user, which must stay as it is. Programs tune
  * themselves, as in `psutil.Process().nice(10)`, so each of these calls applies to the caller.
  */
-#define _GNU_SOURCE
-#include <dlfcn.h>
+#include "../common/replacing.h"
 #include <sched.h>
 #include <sys/resource.h>
-
-#define REAL(name) ((__typeof__(name) *)dlsym(RTLD_NEXT, #name))
 
 int sched_getaffinity(pid_t pid, size_t size, cpu_set_t *processors)
 {

@@ -31,9 +31,18 @@ static int open_at(int folder, const char *path, int flags, mode_t mode)
         mode; \
     })
 
-REPLACE(int, open, const char *path, int flags, ...) { return open_at(HERE, path, flags, MODE_AFTER(flags)); }
-REPLACE(int, openat, int folder, const char *path, int flags, ...) { return open_at(folder, path, flags, MODE_AFTER(flags)); }
-REPLACE(int, creat, const char *path, mode_t mode) { return open_at(HERE, path, O_CREAT | O_WRONLY | O_TRUNC, mode); }
+REPLACE(int, open, const char *path, int flags, ...)
+{
+    return open_at(HERE, path, flags, MODE_AFTER(flags));
+}
+REPLACE(int, openat, int folder, const char *path, int flags, ...)
+{
+    return open_at(folder, path, flags, MODE_AFTER(flags));
+}
+REPLACE(int, creat, const char *path, mode_t mode)
+{
+    return open_at(HERE, path, O_CREAT | O_WRONLY | O_TRUNC, mode);
+}
 ALSO(open64, open);
 ALSO(__open_2, open);
 ALSO(__open64_2, open);
@@ -76,11 +85,26 @@ static int make_unique(char *pattern, int suffix, int flags, int is_folder)
     return result;
 }
 
-REPLACE(int, mkstemp, char *pattern) { return make_unique(pattern, 0, 0, 0); }
-REPLACE(int, mkostemp, char *pattern, int flags) { return make_unique(pattern, 0, flags, 0); }
-REPLACE(int, mkstemps, char *pattern, int suffix) { return make_unique(pattern, suffix, 0, 0); }
-REPLACE(int, mkostemps, char *pattern, int suffix, int flags) { return make_unique(pattern, suffix, flags, 0); }
-REPLACE(char *, mkdtemp, char *pattern) { return make_unique(pattern, 0, 0, 1) ? NULL : pattern; }
+REPLACE(int, mkstemp, char *pattern)
+{
+    return make_unique(pattern, 0, 0, 0);
+}
+REPLACE(int, mkostemp, char *pattern, int flags)
+{
+    return make_unique(pattern, 0, flags, 0);
+}
+REPLACE(int, mkstemps, char *pattern, int suffix)
+{
+    return make_unique(pattern, suffix, 0, 0);
+}
+REPLACE(int, mkostemps, char *pattern, int suffix, int flags)
+{
+    return make_unique(pattern, suffix, flags, 0);
+}
+REPLACE(char *, mkdtemp, char *pattern)
+{
+    return make_unique(pattern, 0, 0, 1) ? NULL : pattern;
+}
 ALSO(mkstemp64, mkstemp);
 ALSO(mkostemp64, mkostemp);
 ALSO(mkstemps64, mkstemps);
@@ -107,17 +131,35 @@ static int status_at(int folder, const char *path, void *status, int flags)
     return READING(folder, path, FOLLOWS(flags), SYSTEM_CALL(newfstatat, at.folder, at.real, status, flags));
 }
 
-REPLACE(int, stat, const char *path, void *status) { return status_at(HERE, path, status, 0); }
-REPLACE(int, lstat, const char *path, void *status) { return status_at(HERE, path, status, AT_SYMLINK_NOFOLLOW); }
-REPLACE(int, fstatat, int folder, const char *path, void *status, int flags) { return status_at(folder, path, status, flags); }
+REPLACE(int, stat, const char *path, void *status)
+{
+    return status_at(HERE, path, status, 0);
+}
+REPLACE(int, lstat, const char *path, void *status)
+{
+    return status_at(HERE, path, status, AT_SYMLINK_NOFOLLOW);
+}
+REPLACE(int, fstatat, int folder, const char *path, void *status, int flags)
+{
+    return status_at(folder, path, status, flags);
+}
 ALSO(stat64, stat);
 ALSO(lstat64, lstat);
 ALSO(fstatat64, fstatat);
 
 /* Programs that were built for glibc before 2.33, as most wheels are, call these instead. */
-REPLACE(int, __xstat, int version, const char *path, void *status) { return status_at(HERE, path, status, 0); }
-REPLACE(int, __lxstat, int version, const char *path, void *status) { return status_at(HERE, path, status, AT_SYMLINK_NOFOLLOW); }
-REPLACE(int, __fxstatat, int version, int folder, const char *path, void *status, int flags) { return status_at(folder, path, status, flags); }
+REPLACE(int, __xstat, int version, const char *path, void *status)
+{
+    return status_at(HERE, path, status, 0);
+}
+REPLACE(int, __lxstat, int version, const char *path, void *status)
+{
+    return status_at(HERE, path, status, AT_SYMLINK_NOFOLLOW);
+}
+REPLACE(int, __fxstatat, int version, int folder, const char *path, void *status, int flags)
+{
+    return status_at(folder, path, status, flags);
+}
 ALSO(__xstat64, __xstat);
 ALSO(__lxstat64, __lxstat);
 ALSO(__fxstatat64, __fxstatat);
@@ -137,16 +179,37 @@ REPLACE(ssize_t, readlinkat, int folder, const char *path, char *target, size_t 
     return READING(folder, path, 0, SYSTEM_CALL(readlinkat, at.folder, at.real, target, size));
 }
 
-REPLACE(int, access, const char *path, int mode) { return READING(HERE, path, 1, SYSTEM_CALL(faccessat, HERE, at.real, mode)); }
-REPLACE(int, eaccess, const char *path, int mode) { return READING(HERE, path, 1, REAL(eaccess)(at.real, mode)); }
+REPLACE(int, access, const char *path, int mode)
+{
+    return READING(HERE, path, 1, SYSTEM_CALL(faccessat, HERE, at.real, mode));
+}
+REPLACE(int, eaccess, const char *path, int mode)
+{
+    return READING(HERE, path, 1, REAL(eaccess)(at.real, mode));
+}
 ALSO(euidaccess, eaccess);
-REPLACE(ssize_t, readlink, const char *path, char *target, size_t size) { return replaced_readlinkat(HERE, path, target, size); }
-REPLACE(int, statfs, const char *path, void *status) { return READING(HERE, path, 1, SYSTEM_CALL(statfs, at.real, status)); }
-REPLACE(int, statvfs, const char *path, void *status) { return READING(HERE, path, 1, REAL(statvfs)(at.real, status)); }
+REPLACE(ssize_t, readlink, const char *path, char *target, size_t size)
+{
+    return replaced_readlinkat(HERE, path, target, size);
+}
+REPLACE(int, statfs, const char *path, void *status)
+{
+    return READING(HERE, path, 1, SYSTEM_CALL(statfs, at.real, status));
+}
+REPLACE(int, statvfs, const char *path, void *status)
+{
+    return READING(HERE, path, 1, REAL(statvfs)(at.real, status));
+}
 ALSO(statfs64, statfs);
 ALSO(statvfs64, statvfs);
-REPLACE(long, pathconf, const char *path, int name) { return READING(HERE, path, 1, REAL(pathconf)(at.real, name)); }
-REPLACE(int, chdir, const char *path) { return READING(HERE, path, 1, SYSTEM_CALL(chdir, at.real)); }
+REPLACE(long, pathconf, const char *path, int name)
+{
+    return READING(HERE, path, 1, REAL(pathconf)(at.real, name));
+}
+REPLACE(int, chdir, const char *path)
+{
+    return READING(HERE, path, 1, SYSTEM_CALL(chdir, at.real));
+}
 
 /* The working directory may exist only among the copies. */
 REPLACE(char *, getcwd, char *path, size_t size)
@@ -167,14 +230,38 @@ ALSO(__realpath_chk, realpath);
 
 /* Names -------------------------------------------------------------------------------------------------- */
 
-REPLACE(int, mkdir, const char *path, mode_t mode) { return make_folder(HERE, path, mode); }
-REPLACE(int, mkdirat, int folder, const char *path, mode_t mode) { return make_folder(folder, path, mode); }
-REPLACE(int, unlink, const char *path) { return remove_name(HERE, path, 0); }
-REPLACE(int, rmdir, const char *path) { return remove_name(HERE, path, AT_REMOVEDIR); }
-REPLACE(int, unlinkat, int folder, const char *path, int flags) { return remove_name(folder, path, flags); }
-REPLACE(int, rename, const char *from, const char *to) { return move(HERE, from, HERE, to, 0); }
-REPLACE(int, renameat, int in, const char *from, int into, const char *to) { return move(in, from, into, to, 0); }
-REPLACE(int, renameat2, int in, const char *from, int into, const char *to, unsigned flags) { return move(in, from, into, to, flags); }
+REPLACE(int, mkdir, const char *path, mode_t mode)
+{
+    return make_folder(HERE, path, mode);
+}
+REPLACE(int, mkdirat, int folder, const char *path, mode_t mode)
+{
+    return make_folder(folder, path, mode);
+}
+REPLACE(int, unlink, const char *path)
+{
+    return remove_name(HERE, path, 0);
+}
+REPLACE(int, rmdir, const char *path)
+{
+    return remove_name(HERE, path, AT_REMOVEDIR);
+}
+REPLACE(int, unlinkat, int folder, const char *path, int flags)
+{
+    return remove_name(folder, path, flags);
+}
+REPLACE(int, rename, const char *from, const char *to)
+{
+    return move(HERE, from, HERE, to, 0);
+}
+REPLACE(int, renameat, int in, const char *from, int into, const char *to)
+{
+    return move(in, from, into, to, 0);
+}
+REPLACE(int, renameat2, int in, const char *from, int into, const char *to, unsigned flags)
+{
+    return move(in, from, into, to, flags);
+}
 
 REPLACE(int, remove, const char *path)
 {
@@ -199,13 +286,34 @@ REPLACE(int, mknodat, int folder, const char *path, mode_t mode, dev_t device)
     return CREATING(folder, path, SYSTEM_CALL(mknodat, at.folder, at.real, mode, device));
 }
 
-REPLACE(int, link, const char *from, const char *to) { return replaced_linkat(HERE, from, HERE, to, 0); }
-REPLACE(int, symlink, const char *target, const char *path) { return replaced_symlinkat(target, HERE, path); }
-REPLACE(int, mknod, const char *path, mode_t mode, dev_t device) { return replaced_mknodat(HERE, path, mode, device); }
-REPLACE(int, __xmknod, int version, const char *path, mode_t mode, dev_t *device) { return replaced_mknodat(HERE, path, mode, *device); }
-REPLACE(int, __xmknodat, int version, int folder, const char *path, mode_t mode, dev_t *device) { return replaced_mknodat(folder, path, mode, *device); }
-REPLACE(int, mkfifo, const char *path, mode_t mode) { return replaced_mknodat(HERE, path, mode | S_IFIFO, 0); }
-REPLACE(int, mkfifoat, int folder, const char *path, mode_t mode) { return replaced_mknodat(folder, path, mode | S_IFIFO, 0); }
+REPLACE(int, link, const char *from, const char *to)
+{
+    return replaced_linkat(HERE, from, HERE, to, 0);
+}
+REPLACE(int, symlink, const char *target, const char *path)
+{
+    return replaced_symlinkat(target, HERE, path);
+}
+REPLACE(int, mknod, const char *path, mode_t mode, dev_t device)
+{
+    return replaced_mknodat(HERE, path, mode, device);
+}
+REPLACE(int, __xmknod, int version, const char *path, mode_t mode, dev_t *device)
+{
+    return replaced_mknodat(HERE, path, mode, *device);
+}
+REPLACE(int, __xmknodat, int version, int folder, const char *path, mode_t mode, dev_t *device)
+{
+    return replaced_mknodat(folder, path, mode, *device);
+}
+REPLACE(int, mkfifo, const char *path, mode_t mode)
+{
+    return replaced_mknodat(HERE, path, mode | S_IFIFO, 0);
+}
+REPLACE(int, mkfifoat, int folder, const char *path, mode_t mode)
+{
+    return replaced_mknodat(folder, path, mode | S_IFIFO, 0);
+}
 
 /* Attributes --------------------------------------------------------------------------------------------- */
 
@@ -217,9 +325,13 @@ static int to_change_open(struct place *at, int file)
     at->zone = SHARED;
     return copies && (SYSTEM_CALL(fcntl, file, F_GETFL) & O_ACCMODE) == O_RDONLY ? to_change(at, HERE, link, 1) : 0;
 }
-#define CHANGING_OPEN(file, by_path, by_descriptor) AT(to_change_open(&at, file), at.zone == PRIVATE ? by_path : by_descriptor)
+#define CHANGING_OPEN(file, by_path, by_descriptor) \
+    AT(to_change_open(&at, file), at.zone == PRIVATE ? by_path : by_descriptor)
 
-REPLACE(int, truncate, const char *path, off_t size) { return AT(to_open(&at, HERE, path, O_WRONLY), SYSTEM_CALL(truncate, at.real, size)); }
+REPLACE(int, truncate, const char *path, off_t size)
+{
+    return AT(to_open(&at, HERE, path, O_WRONLY), SYSTEM_CALL(truncate, at.real, size));
+}
 ALSO(truncate64, truncate);
 
 REPLACE(int, fchmodat, int folder, const char *path, mode_t mode, int flags)
@@ -237,16 +349,46 @@ REPLACE(int, utimensat, int folder, const char *path, const struct timespec *tim
     return CHANGING(folder, path, FOLLOWS(flags), REAL(utimensat)(at.folder, at.real, times, flags));
 }
 
-REPLACE(int, chmod, const char *path, mode_t mode) { return replaced_fchmodat(HERE, path, mode, 0); }
-REPLACE(int, lchmod, const char *path, mode_t mode) { return replaced_fchmodat(HERE, path, mode, AT_SYMLINK_NOFOLLOW); }
-REPLACE(int, chown, const char *path, uid_t user, gid_t group) { return replaced_fchownat(HERE, path, user, group, 0); }
-REPLACE(int, lchown, const char *path, uid_t user, gid_t group) { return replaced_fchownat(HERE, path, user, group, AT_SYMLINK_NOFOLLOW); }
-REPLACE(int, utime, const char *path, const struct utimbuf *times) { return CHANGING(HERE, path, 1, REAL(utime)(at.real, times)); }
-REPLACE(int, utimes, const char *path, const struct timeval *times) { return CHANGING(HERE, path, 1, REAL(utimes)(at.real, times)); }
-REPLACE(int, lutimes, const char *path, const struct timeval *times) { return CHANGING(HERE, path, 0, REAL(lutimes)(at.real, times)); }
-REPLACE(int, fchmod, int file, mode_t mode) { return CHANGING_OPEN(file, REAL(chmod)(at.real, mode), REAL(fchmod)(file, mode)); }
-REPLACE(int, fchown, int file, uid_t user, gid_t group) { return CHANGING_OPEN(file, REAL(chown)(at.real, user, group), REAL(fchown)(file, user, group)); }
-REPLACE(int, futimes, int file, const struct timeval *times) { return CHANGING_OPEN(file, REAL(utimes)(at.real, times), REAL(futimes)(file, times)); }
+REPLACE(int, chmod, const char *path, mode_t mode)
+{
+    return replaced_fchmodat(HERE, path, mode, 0);
+}
+REPLACE(int, lchmod, const char *path, mode_t mode)
+{
+    return replaced_fchmodat(HERE, path, mode, AT_SYMLINK_NOFOLLOW);
+}
+REPLACE(int, chown, const char *path, uid_t user, gid_t group)
+{
+    return replaced_fchownat(HERE, path, user, group, 0);
+}
+REPLACE(int, lchown, const char *path, uid_t user, gid_t group)
+{
+    return replaced_fchownat(HERE, path, user, group, AT_SYMLINK_NOFOLLOW);
+}
+REPLACE(int, utime, const char *path, const struct utimbuf *times)
+{
+    return CHANGING(HERE, path, 1, REAL(utime)(at.real, times));
+}
+REPLACE(int, utimes, const char *path, const struct timeval *times)
+{
+    return CHANGING(HERE, path, 1, REAL(utimes)(at.real, times));
+}
+REPLACE(int, lutimes, const char *path, const struct timeval *times)
+{
+    return CHANGING(HERE, path, 0, REAL(lutimes)(at.real, times));
+}
+REPLACE(int, fchmod, int file, mode_t mode)
+{
+    return CHANGING_OPEN(file, REAL(chmod)(at.real, mode), REAL(fchmod)(file, mode));
+}
+REPLACE(int, fchown, int file, uid_t user, gid_t group)
+{
+    return CHANGING_OPEN(file, REAL(chown)(at.real, user, group), REAL(fchown)(file, user, group));
+}
+REPLACE(int, futimes, int file, const struct timeval *times)
+{
+    return CHANGING_OPEN(file, REAL(utimes)(at.real, times), REAL(futimes)(file, times));
+}
 
 REPLACE(int, futimens, int file, const struct timespec *times)
 {

@@ -43,7 +43,8 @@ static void redirect_readers(const struct stat *original, const char *copy)
 {
     for (int file = 0; file < DESCRIPTORS_MAX; file++) {
         struct stat status;
-        if (SYSTEM_CALL(fstat, file, &status) || status.st_ino != original->st_ino || status.st_dev != original->st_dev) continue;
+        if (SYSTEM_CALL(fstat, file, &status) || status.st_ino != original->st_ino || status.st_dev != original->st_dev)
+            continue;
         int other = SYSTEM_CALL(openat, AT_FDCWD, copy, O_RDONLY | O_CLOEXEC);
         if (other < 0) return;
         lseek(other, lseek(file, 0, SEEK_CUR), SEEK_SET);
@@ -79,7 +80,8 @@ static int copy_file(struct place *at)
     snprintf(partial, sizeof partial, "%s.%ld", copies, SYSTEM_CALL(gettid));
     int failed = copy_contents(at->path, partial, &status);
     if (!failed && sim_count_as_synced) sim_count_as_synced(partial);
-    if (!failed && !mode_at(AT_FDCWD, at->copy)) failed = SYSTEM_CALL(renameat2, AT_FDCWD, partial, AT_FDCWD, at->copy, 0);
+    if (!failed && !mode_at(AT_FDCWD, at->copy))
+        failed = SYSTEM_CALL(renameat2, AT_FDCWD, partial, AT_FDCWD, at->copy, 0);
     int saved = errno;
     SYSTEM_CALL(unlinkat, AT_FDCWD, partial, 0);
     if (failed) return fail(saved);
@@ -230,7 +232,8 @@ int move(int from_folder, const char *from_path, int to_folder, const char *to_p
     struct place from, to;
     if (find(&from, from_folder, from_path, 0) || find(&to, to_folder, to_path, 0)) return -1;
     note_temporary(&to);
-    if (from.zone != PRIVATE && to.zone != PRIVATE) return SYSTEM_CALL(renameat2, from.folder, from.real, to.folder, to.real, flags);
+    if (from.zone != PRIVATE && to.zone != PRIVATE)
+        return SYSTEM_CALL(renameat2, from.folder, from.real, to.folder, to.real, flags);
     if (flags & ~RENAME_NOREPLACE) return fail(EINVAL); /* as on a file system that cannot exchange files */
     if (!from.mode) return fail(ENOENT);
     if (flags && to.mode) return fail(EEXIST);

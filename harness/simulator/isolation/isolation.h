@@ -4,11 +4,8 @@
  * reads the machine's files, but changes only copies, which lie below one folder under their full paths. This
  * file declares what the parts of the library share.
  */
-#define _GNU_SOURCE
-#undef _FORTIFY_SOURCE
+#include "../common/replacing.h"
 #include <dirent.h>
-#include <dlfcn.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <stdarg.h>
@@ -16,32 +13,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
-#include <unistd.h>
-
-#define INTERNAL __attribute__((visibility("hidden")))
-
-/* The C library's own version of a function that this library replaces. */
-#define REAL(name) \
-    ({ \
-        static __typeof__(name) *real; \
-        if (!real) real = (__typeof__(name) *)dlsym(RTLD_NEXT, #name); \
-        real; \
-    })
-#define SYSTEM_CALL(name, ...) REAL(syscall)(SYS_##name, ##__VA_ARGS__)
-
-/* Defines a function of the C library, whatever this version's headers say about its name and its types. */
-#define REPLACE(type, name, ...) \
-    type replaced_##name(__VA_ARGS__) __asm__(#name); \
-    type replaced_##name(__VA_ARGS__)
-/* Gives a replaced function a further name. */
-#define ALSO(other, name) extern __typeof__(replaced_##name) replaced_##other __asm__(#other) __attribute__((alias(#name)))
-
-static inline int fail(int number)
-{
-    errno = number;
-    return -1;
-}
 
 /* The library in front of this one defines these two. */
 enum escape { REAL_SOCKET, REAL_PIPE, MOVED_FOLDER, CLIENTS_DATABASE, FILE_OF_NODE }; /* as in boundary.py */
@@ -50,7 +21,7 @@ void sim_count_as_synced(const char *path) __attribute__((weak));
 
 /* rules.c */
 enum zone { PRIVATE = 'p', SHARED = 's', TEMPORARY = 't' };
-INTERNAL extern const char *copies; /* the folder of the private copies; NULL while there are no rules */
+INTERNAL extern const char *copies;              /* the folder of the private copies; NULL while there are no rules */
 INTERNAL extern const char *prepared_in, *homes; /* where `prepare` saw the nodes' directories, and where they are */
 extern volatile int sim_is_client; /* the clients are at work, and must not mistake a copy for the service's file */
 INTERNAL const char *below(const char *path, const char *folder);
@@ -64,7 +35,7 @@ INTERNAL void stop(enum escape escape, const char *path) __attribute__((noreturn
 /* places.c */
 struct place {
     enum zone zone;
-    int folder;          /* with `real`, the arguments for the system call */
+    int folder; /* with `real`, the arguments for the system call */
     const char *real;
     mode_t mode;         /* of the file that the process sees; 0: there is none */
     mode_t original;     /* of the machine's own file, even if the process has removed it */

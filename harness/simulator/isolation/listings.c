@@ -60,10 +60,19 @@ int is_empty(const char *path)
     return !entry;
 }
 
-REPLACE(DIR *, opendir, const char *path) { return open_listing(path); }
-REPLACE(struct dirent64 *, readdir64, DIR *stream) { return next_entry(stream); }
+REPLACE(DIR *, opendir, const char *path)
+{
+    return open_listing(path);
+}
+REPLACE(struct dirent64 *, readdir64, DIR *stream)
+{
+    return next_entry(stream);
+}
 ALSO(readdir, readdir64);
-REPLACE(int, closedir, DIR *stream) { return close_listing(stream); }
+REPLACE(int, closedir, DIR *stream)
+{
+    return close_listing(stream);
+}
 
 REPLACE(DIR *, fdopendir, int file)
 {

@@ -64,12 +64,13 @@ static int is_bytecode(const char *path)
 enum zone zone_of(const char *path)
 {
     const char *best = "p";
-    EACH_RULE(rule) {
+    EACH_RULE(rule)
+    {
         if (*rule != PRIVATE && *rule != SHARED && *rule != TEMPORARY) continue;
         int applies = below(path, rule + 1) || (*rule == SHARED && is_companion(path, rule + 1));
         if (applies && strlen(rule) >= strlen(best)) best = rule;
     }
-    return *best != SHARED && is_bytecode(path) ? SHARED : (enum zone)*best;
+    return *best != SHARED && is_bytecode(path) ? SHARED : (enum zone) * best;
 }
 
 int leads_to_shared(const char *path)
@@ -84,7 +85,8 @@ mode_t mode_at_node(const char *path)
 {
     char copy[2 * PATH_MAX];
     mode_t mode = 0;
-    EACH_RULE(rule) {
+    EACH_RULE(rule)
+    {
         if (mode || *rule != NODES_COPIES) continue;
         snprintf(copy, sizeof copy, "%s%s", rule + 1, path);
         mode = mode_at(AT_FDCWD, copy);

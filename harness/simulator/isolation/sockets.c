@@ -12,7 +12,7 @@
 
 /* The C library asks these services for the names of users, and libpq asks the last one for Kerberos tickets. */
 static const char *const ACCOUNTS[] = {
-    "/run/systemd/userdb", "/run/nscd", "/run/nslcd", "/run/samba/winbindd", "/var/lib/sss/pipes",
+    "/run/systemd/userdb",           "/run/nscd", "/run/nslcd", "/run/samba/winbindd", "/var/lib/sss/pipes",
     "/run/.heim_org.h5l.kcm-socket", NULL,
 };
 
@@ -28,7 +28,7 @@ struct address {
 /* Returns whether it is the address of a Unix socket, and copies its name. */
 static int is_local(struct address *address, const struct sockaddr_un *given, socklen_t size)
 {
-    *address = (struct address){given, size, -1, {AF_UNIX}};
+    *address = (struct address){given, size, -1, {.sun_family = AF_UNIX}, ""};
     if (!copies || !given || size <= HEAD || size > sizeof *given || given->sun_family != AF_UNIX) return 0;
     memcpy(address->name, given->sun_path, size - HEAD);
     return 1;
@@ -90,7 +90,8 @@ REPLACE(int, bind, int file, const void *given, socklen_t size)
 REPLACE(int, connect, int file, const void *given, socklen_t size)
 {
     struct address to;
-    return finish(&to, to_reach(&to, given, size) ? -1 : REAL(connect)(file, (const struct sockaddr *)to.real, to.size));
+    return finish(&to,
+                  to_reach(&to, given, size) ? -1 : REAL(connect)(file, (const struct sockaddr *)to.real, to.size));
 }
 
 REPLACE(ssize_t, sendto, int file, const void *data, size_t length, int flags, const void *given, socklen_t size)

@@ -9,6 +9,7 @@ from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.doctor.local_machine import OWN_CHECKS
 from stormcellar.harness.simulator import machine
 from stormcellar.harness.simulator.programs.fork_server import ForkServer
+from stormcellar.harness.simulator.protocol.order import Order
 from tests.support.command import harness, result_of
 from tests.support.nodes import ROOT
 
@@ -34,17 +35,33 @@ def test_loader_message_is_shown(tmp_path):
     (tmp_path / "broken.so").write_text("no library")
     server = ForkServer(sys.executable, {"LD_PRELOAD": str(tmp_path / "broken.so")})
     with pytest.raises(ClusterError, match=r"cannot be loaded \(.*broken.so: "):
-        server.start({})
+        server.start(Order([], {}, "", "", "", {}, 0, "", "", "", 0))
     server.close()
 
 
 @pytest.mark.needs("cc")
-def test_second_process_compiles_nothing(tmp_path, monkeypatch):
+@pytest.mark.parametrize("is_writable", [True, False], ids=["writable", "read-only"])
+def test_second_process_compiles_nothing(tmp_path, monkeypatch, is_writable):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    if not is_writable:  # permissions would not stop root
+        (tmp_path / "__pycache__").touch()
     (source := tmp_path / "one.c").write_text("int one;")
     library = machine.compiled(source)
     machine.compiled.cache_clear()
     monkeypatch.delattr(subprocess, "run")
     assert machine.compiled(source) == library
+    assert (tmp_path / "cache").exists() != is_writable
+
+
+@pytest.mark.needs("cc")
+def test_changed_common_code_is_compiled(tmp_path, monkeypatch):
+    monkeypatch.setattr(machine, "COMMON", common := tmp_path / "common")
+    common.mkdir()
+    (source := tmp_path / "one.c").write_text('#include "common/name.h"')
+    for name in ("first_name", "second_name"):
+        (common / "name.h").write_text(f"int {name};")
+        machine.compiled.cache_clear()
+        assert name.encode() in machine.compiled(source)
 
 
 @pytest.mark.needs("cc")

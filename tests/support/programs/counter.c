@@ -13,7 +13,10 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static const char *mode;
 static int file;
 
-static int is(const char *name) { return !strcmp(mode, name); }
+static int is(const char *name)
+{
+    return !strcmp(mode, name);
+}
 
 static void *serve(void *given)
 {
@@ -36,7 +39,8 @@ static void *serve(void *given)
 
 int main(int count, char **words)
 {
-    struct sockaddr_in address = {AF_INET, htons(atoi(words[1])), {htonl(INADDR_LOOPBACK)}};
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons(atoi(words[1])), .sin_addr = {htonl(INADDR_LOOPBACK)}};
     int listener = socket(AF_INET, SOCK_STREAM, 0), ends[2];
     mode = words[3];
     file = open(words[2], O_RDWR | O_CREAT, 0600);

@@ -1,7 +1,7 @@
 /* The server's clocks, timers and randomness. */
+#include "../../common/clocks.h"
+#include "../../common/randomness.h"
 #include "shared.h"
-#include <sys/random.h>
-#include <sys/time.h>
 #include <sys/timerfd.h>
 
 #define FREE_READINGS 100000 /* after this many in one turn, readings take time, so that a busy loop ends */
@@ -26,32 +26,11 @@ int64_t deadline(const struct timespec *at)
     return ns < 0 ? 0 : ns;
 }
 
-int clock_gettime(clockid_t clock, struct timespec *at)
+static int read_clock(int is_wall, int64_t *ns)
 {
     if (takes_turns() && ++clock_readings > FREE_READINGS) page->now += READING_NS;
-    int is_wall = clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE;
-    int64_t ns = page->now + (is_wall ? page->wall_offset : -page->boot);
-    *at = (struct timespec){ns / SECOND, ns % SECOND};
-    return 0;
-}
-
-#if __GLIBC_PREREQ(2, 31)
-int gettimeofday(struct timeval *restrict at, void *restrict zone)
-#else
-int gettimeofday(struct timeval *restrict at, struct timezone *restrict zone)
-#endif
-{
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    *at = (struct timeval){now.tv_sec, now.tv_nsec / 1000};
-    return 0;
-}
-
-time_t time(time_t *at)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    return at ? *at = now.tv_sec : now.tv_sec;
+    *ns = page->now + (is_wall ? page->wall_offset : -page->boot);
+    return 1;
 }
 
 /* Timers ------------------------------------------------------------------------------------------------- */
@@ -83,7 +62,7 @@ int setitimer(__itimer_which_t which, const struct itimerval *restrict timer, st
 unsigned alarm(unsigned seconds)
 {
     struct itimerval before;
-    setitimer(ITIMER_REAL, &(struct itimerval){.it_value = {seconds}}, &before);
+    setitimer(ITIMER_REAL, &(struct itimerval){.it_value.tv_sec = seconds}, &before);
     return before.it_value.tv_sec + (before.it_value.tv_usec > 0);
 }
 
@@ -100,31 +79,21 @@ int timer_create(clockid_t clock, struct sigevent *restrict event, timer_t *rest
 /* Randomness --------------------------------------------------------------------------------------------- */
 
 /* Each process has a stream of its own. */
-void fill_randomly(void *data, size_t size)
+static volatile uint64_t *generator(void)
 {
     takes_turns();
-    for (size_t i = 0; i < size; i++) {
-        uint64_t bits = random_state = random_state * 6364136223846793005ULL + 1442695040888963407ULL;
-        bits = (bits ^ bits >> 30) * 0xBF58476D1CE4E5B9ULL;
-        ((unsigned char *)data)[i] = (bits ^ bits >> 27) * 0x94D049BB133111EBULL >> 56;
-    }
+    return &random_state;
 }
 
-ssize_t getrandom(void *data, size_t size, unsigned flags)
+/* The seeds of a server's processes are neighbours, so the bits have to be mixed. */
+static unsigned char byte_of(uint64_t state)
 {
-    fill_randomly(data, size);
-    return size;
-}
-
-int getentropy(void *data, size_t size)
-{
-    fill_randomly(data, size);
-    return 0;
+    uint64_t bits = (state ^ state >> 30) * 0xBF58476D1CE4E5B9ULL;
+    return (bits ^ bits >> 27) * 0x94D049BB133111EBULL >> 56;
 }
 
 /* OpenSSL mixes the processor's cycle counter into its own numbers. */
 int RAND_bytes(unsigned char *data, int size)
 {
-    fill_randomly(data, size);
-    return 1;
+    return getrandom(data, size, 0) == size;
 }

@@ -1,10 +1,10 @@
 /* Reading and writing descriptors of any kind, syncs, and shared memory. */
+#include "../../common/syncs.h"
+#include "../../common/writes.h"
 #include "shared.h"
 #include <sys/eventfd.h>
-#include <sys/mman.h>
 #include <sys/shm.h>
 #include <sys/sysmacros.h>
-#include <sys/uio.h>
 
 enum kind { OTHER, REGULAR, RANDOM, CONNECTION, INNER };
 /* CONNECTION leads to the harness. INNER is a pipe, an eventfd or a socket between parts of the server. */
@@ -52,7 +52,7 @@ ssize_t readv(int file, const struct iovec *parts, int count)
     struct stat64 status;
     takes_turns();
     enum kind kind = kind_of(file, &status);
-    if (kind == RANDOM && count) return fill_randomly(parts->iov_base, parts->iov_len), parts->iov_len;
+    if (kind == RANDOM && count) return getrandom(parts->iov_base, parts->iov_len, 0);
     if (kind >= CONNECTION && wait_until_ready(file, POLLIN, 0)) return -1;
     int has_writer = kind == INNER && (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode));
     ssize_t size = REAL(readv)(file, parts, count);
@@ -77,7 +77,7 @@ int eventfd_read(int file, eventfd_t *value)
 
 static ssize_t read_randomly(void *unused, char *data, size_t size)
 {
-    return fill_randomly(data, size), size;
+    return getrandom(data, size, 0);
 }
 
 /* Streams read past this library. Without /proc/cpuinfo, Redis and Valkey do not use the processor's own clock. */
@@ -85,7 +85,7 @@ FILE *fopen64(const char *path, const char *mode)
 {
     if (!strcmp(path, "/proc/cpuinfo")) return fail(ENOENT), NULL;
     if (strcmp(path, "/dev/urandom") && strcmp(path, "/dev/random")) return REAL(fopen64)(path, mode);
-    return fopencookie(NULL, "r", (cookie_io_functions_t){read_randomly});
+    return fopencookie(NULL, "r", (cookie_io_functions_t){.read = read_randomly});
 }
 
 FILE *fopen(const char *path, const char *mode)
@@ -94,13 +94,6 @@ FILE *fopen(const char *path, const char *mode)
 }
 
 /* Writing ------------------------------------------------------------------------------------------------ */
-
-static size_t size_of(const struct iovec *parts, int count)
-{
-    size_t size = 0;
-    while (count--) size += parts[count].iov_len;
-    return size;
-}
 
 /* Writes as much as fits without blocking. A pipe that polls as writable has room for PIPE_BUF bytes. */
 static ssize_t write_some(int file, const struct stat64 *status, struct iovec part, int flags)
@@ -139,50 +132,30 @@ ssize_t send(int file, const void *data, size_t size, int flags)
     return sendmsg(file, &(struct msghdr){.msg_iov = &(struct iovec){(void *)data, size}, .msg_iovlen = 1}, flags);
 }
 
-/* Whether a full disk has no room for the file to grow to this size. The log and shared memory have room. */
-static int is_refused(int file, off64_t size)
+/* Shared memory is not on the disk. */
+static int is_on_full_disk(int file)
 {
-    struct stat64 status;
+    if (!takes_turns() || !page->disk_is_full) return 0;
     char link[32], path[PATH_MAX] = "";
-    if (!takes_turns() || !page->disk_is_full || file <= 2) return 0;
-    if (kind_of(file, &status) != REGULAR || size <= status.st_size) return 0;
     snprintf(link, sizeof link, "/proc/self/fd/%d", file);
     return readlink(link, path, sizeof path - 1) < 0 || strncmp(path, page->folder, strlen(page->folder));
 }
 
-/* Every write to a regular file ends here. An offset of -1 means where the descriptor stands. */
-ssize_t pwritev64(int file, const struct iovec *parts, int count, off64_t at)
+/* Every write to a regular file ends here. */
+static ssize_t write_at(int file, const struct iovec *parts, int count, off64_t at)
 {
-    int flags = fcntl(file, F_GETFL);
-    if (takes_turns() && page->disk_is_full) {
-        off64_t start = flags & O_APPEND ? lseek64(file, 0, SEEK_END) : at < 0 ? lseek64(file, 0, SEEK_CUR) : at;
-        if (is_refused(file, start + size_of(parts, count))) return fail(ENOSPC);
-    }
-    ssize_t written = pwritev64v2(file, parts, count, at, 0);
-    if (written > 0 && flags & O_DSYNC) fsync(file); /* O_SYNC includes this bit */
+    if (takes_turns() && page->disk_is_full && is_refused(file, start_of(file, at) + total_of(parts, count)))
+        return fail(ENOSPC);
+    ssize_t written = REAL(pwritev64v2)(file, parts, count, at, 0);
+    if (written > 0 && fcntl(file, F_GETFL) & O_DSYNC) fsync(file); /* O_SYNC includes this bit */
     return written;
-}
-
-ssize_t pwritev(int file, const struct iovec *parts, int count, off_t at)
-{
-    return pwritev64(file, parts, count, at);
-}
-
-ssize_t pwrite64(int file, const void *data, size_t size, off64_t at)
-{
-    return pwritev64(file, &(struct iovec){(void *)data, size}, 1, at);
-}
-
-ssize_t pwrite(int file, const void *data, size_t size, off_t at)
-{
-    return pwrite64(file, data, size, at);
 }
 
 ssize_t writev(int file, const struct iovec *parts, int count)
 {
     struct stat64 status;
     enum kind kind = takes_turns() ? kind_of(file, &status) : OTHER;
-    if (kind == REGULAR) return pwritev64(file, parts, count, -1);
+    if (kind == REGULAR) return write_at(file, parts, count, AT_POSITION);
     return kind >= CONNECTION ? write_stream(file, parts, count, 0) : REAL(writev)(file, parts, count);
 }
 
@@ -194,16 +167,6 @@ ssize_t write(int file, const void *data, size_t size)
 int eventfd_write(int file, eventfd_t value)
 {
     return write(file, &value, sizeof value) < 0 ? -1 : 0;
-}
-
-int posix_fallocate64(int file, off64_t at, off64_t size)
-{
-    return is_refused(file, at + size) ? ENOSPC : REAL(posix_fallocate64)(file, at, size);
-}
-
-int posix_fallocate(int file, off_t at, off_t size)
-{
-    return posix_fallocate64(file, at, size);
 }
 
 int shutdown(int file, int how)
@@ -221,48 +184,14 @@ int close(int file)
 
 /* Syncs -------------------------------------------------------------------------------------------------- */
 
-/* The harness takes a snapshot, and answers with the time at which it is durable. Other threads run until then.
- * A descriptor of -1 means all files. */
-static int sync_file(int file)
+/* The harness takes a snapshot, and answers with the time at which it is durable. Other threads run until then. */
+static void sync_path(const char *path)
 {
-    char link[32], path[PATH_MAX] = "";
-    snprintf(link, sizeof link, "/proc/self/fd/%d", file);
-    if (file != -1 && readlink(link, path, sizeof path - 1) < 0) return fail(EBADF);
-    if (!takes_turns()) return 0;
+    char target[PATH_MAX] = ""; /* the harness cannot follow a link to a descriptor of this process */
+    if (!takes_turns()) return;
+    if (!path || readlink(path, target, sizeof target - 1) >= 0) path = target;
     for (int64_t until = ask(SYNC, path, 0, 0, 0); page->now < until;) park(NULL, until, NULL);
     ask(SYNCED, NULL, 0, 0, 0);
-    return 0;
-}
-
-int fsync(int file)
-{
-    return file < 0 ? fail(EBADF) : sync_file(file);
-}
-
-int fdatasync(int file)
-{
-    return fsync(file);
-}
-
-int syncfs(int file)
-{
-    return sync_file(-1);
-}
-
-void sync(void)
-{
-    sync_file(-1);
-}
-
-/* It promises nothing about durability, and the real one would only slow the run down. */
-int sync_file_range(int file, off64_t at, off64_t size, unsigned flags)
-{
-    return 0;
-}
-
-int msync(void *address, size_t size, int flags)
-{
-    return flags & MS_SYNC ? sync_file(-1) : 0;
 }
 
 /* Shared memory ------------------------------------------------------------------------------------------ */

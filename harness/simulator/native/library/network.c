@@ -31,7 +31,7 @@ static int address_of(int file, naming name_of, struct sockaddr_in *address)
     errno = saved;
     if (!has_name || strncmp(name.sun_path + 1, server_name(), length)) return 0;
     if (sscanf(name.sun_path + 1 + length, "/%15[0-9.]:%u", host, &port) != 2) return 0;
-    *address = (struct sockaddr_in){AF_INET, htons(port), {inet_addr(host)}};
+    *address = (struct sockaddr_in){.sin_family = AF_INET, .sin_port = htons(port), .sin_addr = {inet_addr(host)}};
     return 1;
 }
 
@@ -82,7 +82,7 @@ int bind(int file, __CONST_SOCKADDR_ARG given, socklen_t size)
     int type = SOCK_STREAM;
     REAL(getsockopt)(file, SOL_SOCKET, SO_TYPE, &type, &(socklen_t){sizeof type});
     if (type != SOCK_STREAM) refuse("uses UDP");
-    struct sockaddr_un name = {AF_UNIX};
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
     int length = snprintf(name.sun_path + 1, sizeof name.sun_path - 1, "%s/%s:%d", server_name(),
                           inet_ntoa(address->sin_addr), ntohs(address->sin_port));
     return REAL(bind)(file, (struct sockaddr *)&name, offsetof(struct sockaddr_un, sun_path) + 1 + length);
@@ -104,7 +104,8 @@ static int is_stranger(int file)
 {
     struct ucred peer;
     socklen_t size = sizeof peer;
-    return is_simulated_socket(file) && (REAL(getsockopt)(file, SOL_SOCKET, SO_PEERCRED, &peer, &size) || peer.pid != page->harness_pid);
+    return is_simulated_socket(file) &&
+           (REAL(getsockopt)(file, SOL_SOCKET, SO_PEERCRED, &peer, &size) || peer.pid != page->harness_pid);
 }
 
 int accept4(int file, __SOCKADDR_ARG peer, socklen_t *size, int flags)
@@ -155,7 +156,8 @@ int getnameinfo(const struct sockaddr *address, socklen_t size, char *host, sock
 static int is_keepalive(int level, int name)
 {
     if (level == SOL_SOCKET) return name == SO_KEEPALIVE;
-    return level == IPPROTO_TCP && (name == TCP_KEEPIDLE || name == TCP_KEEPINTVL || name == TCP_KEEPCNT || name == TCP_USER_TIMEOUT);
+    return level == IPPROTO_TCP &&
+           (name == TCP_KEEPIDLE || name == TCP_KEEPINTVL || name == TCP_KEEPCNT || name == TCP_USER_TIMEOUT);
 }
 
 /* The simulated network sends the keepalive probes. The other options of TCP and IP only tune performance. */

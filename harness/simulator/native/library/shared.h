@@ -4,10 +4,7 @@
  * cannot complete, the thread parks until threads.py gives it the turn again. So the kernel never decides what
  * runs next. This file declares what the parts of the library share.
  */
-#define _GNU_SOURCE
-#undef _FORTIFY_SOURCE
-#include <dlfcn.h>
-#include <errno.h>
+#include "../../common/replacing.h"
 #include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
@@ -19,31 +16,31 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <time.h>
-#include <unistd.h>
 
-#define SECOND 1000000000LL
 #define NEVER INT64_MAX
 #define THREADS_MAX 512
 #define PIDS_MAX 16384
-#define INTERNAL __attribute__((visibility("hidden")))
+#define FIRST_TICKET (INT64_MIN / 2)
 
-/* The C library's own version of a function that this library replaces. */
-#define REAL(name) \
-    ({ \
-        static __typeof__(name) *real; \
-        if (!real) real = (__typeof__(name) *)dlsym(RTLD_NEXT, #name); \
-        real; \
-    })
-#define SYSTEM_CALL(name, ...) REAL(syscall)(SYS_##name, ##__VA_ARGS__)
+/* The numbers of these system calls are the same on all processors, but old headers lack them. */
+#ifndef SYS_io_uring_setup
+#define SYS_io_uring_setup 425
+#endif
+#ifndef SYS_pidfd_open
+#define SYS_pidfd_open 434
+#endif
 
 enum request { PARK, EXIT, LISTEN, OPTION, SYNC, SYNCED, REFUSE, ESCAPE, COPIED };
 
 struct thread {
-    union { sem_t turn; int64_t room[8]; };
+    union {
+        sem_t turn;
+        int64_t room[8];
+    };
     int64_t pid, tid; /* the real ones; a pid of 0 marks a free entry */
     int64_t key;      /* what it waits for: an address, or FILES */
     int64_t interval; /* of its alarm */
@@ -51,7 +48,10 @@ struct thread {
 
 /* The memory that all processes of a server share with the harness. page.py has the same layout. */
 struct page {
-    union { sem_t harness; int64_t room[8]; };
+    union {
+        sem_t harness;
+        int64_t room[8];
+    };
     int64_t harness_pid, now, wall_offset, boot, seed;
     int64_t disk_is_full;
     int64_t writes; /* to connections, since the harness last read them */
@@ -88,16 +88,9 @@ static inline int takes_turns(void)
     return mine != NULL;
 }
 
-static inline int fail(int number)
-{
-    errno = number;
-    return -1;
-}
-
 /* clocks.c */
 INTERNAL int64_t after(const struct timespec *duration);
 INTERNAL int64_t deadline(const struct timespec *at);
-INTERNAL void fill_randomly(void *data, size_t size);
 INTERNAL extern uint64_t random_state, clock_readings;
 
 /* waiting.c */

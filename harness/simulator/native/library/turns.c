@@ -11,7 +11,6 @@
 #include <sys/wait.h>
 
 #define PAGE_FILE 250
-#define FIRST_TICKET (INT64_MIN / 2)
 #define YIELD_NS 10000
 
 struct page *page;
@@ -355,7 +354,7 @@ pid_t getppid(void)
 
 static void wait_until_dead(int64_t pid)
 {
-    struct pollfd dead = {SYSTEM_CALL(pidfd_open, pid, 0), POLLIN};
+    struct pollfd dead = {.fd = SYSTEM_CALL(pidfd_open, pid, 0), .events = POLLIN};
     while (dead.fd >= 0 && REAL(poll)(&dead, 1, -1) < 0) continue;
     SYSTEM_CALL(close, dead.fd);
 }

@@ -94,7 +94,7 @@ int select(int count, fd_set *in, fd_set *out, fd_set *errors, struct timeval *l
  * of `recv` or `send`. */
 int wait_until_ready(int file, short events, int flags)
 {
-    struct pollfd one = {file, events};
+    struct pollfd one = {.fd = file, .events = events};
     if (!takes_turns() || flags & MSG_DONTWAIT || fcntl(file, F_GETFL) & O_NONBLOCK) return 0;
     if (REAL(poll)(&one, 1, 0)) return 0;
     struct timeval limit = {0};
@@ -135,7 +135,7 @@ int usleep(useconds_t us)
 
 unsigned sleep(unsigned seconds)
 {
-    struct timespec left = {seconds};
+    struct timespec left = {.tv_sec = seconds};
     return nanosleep(&left, &left) ? left.tv_sec : 0;
 }
 
@@ -172,9 +172,13 @@ int sigwait(const sigset_t *signals, int *number)
 
 /* Locks -------------------------------------------------------------------------------------------------- */
 
+/* The calls with and without a time limit share a function of our own, in which a limit of NULL means none. The C
+ * library's headers do not allow NULL there, so a compiler may remove the test for it from a function that they
+ * declare. */
+
 /* Defines the calls that take a lock, with and without a time limit, from the call that only tries. */
 #define TAKING(type, take, timed_take, try) \
-    int timed_take(type *lock, const struct timespec *limit) \
+    static int take##_until(type *lock, const struct timespec *limit) \
     { \
         if (!takes_turns()) return limit ? REAL(timed_take)(lock, limit) : REAL(take)(lock); \
         int error; \
@@ -184,9 +188,13 @@ int sigwait(const sigset_t *signals, int *number)
         } \
         return error; \
     } \
+    int timed_take(type *lock, const struct timespec *limit) \
+    { \
+        return take##_until(lock, limit); \
+    } \
     int take(type *lock) \
     { \
-        return timed_take(lock, NULL); \
+        return take##_until(lock, NULL); \
     }
 TAKING(pthread_mutex_t, pthread_mutex_lock, pthread_mutex_timedlock, pthread_mutex_trylock)
 TAKING(pthread_rwlock_t, pthread_rwlock_rdlock, pthread_rwlock_timedrdlock, pthread_rwlock_tryrdlock)
@@ -206,10 +214,11 @@ RELEASING(pthread_cond_t, pthread_cond_broadcast)
 RELEASING(sem_t, sem_post)
 
 /* POSIX allows a condition variable to wake more threads than were signalled. */
-int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *limit)
+static int wait_for_condition(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *limit)
 {
     if (!takes_turns() && page->helpers)
-        return limit ? REAL(pthread_cond_timedwait)(condition, mutex, limit) : REAL(pthread_cond_wait)(condition, mutex);
+        return limit ? REAL(pthread_cond_timedwait)(condition, mutex, limit)
+                     : REAL(pthread_cond_wait)(condition, mutex);
     int64_t until = deadline(limit);
     pthread_mutex_unlock(mutex);
     park(condition, until > page->now ? until : page->now + 1000, NULL);
@@ -217,17 +226,23 @@ int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, co
     return page->now >= until ? ETIMEDOUT : 0;
 }
 
-int pthread_cond_clockwait(pthread_cond_t *condition, pthread_mutex_t *mutex, clockid_t clock, const struct timespec *limit)
+int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *limit)
 {
-    return pthread_cond_timedwait(condition, mutex, limit);
+    return wait_for_condition(condition, mutex, limit);
+}
+
+int pthread_cond_clockwait(pthread_cond_t *condition, pthread_mutex_t *mutex, clockid_t clock,
+                           const struct timespec *limit)
+{
+    return wait_for_condition(condition, mutex, limit);
 }
 
 int pthread_cond_wait(pthread_cond_t *condition, pthread_mutex_t *mutex)
 {
-    return pthread_cond_timedwait(condition, mutex, NULL);
+    return wait_for_condition(condition, mutex, NULL);
 }
 
-int sem_timedwait(sem_t *semaphore, const struct timespec *limit)
+static int take_semaphore(sem_t *semaphore, const struct timespec *limit)
 {
     if (!takes_turns()) return limit ? REAL(sem_timedwait)(semaphore, limit) : REAL(sem_wait)(semaphore);
     while (sem_trywait(semaphore)) {
@@ -237,14 +252,19 @@ int sem_timedwait(sem_t *semaphore, const struct timespec *limit)
     return 0;
 }
 
+int sem_timedwait(sem_t *semaphore, const struct timespec *limit)
+{
+    return take_semaphore(semaphore, limit);
+}
+
 int sem_clockwait(sem_t *semaphore, clockid_t clock, const struct timespec *limit)
 {
-    return sem_timedwait(semaphore, limit);
+    return take_semaphore(semaphore, limit);
 }
 
 int sem_wait(sem_t *semaphore)
 {
-    return sem_timedwait(semaphore, NULL);
+    return take_semaphore(semaphore, NULL);
 }
 
 /* The locks of Rust, of C++ and of MariaDB use this system call directly. */
@@ -267,7 +287,7 @@ long syscall(long number, ...)
     for (int i = 0; i < 6; i++) values[i] = va_arg(more, long);
     va_end(more);
     if (number == SYS_futex && takes_turns()) return futex((void *)values[0], values[1], values[2], (void *)values[3]);
-    if (number == SYS_getrandom) return fill_randomly((void *)values[0], values[1]), values[1];
+    if (number == SYS_getrandom) return getrandom((void *)values[0], values[1], 0);
     if (number == SYS_io_setup || number == SYS_io_uring_setup) return fail(ENOSYS); /* servers then use threads */
     return REAL(syscall)(number, values[0], values[1], values[2], values[3], values[4], values[5]);
 }
