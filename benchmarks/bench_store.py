@@ -28,7 +28,7 @@ from rich.console import Group
 from rich.table import Table
 
 from benchmarks import etcd, redis
-from stormcellar.store import interrupt
+from stormcellar import interrupt
 from stormcellar.store.bench import Load, Target, measure, quantile
 from stormcellar.store.child_node import node_command, ready_address
 from stormcellar.store.client import TIMEOUT_S, Cluster, open_cluster

@@ -16,6 +16,7 @@ from rich.console import Group
 from rich.table import Table
 from rich.text import Text
 
+from stormcellar import interrupt
 from stormcellar.harness.cluster.base import ClusterError, Evidence, Lost, NotSent, PacketConditions
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
 from stormcellar.harness.interfaces.fault import HostNeed
@@ -26,7 +27,6 @@ from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.systems.database_system import HostedDatabase
 from stormcellar.nemesis.grudge import complete
-from stormcellar.store import interrupt
 from stormcellar.store.core.messages import Put
 from stormcellar.systems.store import Store
 from tests.support.given_hosts import GivenHosts

@@ -11,8 +11,9 @@ from typing import Final, Self
 
 import trio
 
+from stormcellar.dialing import dial
 from stormcellar.store.client.errors import Lost, NotSent
-from stormcellar.store.net.channel import Channel, Outbox, dial
+from stormcellar.store.net.channel import Channel, Outbox
 
 CONNECT_S: Final = 1.0
 

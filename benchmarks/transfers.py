@@ -20,7 +20,7 @@ from rich.table import Table
 from benchmarks import etcd
 from benchmarks.bench_store import DISK, connected, cpu_seconds, free_ports, running_nodes
 from benchmarks.grpc import decoded, encoded, fields
-from stormcellar.store import interrupt
+from stormcellar import interrupt
 from stormcellar.store.bench import quantile
 from stormcellar.store.client import Access, Cluster, Mismatch
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 import sys
 
-from stormcellar.store import interrupt
+from stormcellar import interrupt
 
 
 def main() -> int:

@@ -9,13 +9,13 @@ from collections.abc import Sequence
 from importlib import import_module
 from typing import Final, NoReturn
 
+from stormcellar import interrupt
 from stormcellar.completion import answer_shell
 from stormcellar.errors import Failed, InvalidInput
 from stormcellar.escape import print_error
 from stormcellar.harness.commands.completion import VALUES
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED, EXIT_REFUSED
 from stormcellar.stdout import silence_stdout
-from stormcellar.store import interrupt
 from stormcellar.version import add_version
 
 COMMANDS: Final = {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from stormcellar.store import interrupt
+from stormcellar import interrupt
 
 
 def main(argv: list[str] | None = None) -> int:

@@ -1,4 +1,4 @@
-"""A node as a child process, which ends together with its parent (see store/die_with_parent.py)."""
+"""A node as a child process, which ends together with its parent (see stormcellar/die_with_parent.py)."""
 
 from __future__ import annotations
 

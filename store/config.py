@@ -22,10 +22,11 @@ from msgspec.structs import fields, replace
 
 from stormcellar.encoding import encoding_of
 from stormcellar.errors import InvalidInput
+from stormcellar.loopback import is_loopback
 from stormcellar.store.core.messages import REPLICATION_MAX, Bucket, Conflict
 from stormcellar.store.core.messages.layout import BUCKETS_MAX
 from stormcellar.store.core.options import MS, SECOND, Options
-from stormcellar.store.net.address import Address, is_loopback, is_wildcard, parse_address, parse_name
+from stormcellar.store.net.address import Address, is_wildcard, parse_address, parse_name
 from stormcellar.store.net.peer_wire import POINTS_MAX
 
 SEEDS_MAX: Final = 16

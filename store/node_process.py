@@ -22,14 +22,14 @@ from typing import Any, Final
 
 import trio
 
+from stormcellar import interrupt
+from stormcellar.dialing import plain_reason
+from stormcellar.die_with_parent import die_with_parent
 from stormcellar.install_command import EXTRAS, install_command
-from stormcellar.store import interrupt
 from stormcellar.store.config import NodeConfig
 from stormcellar.store.core.messages import NODES_MAX
-from stormcellar.store.die_with_parent import die_with_parent
 from stormcellar.store.logs import event, log_to_stderr
 from stormcellar.store.net.address import Address
-from stormcellar.store.net.channel import plain_reason
 from stormcellar.store.net.security import PLAIN, Security, SecurityError, secret, tls
 from stormcellar.store.net.server import CONNECTIONS_MAX, REFUSALS_MAX
 from stormcellar.store.owners import port_owner

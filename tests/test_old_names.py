@@ -9,10 +9,11 @@ from stormcellar.harness.api.options import Options, read_arguments
 from stormcellar.old_names import ROOT
 
 
-@pytest.mark.parametrize("root", [ROOT, ""])
 @pytest.mark.parametrize(("old", "new"), old_names.MODULES.items())
-def test_old_module_is_new(root, old, new):
-    module = import_module(root + old)
+def test_old_module_is_new(old, new):
+    module = import_module(ROOT + old)
+    if old.partition(".")[0] in old_names.OLD_NAMES:
+        assert import_module(old) is module
     assert module is import_module(ROOT + new)
     assert module.__spec__.name != ROOT + old
 

@@ -26,7 +26,7 @@ from stormcellar.workloads.queue import QueueWorkload
 from stormcellar.workloads.register import RegisterWorkload
 from stormcellar.workloads.sessions import SessionsWorkload
 from stormcellar.workloads.set import SetFullWorkload, SetWorkload, Way, demand_of
-from stormcellar.workloads.stream import StreamWorkload
+from stormcellar.workloads.stream import ChunkKeys, StreamWorkload
 from stormcellar.workloads.tallies import BackupWorkload, IncrWorkload, ReadModelWorkload
 from stormcellar.workloads.transactions import APART, ListAppendWorkload, RwRegisterWorkload
 from stormcellar.workloads.unique_ids import UniqueIdsWorkload
@@ -34,6 +34,9 @@ from stormcellar.workloads.unique_ids import UniqueIdsWorkload
 UPDATES: Final = ("read", "cas")
 MESSAGES: Final = ("messages of Maelstrom",)
 EVENTS: Final = ("publish_after", "events")
+WEAK: Final = "one"
+"""A level of the bundled store, of three copies, that promises as little as those of a system below
+linearizability."""
 
 
 class Expected(NamedTuple):
@@ -45,7 +48,7 @@ class Expected(NamedTuple):
 
     `keeps`: whether acknowledged changes survive the run's faults; `keeps_writes`: also those of registers,
     which an older one may replace where clocks are wrong. `lease_s`: the time for which a lock is known to
-    exclude others, even if it has fencing tokens."""
+    exclude others, even if it has fencing tokens. `chunk_keys`: see `StreamWorkload`."""
 
     level: str
     copies: int
@@ -57,6 +60,7 @@ class Expected(NamedTuple):
     commit: str = ""
     right_clocks: bool = True
     lease_s: float = 0.0
+    chunk_keys: ChunkKeys | None = None
 
     @property
     def demand(self) -> Demand:
@@ -212,7 +216,7 @@ WORKLOADS: Final[dict[str, WorkloadKind]] = {
     "stream": WorkloadKind(
         StreamWorkload.summary,
         ((*EVENTS, "follow", "txn"), (*EVENTS, "txn"), EVENTS, ("publish", "events")),
-        lambda expected, way: StreamWorkload(expected.level, way, expected.commit),
+        lambda expected, way: StreamWorkload(expected.level, way, expected.commit, expected.chunk_keys),
     ),
     **{name: _of_revisions(name) for name in revisions.MIXES},
     "incr": WorkloadKind(

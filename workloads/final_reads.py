@@ -17,7 +17,7 @@ from stormcellar.harness.generators import each_node, phases
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.final import AskAll
 from stormcellar.harness.generators.generator import PENDING, Answer, Generator, Pending
-from stormcellar.store.core.data.levels import SLOPPY
+from stormcellar.levels import SLOPPY
 
 CONVERGENCE_TIMEOUT_S: Final = 60
 """The time that the copies have to become equal, after all faults are undone."""

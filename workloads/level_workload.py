@@ -15,7 +15,7 @@ from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import mix64
 from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.interfaces.workload import Steps, Workload
-from stormcellar.store.core.data.levels import parse_level
+from stormcellar.levels import parse_level
 from stormcellar.workloads.final_reads import (
     converge_then_read,
     final_reads_checker,

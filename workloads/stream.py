@@ -9,7 +9,7 @@ and is written in one transaction with the position that it has reached.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -26,7 +26,6 @@ from stormcellar.harness.generators.generator import PENDING, Answer, Generator
 from stormcellar.harness.generators.seeded import mix64
 from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.interfaces.workload import Garbled, Steps
-from stormcellar.store.core.data.streams import CHUNK, chunk_key
 from stormcellar.workloads.integers import int_or_text, parse_int
 from stormcellar.workloads.level_workload import LevelWorkload
 from stormcellar.workloads.transactions import transacted
@@ -38,19 +37,24 @@ MISMATCH: Final = "mismatch"
 
 Event = tuple[int, Any] | tuple[int, Any, int]
 """Its offset, and its time in ms if the system tells it."""
+ChunkKeys = Callable[[str, int], Sequence[str]]
 
 
 class StreamWorkload(LevelWorkload):
-    """`way`: the operations of the client. `commit`: see `workloads/transactions.py`."""
+    """`way`: the operations of the client. `commit`: see `workloads/transactions.py`. `chunk_keys` returns
+    the further keys of a stream with so many events, for a system that moves old events to such keys."""
 
     name = "stream"
     operations = ("send", "poll", "follow", "project")
     summary = "append to streams, read and follow them; finds lost, repeated, skipped and reordered events"
 
-    def __init__(self, level: str, way: tuple[str, ...], commit: str = "") -> None:
+    def __init__(
+        self, level: str, way: tuple[str, ...], commit: str = "", chunk_keys: ChunkKeys | None = None
+    ) -> None:
         super().__init__(level)
         self._way = way
         self._commit = commit
+        self._chunk_keys = chunk_keys
 
     def generator(self, seed: int) -> Generator:
         kinds = ("send", "send", "poll", "follow", *["project"] * ("txn" in self._way))
@@ -68,11 +72,10 @@ class StreamWorkload(LevelWorkload):
         return op.f != "send"
 
     def keys(self, op: Op) -> tuple[str, ...]:
-        """The bundled store keeps old events under further keys."""
         key = op.value[0][1]
         if op.f == "send":
             return (key,)
-        chunks = [chunk_key(key, version) for version in range(1, OPERATIONS_PER_STREAM, CHUNK)]
+        chunks = self._chunk_keys(key, OPERATIONS_PER_STREAM) if self._chunk_keys else ()
         return (key, *chunks, *_model_keys(key))
 
     def change(self, op: Op) -> Steps:

@@ -28,6 +28,7 @@ from stormcellar.harness.analysis.stuck import waiting_places, with_quiet_phase
 from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.interfaces import fault_ledger
 from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.interfaces.store_rules import store_rules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.records.run_dir import RunDir, read_lines
@@ -37,7 +38,6 @@ from stormcellar.harness.runner.quiet_phase import has_own_clients, served_by
 from stormcellar.harness.runner.run import RecordedRun
 from stormcellar.harness.runner.stalls import Stall, describe_stalls
 from stormcellar.old_names import keep_attributes
-from stormcellar.store.core.ownership.layout import Placement, first_layout
 
 keep_attributes(__name__)
 
@@ -142,7 +142,7 @@ def _availability(
     history: list[Op],
 ) -> Verdict:
     """Unknown if all that was missed may be due to a shortage of processor time."""
-    placement = Placement(first_layout(plan.nodes, plan.replication))
+    placement = store_rules().placement(plan)
 
     def judge(unjudged: Sequence[Stall]) -> Verdict:
         expected = should_serve(

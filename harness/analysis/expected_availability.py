@@ -18,10 +18,10 @@ from typing import Any, Final, NamedTuple
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.interfaces.fault import Effect, RequestedFault
+from stormcellar.harness.interfaces.store_rules import Replicas
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.stalls import Stall
-from stormcellar.store.core.data.levels import parse_level
-from stormcellar.store.core.ownership.layout import Placement
+from stormcellar.levels import parse_level
 
 SETTLING_NS: Final = 1_000_000_000
 """The time that a cluster may take to adapt after a fault began or ended."""
@@ -164,7 +164,7 @@ def _sets_ttl(op: Op) -> bool:
 
 
 def with_linked_keys(
-    history: Iterable[Op], workload: Workload, placement: Placement
+    history: Iterable[Op], workload: Workload, placement: Replicas
 ) -> Callable[[Op], tuple[str, ...]]:
     """Returns a function that gives the keys of an operation, and one for each further set of replicas that
     transactions link them to.
@@ -192,7 +192,7 @@ def should_serve(
     requested: Sequence[RequestedFault],
     nodes: Sequence[str],
     concurrency: int,
-    placement: Placement,
+    placement: Replicas,
     workload: Workload,
     stalls: Sequence[Stall] = (),
 ) -> Callable[[Op, Op | None], tuple[str, ...]]:

@@ -21,12 +21,12 @@ from stormcellar.checkers.monotonic import Monotonic
 from stormcellar.checkers.sessions import Sessions
 from stormcellar.checkers.unique_ids import UniqueIds
 from stormcellar.checkers.verdict import Checker, Status
+from stormcellar.die_with_parent import die_with_parent
 from stormcellar.harness.analysis.promises import is_linearizable
 from stormcellar.harness.assembly.catalog import assemble
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.records.run_dir import RunDir
-from stormcellar.store.die_with_parent import die_with_parent
 
 LOOK_S: Final = 0.2
 GROWTH: Final = 1.5

@@ -25,10 +25,10 @@ from stormcellar.harness.analysis.expected_availability import (
     with_linked_keys,
 )
 from stormcellar.harness.interfaces.fault import AWAY, Effect, RequestedFault
+from stormcellar.harness.interfaces.store_rules import store_rules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.runner.majority import SERVE_S, nodes_away, owed_without
-from stormcellar.store.core.ownership.layout import Placement, first_layout
 
 NAME: Final = "liveness"
 SERVE_NS: Final = round(SERVE_S * 1e9)
@@ -43,7 +43,7 @@ def judge(plan: Plan, workload: Workload, requested: Sequence[RequestedFault], h
         return Verdict(NAME, Status.VALID, "not judged: no majority was repaired", {"away": list(away)})
     keys_of = None
     if "replicas" in plan.offers and any(Effect.COPY_LOST in fault.effects.values() for fault in requested):
-        keys_of = with_linked_keys(history, workload, Placement(first_layout(plan.nodes, plan.replication)))
+        keys_of = with_linked_keys(history, workload, store_rules().placement(plan))
     is_owed = owed_without(away, plan, workload, requested, keys_of=keys_of)
     owed = [
         operation

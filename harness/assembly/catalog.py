@@ -1,7 +1,7 @@
 """Puts a run together: a system, a place for its nodes, a workload and faults.
 
-Each declares what it offers and needs, and `assemble` compares them. Only this module and the demos import
-workloads and nemesis."""
+Each declares what it offers and needs, and `assemble` compares them. Only this module, the store's promises
+and the demos import workloads and nemesis."""
 
 from __future__ import annotations
 
@@ -19,14 +19,13 @@ from stormcellar.harness.assembly.own_workload import check_operations, own_work
 from stormcellar.harness.cluster.base import Cancellation, Cluster
 from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
 from stormcellar.harness.cluster.local.command_line import CommandLine
-from stormcellar.harness.cluster.store_calls import operations_at
-from stormcellar.harness.cluster.store_library import LEASE_S
 from stormcellar.harness.generators.recorded import read_invocations
 from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec, HostNeed, RequestedFault
+from stormcellar.harness.interfaces.store_rules import store_rules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.runner.run import Pieces
-from stormcellar.harness.scenario.declarations import declarations, is_scenario
+from stormcellar.harness.scenario.declarations import declarations, is_scenario, marked_methods
 from stormcellar.harness.service.description import Service
 from stormcellar.harness.simulator.python_programs import is_python
 from stormcellar.harness.simulator.world.conditions import parse_conditions
@@ -35,18 +34,12 @@ from stormcellar.harness.systems.traits import Adapts, OpensSessions, Simulated
 from stormcellar.nemesis.base import Fault
 from stormcellar.nemesis.compose import AMOUNTS, FAULTS, Nemesis, make_faults
 from stormcellar.nemesis.targets import check_roles
-from stormcellar.store.client.leases import TRUSTED
-from stormcellar.store.core.data.levels import parse_level
 from stormcellar.workloads import by_name
-from stormcellar.workloads.by_name import WORKLOADS, Expected
-from stormcellar.workloads.level_workload import LINEARIZABLE, quorums_overlap
-from stormcellar.workloads.transactions import APART, STRICT, within_sessions
+from stormcellar.workloads.by_name import WEAK, WORKLOADS, Expected
+from stormcellar.workloads.level_workload import LINEARIZABLE
+from stormcellar.workloads.transactions import STRICT, within_sessions
 
 __all__ = ["AMOUNTS", "CLUSTERS", "FAULTS", "WORKLOADS", "Pieces", "assemble"]
-
-WEAK: Final = "one"
-"""A level of the bundled store, of three copies, that promises as little as those of a system below
-linearizability."""
 
 
 class Place(NamedTuple):
@@ -62,10 +55,19 @@ class Place(NamedTuple):
         self, plan: Plan, definition: Definition = NAMES_ONLY, workload: Workload | None = None
     ) -> Cluster:
         """If `workload` has client functions, they replace the system's clients. Raises `PlanError`."""
+        return self.cluster_of(self.system_of(plan, definition), plan, definition, workload)
+
+    def system_of(self, plan: Plan, definition: Definition) -> Any:
+        """Creates the plan's system. Raises `PlanError` if it cannot run here."""
         system = definition.create_system(plan.system, plan.set)
         if not self.fits(system):
             where = f"--cluster {' or '.join(places_of(system))}, and this is {plan.cluster}"
             raise PlanError(f"--system {plan.system} is only for {where}")
+        return system
+
+    def cluster_of(
+        self, system: Any, plan: Plan, definition: Definition, workload: Workload | None
+    ) -> Cluster:
         if workload is not None and workload.functions is not None:
             if not isinstance(system, Database) or isinstance(system, OpensSessions) or _has_program(system):
                 raise PlanError(
@@ -101,10 +103,11 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     plan.validate()
     if plan.world and plan.cluster not in (*SIMULATED, "maelstrom"):
         raise PlanError(f"--world is only for --cluster sim and maelstrom, and this is {plan.cluster}")
-    cluster = cluster_for(plan, definition)
+    place = _place_of(plan)
+    system = place.system_of(plan, definition)
     workload, _ = asked_for(plan, definition)
-    if workload.functions is not None:
-        cluster = cluster_for(plan, definition, workload)
+    _refuse_ignored_marks(system, workload)
+    cluster = place.cluster_of(system, plan, definition, workload)
     nemesis = faults_for(plan.fault_specs, plan.nodes, cluster, plan.max_skew_s)
     if workload.functions is None and Cancellation in abilities(plan.fault_specs):
         raise PlanError(
@@ -121,11 +124,27 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
             "register and queue, kv at level linearizable, scenarios and models can be stopped"
         )
     recorded = _recorded(plan, nemesis, workload) if plan.schedule else None
-    system = getattr(cluster, "database", None)
     if not isinstance(system, Service):
         return Pieces(workload, nemesis, cluster, recorded)
     supervised = [name for name in system.supervised if name in plan.nodes]
     return Pieces(workload, nemesis, cluster, recorded, supervised, _awaits_work(definition, system))
+
+
+def _refuse_ignored_marks(system: object, workload: Workload) -> None:
+    """Raises `PlanError` for a class of the run that has operations or rules, but is no `Scenario`."""
+    in_nodes = system.classes.values() if isinstance(system, Service) else ()
+    for kind in (type(workload), type(system), getattr(system, "client", None), *in_nodes):
+        if not isinstance(kind, type) or is_scenario(kind):
+            continue
+        try:
+            marked = marked_methods(kind)
+        except ValueError as error:
+            raise PlanError(str(error)) from None
+        for name, mark in marked.items():
+            raise PlanError(
+                f"{kind.__name__}.{name} is marked with @{mark.kind}, but {kind.__name__} is not a Scenario, "
+                "so the mark would be ignored; move the method to a subclass of Scenario, or remove the mark"
+            )
 
 
 def _awaits_work(definition: Definition, service: Service) -> bool:
@@ -168,9 +187,13 @@ def _recorded(plan: Plan, nemesis: Nemesis, workload: Workload) -> list[Op]:
 
 def cluster_for(plan: Plan, definition: Definition = NAMES_ONLY, workload: Workload | None = None) -> Cluster:
     """Raises `PlanError` for an unknown name, or a system that cannot run there."""
+    return _place_of(plan).make(plan, definition, workload)
+
+
+def _place_of(plan: Plan) -> Place:
     if plan.cluster not in CLUSTERS:
         raise PlanError(f"--cluster is {plan.cluster!r}; allowed: {', '.join(CLUSTERS)}")
-    return CLUSTERS[plan.cluster].make(plan, definition, workload)
+    return CLUSTERS[plan.cluster]
 
 
 def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload, tuple[RequestedFault, ...]]:
@@ -188,7 +211,7 @@ def workload_of(plan: Plan) -> Workload:
     """Raises `PlanError`."""
     if ":" in plan.workload:
         return own_workload(plan)
-    operations = operations_at(plan.level) if "quorums" in plan.offers else plan.operations
+    operations = store_rules().operations_at(plan.level) if "quorums" in plan.offers else plan.operations
     try:
         workload = by_name.make(plan.workload, operations, _expected(plan), plan.system)
     except ValueError as error:
@@ -199,28 +222,9 @@ def workload_of(plan: Plan) -> Workload:
 
 def _expected(plan: Plan) -> Expected:
     faults = _declared(plan.fault_specs)
-    destroys = any(fault.loses_copies for fault in faults)
     if "quorums" in plan.offers:
-        level = parse_level(plan.level, plan.replication)
-        keeps = not destroys or (level.writes > 1 and not level.sloppy)
-        right_clocks = not any(fault.skews_clocks for fault in faults)
-        judged = _judged_level(plan, faults)
-        overlap = quorums_overlap(judged, plan.replication) and right_clocks and keeps
-        strict = plan.level == LINEARIZABLE
-        ways = dict(setting.split("=", 1) for setting in ("commit=consensus", *plan.set))
-        commit = ways["commit"] if strict else APART
-        return Expected(
-            judged,
-            plan.replication,
-            plan.analysis_limit_s,
-            STRICT,
-            keeps,
-            keeps_writes=strict or overlap,
-            quorums=True,
-            commit=commit,
-            right_clocks=right_clocks,
-            lease_s=TRUSTED * LEASE_S if right_clocks else 0.0,
-        )
+        return store_rules().expected(plan, faults)
+    destroys = any(fault.loses_copies for fault in faults)
     strict = {plan.promises[level] for level in plan.levels} == {LINEARIZABLE}
     may_lose = not set(plan.levels).isdisjoint(plan.may_lose)
     isolation = plan.transactions or STRICT
@@ -233,15 +237,6 @@ def _expected(plan: Plan) -> Expected:
         keeps_writes=not may_lose and (strict or not destroys),
         quorums=False,
     )
-
-
-def _judged_level(plan: Plan, faults: Iterable[type[Fault]]) -> str:
-    """The level whose promise the bundled store keeps under these faults. An owner that was replaced while it
-    was away may serve a minority's reads and writes until it learns of that."""
-    level, others = parse_level(plan.level, plan.replication), plan.replication // 2
-    is_minority = min(level.reads, level.writes) + others < plan.replication
-    changes = any(fault.changes_members for fault in faults)
-    return WEAK if changes and is_minority and not level.sloppy else plan.level
 
 
 def faults_for(

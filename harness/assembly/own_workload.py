@@ -5,18 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from stormcellar.harness.cluster.base import NotSent
-from stormcellar.harness.cluster.store_calls import message
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.interfaces.calls import Call
+from stormcellar.harness.interfaces.store_rules import store_rules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan, PlanError
 from stormcellar.harness.planning.user_class import user_class
 from stormcellar.harness.runner.client_exceptions import recorded
 from stormcellar.harness.scenario.declarations import Scenario
 from stormcellar.harness.scenario.workload import ScenarioWorkload
-from stormcellar.store.core.coordinator import refusal
-from stormcellar.store.core.ownership.layout import Placement, first_layout
 
 OPERATIONS_TRIED: Final = 200
 
@@ -74,8 +71,4 @@ def _refusal(call: Call, plan: Plan) -> str:
     if "replicas" not in plan.offers:
         lacks = plan.operations and call.method not in (*plan.operations, "copies")
         return f"the client of {plan.system} has only {', '.join(plan.operations)}" if lacks else ""
-    try:
-        body = message(call._replace(level=call.level or plan.level))
-    except NotSent:
-        return "the bundled store does not have it"
-    return refusal(body, Placement(first_layout(plan.nodes, plan.replication))) or ""
+    return store_rules().refusal(call, plan)

@@ -21,7 +21,6 @@ from msgspec import Struct, field
 from stormcellar.errors import Failed
 from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.interfaces.fault import ASKED
-from stormcellar.store.core.messages import Body, Response
 
 Grudge = Mapping[str, frozenset[str]]
 """For each node, the peers whose messages do not reach it; without an entry all do."""
@@ -103,12 +102,13 @@ def check_nodes(names: Iterable[str], nodes: Sequence[str]) -> None:
 
 
 class Session(Protocol):
-    """The connection of one client to one node, for one request at a time.
+    """The connection of one client to one node, for one request at a time. It takes the messages of the
+    bundled store, whereas a `Caller` takes operations by name.
 
     The optional attribute `via` is the name of the server that answered the last request.
     """
 
-    async def request(self, body: Body, timeout_s: float) -> Response:
+    async def request(self, body: Any, timeout_s: float) -> Any:
         """The response of the node. Raises `NotSent` or `Lost`; after `Lost` the session is closed."""
 
     async def close(self) -> None: ...

@@ -1,59 +1,28 @@
-"""Membership changes of clusters that run the bundled store, by the same requests that an operator makes with
-`kv`.
-
-A change is requested from one owner after the other until one accepts it, within a deadline. Its completion
-shows in the layout that nodes report. Starting, ending and emptying a node is up to the cluster.
-"""
+"""The part of a cluster in changes of members: it starts, ends and empties nodes. The requests to the nodes
+are up to the bundled store, which is the only system that offers `members`."""
 
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Sequence
 from itertools import count, islice
 from typing import Any, Final
 
 from stormcellar.harness.cluster.base import (
-    ClusterError,
     Evidence,
     Kill,
-    Lost,
     NodeState,
-    NotSent,
-    Session,
     Timed,
-    check_nodes,
-    listed,
 )
-from stormcellar.store.core.messages import (
-    Admin,
-    Body,
-    Failed,
-    Layout,
-    Locate,
-    Located,
-    Report,
-    Response,
-    Status,
-)
+from stormcellar.harness.interfaces.store_rules import store_rules
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 CHANGE_LIMIT_S: Final = 5.0
 """The time to wait for a change, which continues afterwards. The nemesis is blocked meanwhile, and may have
 to heal a partition before the change can complete."""
-OWNER_LIMIT_S: Final = 1.0
-"""The time to wait for one owner before the next is asked, as the first may be partitioned."""
 RESTORE_LIMIT_S: Final = 10.0
-SERVE_LIMIT_S: Final = 10.0
-ASK_S: Final = 1.0
-PAUSE_S: Final = 0.2
-ROLES: Final = ("layout-leader", "voter", "owner", "spare")
-"""The roles of a node in a layout: a voter on the next layout (`voter`), the first running voter, which
-completes changes first (`layout-leader`), a node with keys (`owner`), or one without (`spare`)."""
-CALM_S: Final = 0.5
-"""The time without a change after which the members count as restored. A resumed node may still handle an old
-request, and a spare may have been admitted just before it was ended."""
-
-
-Connect = Callable[[str], Awaitable[Session]]
 
 
 def spare_names(nodes: Sequence[str], many: int) -> tuple[str, ...]:
@@ -62,46 +31,8 @@ def spare_names(nodes: Sequence[str], many: int) -> tuple[str, ...]:
     return tuple(islice((name for name in names if name not in nodes), many))
 
 
-async def ask(connect: Connect, node: str, body: Body, timeout_s: float) -> Response | None:
-    """The response of `node`, or None."""
-    try:
-        session = await connect(node)
-        response = await session.request(body, max(0.05, timeout_s))
-    except (NotSent, Lost):
-        return None
-    await session.close()
-    return response
-
-
-async def newest_layout(connect: Connect, nodes: Sequence[str]) -> Layout | None:
-    """The newest layout that any of `nodes` reports."""
-    newest = None
-    for node in nodes:
-        response = await ask(connect, node, Locate(), ASK_S)
-        if isinstance(response, Located) and (newest is None or response.layout.epoch > newest.epoch):
-            newest = response.layout
-    return newest
-
-
-async def roles_of(
-    connect: Connect, running: Sequence[str], all_nodes: Sequence[str]
-) -> dict[str, tuple[str, ...]]:
-    """The nodes by role, in the newest layout that a running node reports. Raises `ClusterError` without
-    one."""
-    layout = await newest_layout(connect, running)
-    if layout is None:
-        raise ClusterError("no node reports a layout, so the roles are not known")
-    owners = tuple([member.name for member in layout.owners])
-    return {
-        "layout-leader": tuple([name for name in layout.voters if name in running][:1]),
-        "voter": layout.voters,
-        "owner": owners,
-        "spare": tuple([name for name in all_nodes if name not in owners]),
-    }
-
-
 class StoreMembership(Kill, Timed):
-    """Implements `Membership` and `Roles` for a cluster that runs the bundled store."""
+    """Implements `Membership` for a cluster that runs the bundled store."""
 
     nodes: tuple[str, ...]
     spares: tuple[str, ...]
@@ -127,160 +58,17 @@ class StoreMembership(Kill, Timed):
     def address(self, node: str) -> str:
         """The address for its peers."""
 
-    async def until_all_serve(self) -> list[str]:
-        """Waits until all nodes serve as replicas; returns those that do not when no further one has begun to
-        for `SERVE_LIMIT_S`."""
-        end = self.now_s() + SERVE_LIMIT_S
-        waiting = list(self.nodes)
-        while True:
-            for node in list(waiting):
-                response = await ask(self.connect, node, Status(), ASK_S)
-                if isinstance(response, Report) and response.status.get("serves", True):
-                    waiting.remove(node)
-                    end = self.now_s() + SERVE_LIMIT_S
-            if not waiting or self.now_s() >= end:
-                return waiting
-            await self.sleep(PAUSE_S / 10)
-
     async def join(self, node: str, limit_s: float = CHANGE_LIMIT_S) -> Evidence:
-        self._check_names(node)
-        await self.begin(node, afresh=not self.running(node))
-        arguments = {"node": node, **await self._instance(node)}
-        return await self._until("join", arguments, lambda owners: node in owners, limit_s)
+        return await store_rules().operator(self).join(node, limit_s)
 
     async def leave(self, node: str, limit_s: float = CHANGE_LIMIT_S) -> Evidence:
-        self._check_names(node)
-        return await self._until("leave", {"node": node}, lambda owners: node not in owners, limit_s)
+        return await store_rules().operator(self).leave(node, limit_s)
 
     async def replace(self, node: str, by: str) -> Evidence:
-        self._check_names(node, by)
-        if (missing := await self._missing()) is not None:
-            return missing
-        await self.end(node)
-        await self.begin(by, afresh=not self.running(by))
-        arguments = {"node": node, "by": by, **await self._instance(by)}
-        return await self._until(
-            "replace", arguments, lambda owners: by in owners and node not in owners, CHANGE_LIMIT_S
-        )
+        return await store_rules().operator(self).replace(node, by, CHANGE_LIMIT_S)
 
     async def wipe(self, node: str) -> Evidence:
-        self._check_names(node)
-        if (missing := await self._missing()) is not None:
-            return missing
-        before = await self._instance(node)
-        await self.begin(node, afresh=True)
-        after = await self._instance(node)
-        took_effect = bool(after) and after != before
-        return Evidence(
-            took_effect,
-            f"{node} has nothing on its disk, and {'another' if took_effect else 'the same'} birth",
-        )
+        return await store_rules().operator(self).wipe(node)
 
     async def restore(self, limit_s: float = RESTORE_LIMIT_S) -> Evidence:
-        """Raises `ClusterError` if that takes too long."""
-        end = self.now_s() + limit_s
-        changes = 0
-        stable = False
-        while True:
-            owners = await self._owners()
-            joins = [node for node in self.nodes if node not in owners]
-            leaves = [spare for spare in self.spares if spare in owners]
-            outside = [node for node in self.nodes if node in owners and not await self._serves(node)]
-            if owners and not (joins or leaves or outside):
-                if stable:
-                    break
-                stable = True
-                for spare in self.spares:
-                    await self.end(spare)  # it may be joining on its own
-                await self.sleep(CALM_S)
-                continue
-            stable = False
-            if self.now_s() >= end:
-                idle = [node for node in self.nodes if not await self._serves(node)]
-                raise ClusterError(
-                    f"members are not restored within {limit_s:g} s: owners are "
-                    f"{', '.join(owners) or 'not settled'}; not serving: {listed(idle)}"
-                )
-            for node in outside if owners else (*self.nodes, *self.spares):
-                await self.begin(node, afresh=False)  # a change may need its data
-            if not owners:
-                for spare in self.spares:
-                    await self.leave(spare, PAUSE_S)  # cancels its join, which may wait for other nodes
-                await self.sleep(PAUSE_S)
-                continue
-            change = Evidence(False, "")
-            left_s = min(CHANGE_LIMIT_S, end - self.now_s())
-            if joins:
-                change = await self.join(joins[0], left_s)
-            elif leaves and not outside:
-                change = await self.leave(leaves[0], left_s)
-            changes += change.took_effect
-            await self.sleep(0 if change.took_effect else PAUSE_S)
-        return Evidence(changes > 0, f"{changes} changes; owners are {', '.join(owners)}")
-
-    async def roles(self) -> Mapping[str, tuple[str, ...]]:
-        """As `roles_of`, of all nodes and spares."""
-        all_nodes = (*self.nodes, *self.spares)
-        running = [node for node in all_nodes if self.running(node)]
-        return await roles_of(self.connect, running, all_nodes)
-
-    def _check_names(self, *names: str) -> None:
-        """Raises `ClusterError` for an unknown node."""
-        check_nodes(names, (*self.nodes, *self.spares))
-
-    async def _missing(self) -> Evidence | None:
-        """The reason to skip a change that loses a copy: another one is missing already."""
-        owners = await self._owners()
-        absent = [node for node in self.nodes if node not in owners or not await self._serves(node)]
-        if not owners:
-            return Evidence(False, "left alone, as no layout is settled", begun=False)
-        if absent:
-            return Evidence(False, f"left alone, as these are missing: {', '.join(absent)}", begun=False)
-        return None
-
-    async def _until(
-        self, action: str, arguments: dict[str, str], done: Callable[[Sequence[str]], bool], limit_s: float
-    ) -> Evidence:
-        """Requests the change until an owner completes or rejects it; it takes effect if the layout shows
-        it."""
-        end = self.now_s() + limit_s
-        reason = "no node has answered"
-        while self.now_s() < end:
-            for node in self._running_nodes():
-                limit_s_each = min(OWNER_LIMIT_S, end - self.now_s())
-                response = await ask(self.connect, node, Admin(action, arguments), limit_s_each)
-                if isinstance(response, Failed):
-                    reason = f"{node}: {response.code}: {response.text}"
-                    if response.code == "bad-request":
-                        return Evidence(False, reason)
-                elif response is not None:
-                    owners = await self._owners()
-                    detail = f"{node} says it is done; owners are {', '.join(owners)}"
-                    return Evidence(bool(owners) and done(owners), detail)
-            await self.sleep(PAUSE_S)
-        owners = await self._owners()
-        detail = f"{action} {arguments['node']}: {reason}; owners are {', '.join(owners) or 'not settled'}"
-        return Evidence(bool(owners) and done(owners), detail)
-
-    async def _owners(self) -> tuple[str, ...]:
-        """The owners in the newest settled layout; empty if a change is in progress."""
-        layout = await newest_layout(self.connect, self._running_nodes())
-        if layout is None or layout.next is not None:
-            return ()
-        return tuple(member.name for member in layout.owners)
-
-    async def _serves(self, node: str) -> bool:
-        return (await self._node_status(node)).get("serves") is True
-
-    async def _instance(self, node: str) -> dict[str, str]:
-        birth = (await self._node_status(node)).get("birth")
-        return {} if birth is None else {"birth": str(birth), "address": self.address(node)}
-
-    async def _node_status(self, node: str) -> dict[str, object]:
-        if not self.running(node):
-            return {}
-        response = await ask(self.connect, node, Status(), ASK_S)
-        return response.status if isinstance(response, Report) else {}
-
-    def _running_nodes(self) -> list[str]:
-        return [node for node in self.nodes if self.running(node)]
+        return await store_rules().operator(self).restore(limit_s)

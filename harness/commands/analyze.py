@@ -19,7 +19,6 @@ from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.commands.output import add_report_flags, report_run
-from stormcellar.harness.demo import catalog as demos
 from stormcellar.harness.planning import plan as plans
 from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.records.run_dir import ROOT, RunDir, find_run_dir, read_lines
@@ -53,7 +52,12 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
 
 def _analyze(args: argparse.Namespace, run_dir: RunDir, plan: plans.Plan, definition: Definition) -> int:
     plan = msgspec.structs.replace(plan, expect=getattr(args, "expect", plan.expect))
-    workload, requested = demos.asked_for(plan) if plan.demo else catalog.asked_for(plan, definition)
+    if plan.demo:
+        from stormcellar.harness.demo import catalog as demos  # they bring the store with them
+
+        workload, requested = demos.asked_for(plan)
+    else:
+        workload, requested = catalog.asked_for(plan, definition)
     notes: list[str] = []
     history = read_history(run_dir.history, allow_torn_tail=True, notice=notes.append)
     span_s = performance.duration_s(history)

@@ -6,8 +6,8 @@ import argparse
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
+from stormcellar import levels
 from stormcellar.completion import Values
-from stormcellar.store.core.data import levels
 
 EPILOG: Final = """Add one line to the file that your shell reads when it starts:
 

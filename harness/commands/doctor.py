@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from stormcellar import interrupt
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.cluster.hosts.host_providers import OwnLab
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
@@ -29,8 +30,6 @@ from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.ssh.host import Host
 from stormcellar.harness.ssh.hosts_file import read_hosts
 from stormcellar.harness.systems import lookup
-from stormcellar.store import interrupt
-from stormcellar.systems.store import Store
 from stormcellar.terminal import Console
 
 
@@ -42,7 +41,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add(
         "--cluster",
-        choices=catalog.places_of(Store()),
+        choices=_places(),
         help="where the nodes will run (default: sim, or the system's usual cluster)",
     )
     add("--system", metavar="NAME", help="also check the programs and libraries of this system")
@@ -74,6 +73,11 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     return EXIT_FAILED if any(row.state == "missing" for row in rows) else 0
 
 
+def _places() -> tuple[str, ...]:
+    """The clusters that can be checked, which are those of the default system."""
+    return catalog.places_of(lookup.create(plan.Plan().system))
+
+
 def _examine_system(args: argparse.Namespace, system: lookup.SystemClass) -> list[CheckRow]:
     """Its needs on this machine, installed first with `--install`."""
     if args.install:
@@ -91,7 +95,7 @@ def _system(args: argparse.Namespace) -> lookup.SystemClass | None:
     found = lookup.find(args.system) if args.system else None
     own = lookup.default_options(found.kind) if found else {}
     if args.cluster is None:  # a system may have a place of its own on this machine, which needs no more
-        args.cluster = own.get("cluster") if own.get("cluster") in catalog.places_of(Store()) else "sim"
+        args.cluster = own.get("cluster") if own.get("cluster") in _places() else "sim"
     if args.faults is None:
         args.faults = own.get("faults")
     if args.install and not found:

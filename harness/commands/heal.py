@@ -6,6 +6,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
+from stormcellar import interrupt
 from stormcellar.escape import one_line, print_error
 from stormcellar.harness.cluster.hosts.heal import heal
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
@@ -13,7 +14,6 @@ from stormcellar.harness.netns import lab
 from stormcellar.harness.netns.layout import DEFAULT_NAME
 from stormcellar.harness.ssh.host import Host
 from stormcellar.harness.ssh.hosts_file import read_hosts
-from stormcellar.store import interrupt
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:

@@ -8,12 +8,12 @@ from typing import Final
 
 from rich.table import Table
 
+from stormcellar import levels
 from stormcellar.checkers.models import MODELS
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.planning.plan_file import value_text
 from stormcellar.harness.planning.settings import PlanError
 from stormcellar.harness.systems import lookup
-from stormcellar.store.core.data import levels
 from stormcellar.terminal import Console, Text
 
 NAMES: Final[Mapping[str, Mapping[str, str]]] = {

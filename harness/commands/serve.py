@@ -12,7 +12,7 @@ from stormcellar.escape import one_line
 from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.records import run_dir
 from stormcellar.harness.serve.server import Server
-from stormcellar.store.net.address import is_loopback
+from stormcellar.loopback import is_loopback
 
 HOST: Final = "127.0.0.1"
 PORT: Final = 8080

@@ -25,12 +25,12 @@ import msgspec
 import trio
 from rich.console import RenderableType
 
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster
 from stormcellar.harness.cluster.base import Session
 from stormcellar.harness.demo.base import Claim, Conditions, Demo, Shown
 from stormcellar.harness.demo.table import Row, Rows, legend, table
 from stormcellar.harness.planning.plan import node_names
 from stormcellar.harness.simulator.world.clock import EPOCH_NS
-from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.harness.simulator.world.world import MS, SECOND
 from stormcellar.store.client import Operations, StoreError, project, read_rows, rebuild, streams
 from stormcellar.store.client.read_models import Rows as ModelRows

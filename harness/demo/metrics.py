@@ -18,11 +18,11 @@ from typing import Final, NamedTuple
 from prometheus_client.parser import text_string_to_metric_families
 from rich.console import RenderableType
 
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster
 from stormcellar.harness.demo.base import Claim, Conditions, Demo, Shown
 from stormcellar.harness.demo.table import Row, Rows, legend, table
 from stormcellar.harness.planning.plan import node_names
 from stormcellar.harness.records.run_dir import ROOT, RunDir, create_run_dir
-from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.harness.simulator.world.world import MS, SECOND
 from stormcellar.store.core.machine import Effect, FromClient, Happened, Input, Reply
 from stormcellar.store.core.messages import Get, Put

@@ -22,11 +22,11 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op, pair
 from stormcellar.checkers.staleness import stale_reads
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster
 from stormcellar.harness.cluster.base import Session
 from stormcellar.harness.demo.base import Claim, Conditions, Demo, Shown
 from stormcellar.harness.demo.table import Row, Rows, legend, served, table
 from stormcellar.harness.planning.plan import node_names
-from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.harness.simulator.world.world import MS
 from stormcellar.store.core.messages import (
     Fetch,

@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final, cast
+from typing import Final
 
 import trio
 
@@ -31,8 +31,6 @@ from stormcellar.harness.simulator.world.network import Network, NetworkOptions
 from stormcellar.harness.simulator.world.network_faults import NetworkFaults
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import CLIENTS, TraceRecorder
-from stormcellar.store.core.machine import FromPeer
-from stormcellar.store.core.messages import PeerMessage
 from stormcellar.trace_context import traceparent
 
 INIT_S: Final = 10.0
@@ -65,7 +63,10 @@ class MaelstromCluster(ProcessCluster, NetworkFaults):
         delays = conditions.network(NetworkOptions(round(latency_ms * 1000), 0))
         receivers = {node: partial(self._deliver, node) for node in nodes}
         self._network = Network(
-            self._world, delays, receivers | {name: partial(self._serve, name) for name in self._services}
+            self._world,
+            delays,
+            receivers | {name: partial(self._serve, name) for name in self._services},
+            len,
         )
         self._requests = Requests(self._to_node)
         self._listening: dict[str, MaelstromProcess] = {}
@@ -168,7 +169,7 @@ class MaelstromCluster(ProcessCluster, NetworkFaults):
                 self._write(node, line)
             elif message.dest in (*self.nodes, *self._services):
                 self._traces.sent(node, message.dest, message, line)
-                self._network.send(node, message.dest, cast(PeerMessage, line))
+                self._network.send(node, message.dest, line)
             else:
                 raise Malformed(
                     f"is for {message.dest!r}. There are the nodes {', '.join(self.nodes)}, the services "
@@ -186,8 +187,7 @@ class MaelstromCluster(ProcessCluster, NetworkFaults):
             self._traces.arrived(node, line)
             self._write(node, line)
 
-    def _deliver(self, node: str, event: FromPeer) -> None:
-        line = cast(bytes, event.message)
+    def _deliver(self, node: str, sender: str, line: bytes) -> None:
         self._traces.arrived(node, line)
         self._write(node, line)
 
@@ -195,16 +195,15 @@ class MaelstromCluster(ProcessCluster, NetworkFaults):
         if node in self._listening:
             self._listening[node].write(line)
 
-    def _serve(self, service: str, event: FromPeer) -> None:
+    def _serve(self, service: str, sender: str, line: bytes) -> None:
         """Answers a node's request to a service."""
-        line = cast(bytes, event.message)
         self._traces.arrived(service, line)
         message = parse(line)
-        answer = self._services[service].handle(event.peer, message.body)
+        answer = self._services[service].handle(sender, message.body)
         answer["in_reply_to"] = message.body.get("msg_id")
         line = encode(service, message.src, answer)
-        self._traces.sent(service, event.peer, Message(service, message.src, answer), line)
-        self._network.send(service, event.peer, cast(PeerMessage, line))
+        self._traces.sent(service, sender, Message(service, message.src, answer), line)
+        self._network.send(service, sender, line)
 
     # Faults of the network -------------------------------------------------------------------------
 

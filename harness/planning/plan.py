@@ -18,12 +18,12 @@ from typing import Annotated, Final
 
 import msgspec
 
+from stormcellar import levels
 from stormcellar.checkers.model_names import ALLOWED, demand_model
 from stormcellar.checkers.stats import MIN_OK
 from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec
 from stormcellar.harness.planning.settings import PlanError as PlanError
 from stormcellar.harness.planning.settings import Setting, demand, flag, number, settings_of, share, whole
-from stormcellar.store.core.data import levels
 from stormcellar.version import versions as versions
 
 NODES_MAX: Final = 99

@@ -16,8 +16,8 @@ import trio
 
 from stormcellar.checkers.stats import RAISE_OP_TIMEOUT
 from stormcellar.harness.cluster.base import Cluster, NotSent
-from stormcellar.harness.cluster.store_calls import as_caller
 from stormcellar.harness.interfaces.calls import Call, Caller, CallerWrapper, Refused, Undecided
+from stormcellar.harness.interfaces.store_rules import as_caller
 from stormcellar.harness.runner.missing_key import missing_key
 from stormcellar.harness.runner.operation import UNREACHABLE_PAUSE_S
 

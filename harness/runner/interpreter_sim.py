@@ -14,10 +14,10 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.base import NotSent
-from stormcellar.harness.cluster.store_calls import as_caller
 from stormcellar.harness.generators.context import Thread
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.interfaces.calls import Call, Caller, Refused, Undecided
+from stormcellar.harness.interfaces.store_rules import as_caller
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.operation import UNREACHABLE_PAUSE_S, perform
 from stormcellar.harness.runner.scheduler import Dispatch, Finished, Scheduler

@@ -13,10 +13,10 @@ from typing import Final
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.generators.seeded import choice, fork, shuffled
 from stormcellar.harness.interfaces.fault import Effect, RequestedFault
+from stormcellar.harness.interfaces.store_rules import store_rules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan
-from stormcellar.store.core.data.levels import parse_level
-from stormcellar.store.core.ownership.layout import Placement, first_layout
+from stormcellar.levels import parse_level
 
 SERVE_S: Final = 5.0
 """The time in which clients go on after the repair."""
@@ -50,7 +50,7 @@ def owed_without(
     system whose replicas are not known, always. `keys_of` takes the place of the workload's `keys`."""
     if "replicas" not in plan.offers:
         return lambda op: op.process != NEMESIS
-    placement = Placement(first_layout(plan.nodes, plan.replication))
+    placement = store_rules().placement(plan)
     level = parse_level(plan.level, plan.replication)
     needed = max(level.reads, level.writes)
     if copies and not level.linearizable:

@@ -9,6 +9,7 @@ from typing import Final
 
 import trio
 
+from stormcellar.dialing import plain_reason
 from stormcellar.harness.cluster.base import Session
 from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.ssh.host import Dial
@@ -24,7 +25,6 @@ from stormcellar.harness.systems.running_database import (
     command_as,
     name_of,
 )
-from stormcellar.store.net.channel import plain_reason
 
 DIALS_MAX: Final = 200
 """Connections that are being opened at the same time, each in a thread."""

@@ -13,9 +13,11 @@ from typing import Any, Final, TypeVar, cast, get_type_hints
 import msgspec
 import trio
 
+from stormcellar.dialing import Dial
+from stormcellar.dialing import dial as dial_directly
 from stormcellar.harness.cluster.base import ClusterError, Session, TooSlow, listed
-from stormcellar.harness.cluster.membership import ROLES, roles_of
 from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.store_rules import store_rules
 from stormcellar.harness.runner.client_exceptions import recorded
 from stormcellar.harness.systems.cancellation import Cancellations
 from stormcellar.harness.systems.client_session import ClientSession, ClientThread
@@ -25,8 +27,6 @@ from stormcellar.harness.systems.function_session import FunctionSession
 from stormcellar.harness.systems.late_calls import LateCalls
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.traits import OpensSessions
-from stormcellar.store.client.connection import Dial
-from stormcellar.store.net.channel import dial as dial_directly
 
 CONNECT_S: Final = 10.0
 DIAL_S: Final = 1.0
@@ -126,7 +126,7 @@ class RunningDatabase:
     @property
     def role_names(self) -> tuple[str, ...]:
         if "members" in self.database.traits.offers:
-            return ROLES
+            return store_rules().role_names
         return ("primary", "replica") if type(self.database).primaries is not Database.primaries else ()
 
     async def connect(self, node: Node) -> Caller | Session:
@@ -198,7 +198,7 @@ class RunningDatabase:
             async def connect(name: str) -> Any:
                 return await self.connect(by_name[name])
 
-            return await roles_of(connect, tuple(running), tuple(by_name))
+            return await store_rules().roles(connect, tuple(running), tuple(by_name))
 
         def primaries() -> str | tuple[str, ...]:
             nodes = [node for node in self.nodes if node.name in running and _accepts(node)]

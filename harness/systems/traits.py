@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
+from stormcellar.dialing import Dial
 from stormcellar.harness.cluster.base import Cluster, Session
 from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.systems.node import Node
-from stormcellar.store.client.connection import Dial
 
 
 class Package(NamedTuple):

@@ -35,9 +35,12 @@ MODULES = {
     "harness.catalog": "harness.assembly.catalog",
     "harness.client_functions": "harness.assembly.client_functions",
     "harness.cluster.hosts.agent_bundle": "harness.cluster.agent_bundle",
+    "harness.cluster.node_config": "harness.bundled_store.node_config",
     "harness.cluster.programs": "harness.simulator.programs",
     "harness.cluster.sim": "harness.simulator.world",
-    "harness.cluster.store_session": "harness.systems.store_session",
+    "harness.cluster.store_calls": "harness.bundled_store.calls",
+    "harness.cluster.store_library": "harness.bundled_store.library",
+    "harness.cluster.store_session": "harness.bundled_store.session",
     "harness.commands.repetition": "harness.one_run.repetition",
     "harness.defined_workload": "harness.assembly.defined_workload",
     "harness.definition": "harness.assembly.definition",
@@ -63,22 +66,38 @@ MODULES = {
     "harness.run_plan": "harness.one_run.run_plan",
     "harness.settings": "harness.planning.settings",
     "harness.simulated": "harness.simulator.inside",
+    "harness.simulator.world.cluster": "harness.bundled_store.sim.cluster",
+    "harness.simulator.world.host": "harness.bundled_store.sim.host",
+    "harness.simulator.world.session": "harness.bundled_store.sim.session",
     "harness.systems.python_programs": "harness.simulator.python_programs",
+    "harness.systems.store_session": "harness.bundled_store.session",
     "harness.trial": "harness.one_run.trial",
     "harness.user_class": "harness.planning.user_class",
     "harness.workload": "harness.interfaces.workload",
+    "store.core.data.levels": "levels",
+    "store.die_with_parent": "die_with_parent",
+    "store.interrupt": "interrupt",
+    "systems.store_space": "harness.bundled_store.space",
 }
 """The new name of each module or package that has moved, by its old name."""
 ATTRIBUTES = {
     "checkers.history": {"History": "checkers.history:PairedHistory", "Operation": "checkers.history:OpPair"},
     "checkers.linear.search": {"Search": "checkers.linear.search:MemoizedSearch"},
     "harness.analysis.analyze": {"save": "harness.report.save"},
+    "harness.bundled_store.calls": {"as_caller": "harness.interfaces.store_rules"},
     "harness.cluster.containers.engine": {"COMPOSE": "harness.cluster.containers.compose"},
     "harness.cluster.containers.nodes": {"SERVE_LIMIT_S": "harness.cluster.containers.cluster"},
     "harness.cluster.containers.project": {
         "of_file": "harness.cluster.containers.running_project",
         "running_project": "harness.cluster.containers.running_project",
     },
+    "harness.cluster.membership": dict.fromkeys(
+        (
+            *("ASK_S", "CALM_S", "OWNER_LIMIT_S", "PAUSE_S", "ROLES", "SERVE_LIMIT_S"),
+            *("Connect", "ask", "newest_layout", "roles_of"),
+        ),
+        "harness.bundled_store.operator",
+    ),
     "harness.commands.compare": {"SIGNIFICANCE": "harness.compare.words"},
     "harness.fuzz.draw": {
         **dict.fromkeys(
@@ -86,7 +105,8 @@ ATTRIBUTES = {
             "harness.fuzz.space",
         ),
         **dict.fromkeys(
-            ("LEAVE", "STORE_LEVELS", "STORE_WORKLOADS", "USUAL", "WEAK_LEVELS"), "systems.store_space"
+            ("LEAVE", "STORE_LEVELS", "STORE_WORKLOADS", "USUAL", "WEAK_LEVELS"),
+            "harness.bundled_store.space",
         ),
         "OF_STORE": "harness.fuzz.space:OF_LIBRARY",
         "_faults": "harness.fuzz.space:some_faults",
@@ -114,6 +134,11 @@ ATTRIBUTES = {
         "SERVICE_US": "harness.simulator.programs.member",
         "computed_line": "harness.simulator.programs.member",
     },
+    "harness.simulator.world.disk": dict.fromkeys(
+        ("DiskOptions", "SimDisk"), "harness.bundled_store.sim.disk"
+    ),
+    "store.net.address": {"is_loopback": "loopback"},
+    "store.net.channel": {"dial": "dialing"},
 }
 """By the current name of a module, what it no longer has. Each entry names the new module, followed by the
 new name if that has changed, too. The module must call `keep_attributes`."""

@@ -11,9 +11,9 @@ from typing import Final, TypeVar
 
 from stormcellar.duration import UNITS_MS, parse_seconds
 from stormcellar.errors import InvalidInput
+from stormcellar.levels import ALLOWED, NAMES, SLOPPY, LevelError, parse_level
 from stormcellar.store.cli.commands import Parser
 from stormcellar.store.client.operations import LEVEL, MERGED, TIMEOUT_S
-from stormcellar.store.core.data.levels import ALLOWED, NAMES, SLOPPY, LevelError, parse_level
 from stormcellar.store.core.messages import REPLICATION_MAX, TTL_MS_MAX
 from stormcellar.store.net.address import Address, parse_address, parse_name
 from stormcellar.whole_number import whole as whole

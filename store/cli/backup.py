@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import astuple
 
-from stormcellar.store import interrupt
+from stormcellar import interrupt
 from stormcellar.store.cli.arguments import Subparsers, add_cluster_options
 from stormcellar.store.cli.commands import Parser, command
 from stormcellar.store.cli.dump_file import DumpedKey, DumpError, DumpFile, entry_line, first_line, last_line

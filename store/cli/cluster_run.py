@@ -17,7 +17,7 @@ import trio
 from rich.console import Group
 from rich.live import Live
 
-from stormcellar.store import interrupt
+from stormcellar import interrupt
 from stormcellar.store.child_node import READY_LIMIT_S, lasting_node_command, node_command, ready_address
 from stormcellar.store.cli import views
 from stormcellar.store.cli.operate import node_report

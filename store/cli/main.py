@@ -8,9 +8,9 @@ from collections.abc import Iterable
 from importlib import import_module
 from typing import Final
 
+from stormcellar import interrupt
 from stormcellar.completion import answer_shell
 from stormcellar.errors import InvalidInput
-from stormcellar.store import interrupt
 from stormcellar.store.cli.commands import COMMANDS, EXIT_BAD_ARGUMENTS, RUN_PROGRAMS, Parser, command
 from stormcellar.version import add_version
 
@@ -88,7 +88,7 @@ def _parser(words: list[str]) -> Parser:
 
 
 def _levels(prefix: str) -> Iterable[str]:
-    from stormcellar.store.core.data.levels import NAMES
+    from stormcellar.levels import NAMES
 
     return NAMES
 

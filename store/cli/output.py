@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from stormcellar import escape
+from stormcellar.dialing import plain_reason
 from stormcellar.json_text import json_text
 from stormcellar.stdout import silence_stdout
 from stormcellar.store.client.jsonform import Json, failure_json
-from stormcellar.store.net.channel import plain_reason
 
 if TYPE_CHECKING:
     from rich.console import RenderableType

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from stormcellar.store import interrupt
+from stormcellar import interrupt
 from stormcellar.store.cli.arguments import nodes_of
 from stormcellar.store.cli.commands import EXIT_BAD_ARGUMENTS
 from stormcellar.store.cli.output import EXIT_FAILED, Output

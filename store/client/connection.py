@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import math
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final, Self
 
 import trio
 
+from stormcellar.dialing import Dial, dial
 from stormcellar.store.client.errors import BadRequest, Lost, NotAdmitted, NotSent, StoreError
 from stormcellar.store.client.operations import TIMEOUT_S, Operations
 from stormcellar.store.client.routing import waits_s
@@ -31,7 +32,7 @@ from stormcellar.store.core.messages import (
     needs_revisions,
 )
 from stormcellar.store.net.address import Address
-from stormcellar.store.net.channel import Channel, Outbox, dial
+from stormcellar.store.net.channel import Channel, Outbox
 from stormcellar.store.net.security import PLAIN, AuthenticationError, Security
 from stormcellar.store.net.wire import REFUSED, FrameDecoder, WireError, decode_response, frame, request_frame
 from stormcellar.trace_context import traceparent
@@ -41,7 +42,6 @@ UNACKED_MAX_MS: Final = 10_000
 node would seem unreachable for minutes after a partition."""
 
 
-Dial = Callable[[str, int], Awaitable[socket.socket]]
 """Connects a socket to a host and port. Raises OSError with a message for users."""
 
 

@@ -9,10 +9,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from stormcellar.levels import LevelError, parse_level
 from stormcellar.store.core.component import NodeContext, RequestContext, no_layout
 from stormcellar.store.core.data import deletion, edit_coordinator, maps, quorum, scan
 from stormcellar.store.core.data.expiry import when_time_is_known
-from stormcellar.store.core.data.levels import LevelError, parse_level
 from stormcellar.store.core.data.record import RECORD_BYTES_MAX, edit_bytes_max, response, stamps
 from stormcellar.store.core.data.siblings import ContextError, read_context
 from stormcellar.store.core.data.streams import are_events

@@ -6,7 +6,10 @@ import re
 from ipaddress import ip_address
 from typing import Final, NamedTuple
 
+from stormcellar.old_names import keep_attributes
 from stormcellar.store.core.messages import NAME_CHARS_MAX
+
+keep_attributes(__name__)
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 
@@ -49,13 +52,6 @@ def _is_host(text: str) -> bool:
         return text.isprintable() and " " not in text and bool(text.encode("idna"))
     except UnicodeError:
         return False
-
-
-def is_loopback(host: str) -> bool:
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 def is_wildcard(host: str) -> bool:

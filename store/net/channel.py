@@ -6,7 +6,6 @@ kernel, and a task waits only if the kernel takes no more.
 
 from __future__ import annotations
 
-import os
 import socket
 import sys
 from collections import deque
@@ -15,6 +14,11 @@ from typing import Final
 
 import trio
 from trio.lowlevel import notify_closing, wait_readable, wait_writable
+
+from stormcellar.dialing import plain_reason
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 RECEIVE_BYTES: Final = 64 << 10
 TAKE_BYTES: Final = 1 << 20
@@ -177,23 +181,3 @@ class Channel:
     def _break(self, error: Exception) -> None:
         reason = plain_reason(error) if isinstance(error, OSError) else "closed"
         self.broken = self.broken or reason
-
-
-async def dial(host: str, port: int) -> socket.socket:
-    """Returns a connected socket. Raises OSError with a short message, also if several addresses were
-    tried."""
-    try:
-        stream = await trio.open_tcp_stream(host, port)
-    except OSError as error:
-        cause = error.__cause__
-        if isinstance(cause, BaseExceptionGroup):  # one error for each address; the last is enough
-            cause = cause.exceptions[-1]
-        raise OSError(plain_reason(cause if isinstance(cause, OSError) else error)) from None
-    return socket.socket(fileno=stream.socket.detach())
-
-
-def plain_reason(error: OSError) -> str:
-    """The system's message, without additions by libraries."""
-    if error.errno is not None and error.errno > 0:
-        return os.strerror(error.errno)
-    return (error.strerror or str(error)).partition(" (while attempting ")[0]

@@ -16,10 +16,11 @@ from typing import Final
 
 import trio
 
+from stormcellar.dialing import dial
 from stormcellar.store.core.messages import Failed, HelloPeer
 from stormcellar.store.logs import event
 from stormcellar.store.net.address import Address
-from stormcellar.store.net.channel import Channel, Outbox, dial
+from stormcellar.store.net.channel import Channel, Outbox
 from stormcellar.store.net.handshake import AuthenticationError, Security
 from stormcellar.store.net.wire import FrameDecoder, WireError, decode_response
 

@@ -20,9 +20,9 @@ from typing import Final
 import h11
 import trio
 
+from stormcellar.loopback import is_loopback
 from stormcellar.store.client.loops import in_background
 from stormcellar.store.core.messages import VALUE_BYTES_MAX
-from stormcellar.store.net.address import is_loopback
 from stormcellar.store.web.messages import HttpReply, HttpRequest, Refusal
 from stormcellar.store.web.routes import Routes, split_path
 from stormcellar.trace_context import HEADER, known_part, traceparent

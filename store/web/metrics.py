@@ -24,7 +24,7 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
-from stormcellar.store.core.data.levels import NAMES, SLOPPY
+from stormcellar.levels import NAMES, SLOPPY
 from stormcellar.store.core.messages import Body, Failed, Request, Response
 
 PREFIX: Final = "stormcellar_"

@@ -9,6 +9,9 @@ from typing import Final
 import pytest
 import trio
 
+from stormcellar.harness.bundled_store import operator
+from stormcellar.harness.bundled_store.node_config import PACE
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.cluster import membership as members
 from stormcellar.harness.cluster.base import Cluster
 from stormcellar.harness.cluster.hosts import processes
@@ -16,9 +19,7 @@ from stormcellar.harness.cluster.hosts.cluster import HostCluster
 from stormcellar.harness.cluster.hosts.host_providers import HostProvider
 from stormcellar.harness.cluster.local.cluster import LocalCluster
 from stormcellar.harness.cluster.membership import StoreMembership
-from stormcellar.harness.cluster.node_config import PACE
 from stormcellar.harness.interfaces.fault import HostNeed
-from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
 from stormcellar.store.core.options import Options
 from tests.support import stores
 from tests.support.fault_words import NETEM, claims
@@ -105,7 +106,8 @@ def play_real(cluster: Cluster, scenarios: Sequence[Scenario], directory: Path) 
 
     with pytest.MonkeyPatch.context() as limits:
         limits.setattr(processes, "SERVE_LIMIT_S", ACT_LIMIT_S)
-        limits.setattr(members, "CHANGE_LIMIT_S", ACT_LIMIT_S)
+        for module in (members, operator):
+            limits.setattr(module, "CHANGE_LIMIT_S", ACT_LIMIT_S)
         for change in (StoreMembership.join, StoreMembership.leave, StoreMembership.restore):
             limits.setattr(change, "__defaults__", (ACT_LIMIT_S,))
         trio.run(main)

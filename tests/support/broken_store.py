@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from stormcellar.harness.simulator.world.cluster import SimCluster
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster
 from stormcellar.store.core.machine import FromClient
 from stormcellar.store.core.messages import Cas
 from stormcellar.store.core.node import Node

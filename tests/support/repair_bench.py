@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
+from stormcellar.harness.bundled_store.sim.disk import SimDisk
 from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
-from stormcellar.harness.simulator.world.disk import SimDisk
 from stormcellar.harness.simulator.world.network import NetworkOptions
 from stormcellar.harness.simulator.world.world import SECOND
 from stormcellar.store.core.machine import Persist

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.store_calls import StoreCalls, message
+from stormcellar.harness.bundled_store.calls import StoreCalls, message
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.operation import perform
 from stormcellar.store.core.messages import Body, Response

@@ -12,8 +12,8 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
 from stormcellar.harness.simulator.world.network import NetworkOptions
 from stormcellar.harness.simulator.world.world import SECOND
 from stormcellar.nemesis.grudge import complete

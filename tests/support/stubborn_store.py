@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from stormcellar.harness.cluster.node_config import PACE
-from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
+from stormcellar.harness.bundled_store.node_config import PACE
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.store.core.machine import Effect, FromClient, FromPeer, Input
 from stormcellar.store.core.node import Node
 from stormcellar.systems.store import Store

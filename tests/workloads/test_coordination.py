@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from stormcellar.checkers.verdict import Status
-from stormcellar.harness.cluster.node_config import PACE
+from stormcellar.harness.bundled_store.node_config import PACE
+from stormcellar.harness.bundled_store.sim.cluster import SimOptions
 from stormcellar.harness.planning.plan import Plan, node_names
-from stormcellar.harness.simulator.world.cluster import SimOptions
 from tests.support.judged import judged
 from tests.support.seeds import seeds
 

@@ -12,11 +12,11 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.staleness import Staleness
 from stormcellar.checkers.verdict import Status
-from stormcellar.harness.cluster.node_config import PACE
+from stormcellar.harness.bundled_store.node_config import PACE
+from stormcellar.harness.bundled_store.sim.cluster import SimOptions
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.generator import Generator, Pending
 from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.simulator.world.cluster import SimOptions
 from stormcellar.store.core.messages import Delete, Done, Found, FoundCopies, Get, Inspect, Put
 from stormcellar.store.core.options import QUIET
 from stormcellar.workloads.final_reads import CONVERGENCE_TIMEOUT_S, POLL_INTERVAL_NS, AwaitConvergence

@@ -10,11 +10,11 @@ import pytest
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.cluster.node_config import PACE
+from stormcellar.harness.bundled_store.node_config import PACE
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.interfaces.workload import Garbled
 from stormcellar.harness.planning.plan import Plan, node_names
-from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
 from stormcellar.workloads.stream import StreamWorkload
 from tests.support import broken_streams
 from tests.support.judged import judged

@@ -12,12 +12,12 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.assembly import catalog
-from stormcellar.harness.cluster.node_config import PACE
+from stormcellar.harness.bundled_store.node_config import PACE
+from stormcellar.harness.bundled_store.sim.cluster import SimOptions
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.generators.generator import PENDING, Generator
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.simulator.world.cluster import SimOptions
 from stormcellar.store.core.messages import (
     Cas,
     ChangeElements,

@@ -13,8 +13,9 @@ from stormcellar.harness.cluster.base import ClusterError, Evidence, NodeState, 
 from stormcellar.harness.cluster.deaths import Deaths
 from stormcellar.harness.cluster.local.child_process import NodePrograms
 from stormcellar.harness.cluster.real_nodes import RealNodes, effect, late_nodes
-from stormcellar.store.child_node import READY_LIMIT_S
 
+READY_LIMIT_S: Final = 20.0
+"""The usual time from the start of a node until it must be ready."""
 GRACE_S: Final = 1.0
 """The time in which nodes may exit after SIGTERM at the end of a run, before they are killed."""
 STOP_LIMIT_S: Final = 10.0

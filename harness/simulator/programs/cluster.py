@@ -54,7 +54,6 @@ from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_lines
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import TraceRecorder, traced_run
-from stormcellar.store.core.machine import FromPeer
 
 CLIENTS: Final = "clients"
 CLIENTS_MODULE: Final = "stormcellar.harness.simulator.inside.clients"
@@ -233,7 +232,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
     def _make_hosts(self, nodes: Sequence[Node], addresses: Mapping[str, str]) -> None:
         stations = {name: Station(name, address, name == CLIENTS) for name, address in addresses.items()}
         delays = self._conditions.network(DELAYS)
-        self._network = Network(self.world, delays, dict.fromkeys(self.nodes, _arrive))
+        self._network = Network(
+            self.world, delays, dict.fromkeys(self.nodes, _arrive), lambda packet: packet.size
+        )
         wires = Wires(self.world, self._network, {s.address: s for s in stations.values()}, self._traces)
         self._wires = wires
         common = self.world, wires, addresses, self._died
@@ -507,5 +508,5 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         return host.state() == "up"
 
 
-def _arrive(event: FromPeer) -> None:
-    cast(Packet, event.message).arrive()
+def _arrive(sender: str, packet: Packet) -> None:
+    packet.arrive()

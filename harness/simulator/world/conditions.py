@@ -9,10 +9,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 from stormcellar.harness.planning.settings import PlanError
-from stormcellar.harness.simulator.world.cluster import SimOptions
-from stormcellar.harness.simulator.world.disk import DiskOptions
 from stormcellar.harness.simulator.world.network import NetworkOptions
-from stormcellar.store.core.options import Options
 
 ALLOWED: Final = {
     "latency": "the least delay of messages between nodes, from 0 to 1000 ms",
@@ -46,16 +43,6 @@ class Conditions(msgspec.Struct, frozen=True):
             "duplicate_fraction": self.duplicate,
         }
         return replace(usual, **{name: value for name, value in asked.items() if value is not None})
-
-    def options(self, network: NetworkOptions, core: Options, spares: int) -> SimOptions:
-        """Returns the options for the bundled store's cluster. `network` has its usual network options."""
-        return SimOptions(
-            self.network(network),
-            DiskOptions(torn=self.unsynced != "lost"),
-            core=core,
-            spares=spares,
-            shuffled=self.order == "drawn",
-        )
 
 
 USUAL: Final = Conditions()

@@ -12,17 +12,16 @@ import random
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from math import log
-from typing import Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple, TypeVar
 
 from stormcellar.harness.cluster.base import LateMs, PacketConditions
 from stormcellar.harness.simulator.world.packets import PacketCounts, Shaper
 from stormcellar.harness.simulator.world.world import MS, US, World
-from stormcellar.store.core.machine import FromPeer
-from stormcellar.store.core.messages import PeerMessage, Traced
-from stormcellar.store.net.wire import frame
 
 PROBES: Final = 20
 PROBE_BYTES: Final = 100
+
+Message = TypeVar("Message")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +38,7 @@ class NetworkOptions:
 
 
 class Packet(NamedTuple):
-    """A message from a user's program, not from the store. `arrive` is called at its target."""
+    """A TCP segment or a datagram of a user's program. `arrive` is called at its target."""
 
     size: int
     arrive: Callable[[], None]
@@ -58,7 +57,8 @@ class Timed(NamedTuple):
 
 @dataclass(eq=False, slots=True)
 class _Link:
-    receive: Callable[[FromPeer], None]
+    source: str
+    receive: Callable[[str, Any], None]
     distance_ns: int = 0
     late: int = 0
     cut: bool = False
@@ -66,13 +66,20 @@ class _Link:
 
 
 class Network:
-    """The simulated network. `receivers` maps each node's name to the function that receives its messages."""
+    """The simulated network, which never looks into a message. `receivers` maps each node's name to the
+    function that gets the sender and the message. `size_of` returns a message's bytes, for limits of the
+    rate."""
 
     def __init__(
-        self, world: World, options: NetworkOptions, receivers: Mapping[str, Callable[[FromPeer], None]]
+        self,
+        world: World,
+        options: NetworkOptions,
+        receivers: Mapping[str, Callable[[str, Message], None]],
+        size_of: Callable[[Message], int],
     ) -> None:
         self._world = world
         self._options = options
+        self._size_of: Callable[[Any], int] = size_of
         self.messages = 0
         """The number of messages between nodes."""
         self._delay = _Delay(world.random("network"), options.delay_min_us, options.delay_mean_us)
@@ -86,45 +93,41 @@ class Network:
         self._perfect = options.loss_fraction == 0 and options.duplicate_fraction == 0
         self._peers = len(receivers) - 1
         self._links = {
-            (source, target): _Link(receive)
+            (source, target): _Link(source, receive)
             for source in receivers
             for target, receive in receivers.items()
             if target != source
         }
 
-    def send(self, source: str, target: str, message: PeerMessage | Packet) -> None:
+    def send(self, source: str, target: str, message: object) -> None:
         """`target` is the name of a node, which is also its address."""
         self.messages += 1
         link = self._links[source, target]
-        event = FromPeer(source, cast(PeerMessage, message))
         shaper = self._shapers.get(source)
         if shaper is None:
-            self._leave(link, event, self._world.now)
+            self._leave(link, message, self._world.now)
             return
         now = self._world.now
-        if isinstance(message, Traced):
-            message = message.message  # traces must not change the run
-        size = message.size if isinstance(message, Packet) else len(frame(message))
-        for late_ns in shaper.copies(size, now):
-            self._leave(link, event, now + late_ns)
+        for late_ns in shaper.copies(self._size_of(message), now):
+            self._leave(link, message, now + late_ns)
 
-    def _leave(self, link: _Link, event: FromPeer, at: int) -> None:
+    def _leave(self, link: _Link, message: object, at: int) -> None:
         world = self._world
         if link.distance_ns:
             at += link.distance_ns
             link.late += 1
         if not self._perfect:
             if self._chance.random() < self._options.duplicate_fraction:
-                world.at(at + self._delay.draw(), self._arrive, link, event)
+                world.at(at + self._delay.draw(), self._arrive, link, message)
             if self._chance.random() < self._options.loss_fraction:
                 return
-        world.at(at + self._delay.draw(), self._arrive, link, event)
+        world.at(at + self._delay.draw(), self._arrive, link, message)
 
-    def _arrive(self, link: _Link, event: FromPeer) -> None:
+    def _arrive(self, link: _Link, message: object) -> None:
         if link.cut:
             link.dropped += 1
         else:
-            link.receive(event)
+            link.receive(link.source, message)
 
     def client_delay_ns(self) -> int:
         """The delay of the next message between a client and a node."""

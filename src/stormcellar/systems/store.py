@@ -8,20 +8,23 @@ from typing import TYPE_CHECKING, Final, Literal
 
 import trio
 
+from stormcellar.dialing import Dial
+from stormcellar.dialing import dial as dial_directly
+from stormcellar.harness.bundled_store.node_config import TIMING, node_config
+from stormcellar.harness.bundled_store.operator import ASK_S
+from stormcellar.harness.bundled_store.rules import Rules
+from stormcellar.harness.bundled_store.session import CONNECT_LIMIT_S, PACKAGE, StoreSession
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.cluster.membership import ASK_S
-from stormcellar.harness.cluster.node_config import TIMING, node_config
+from stormcellar.harness.interfaces.store_rules import StoreRules
 from stormcellar.harness.planning.plan import STORE_OFFERS, Plan, PlanError
-from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.harness.simulator.world.conditions import parse_conditions
 from stormcellar.harness.simulator.world.network import NetworkOptions
-from stormcellar.harness.systems.store_session import CONNECT_LIMIT_S, PACKAGE, StoreSession
 from stormcellar.harness.systems.traits import Traits
-from stormcellar.store.client.connection import Dial
+from stormcellar.loopback import is_loopback
 from stormcellar.store.config import Timing
 from stormcellar.store.core.messages import Report, Status
-from stormcellar.store.net.address import Address, is_loopback, parse_address
-from stormcellar.store.net.channel import dial as dial_directly
+from stormcellar.store.net.address import Address, parse_address
 from stormcellar.store.net.secret import Secret
 from stormcellar.store.net.security import PLAIN, Security
 from stormcellar.systems import Client, Database, Node
@@ -29,6 +32,8 @@ from stormcellar.systems import Client, Database, Node
 if TYPE_CHECKING:
     from stormcellar.harness.fuzz.space import Space
 
+RULES: Final[StoreRules] = Rules()
+"""What the harness asks about the store, also when it only has the plan of a recorded run."""
 CLUSTER: Final = "stormcellar"
 NETWORKS: Final = {
     "reliable": NetworkOptions(),
@@ -115,11 +120,11 @@ class Store(Database):
 
     def simulated(self, spares: int) -> SimCluster:
         plan, conditions = self.plan, parse_conditions(self.plan.world)
-        options = conditions.options(NETWORKS[self.network], self.timing.options(), spares)
+        options = SimOptions.under(conditions, NETWORKS[self.network], self.timing.options(), spares)
         return SimCluster(plan.nodes, plan.replication, plan.seed, options)
 
     def search_space(self) -> type[Space]:
-        from stormcellar.systems.store_space import StoreSpace  # only a search needs it
+        from stormcellar.harness.bundled_store.space import StoreSpace  # only a search needs it
 
         return StoreSpace
 

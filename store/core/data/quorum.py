@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from stormcellar.levels import LevelError, parse_level
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import NodeContext, RequestContext
-from stormcellar.store.core.data.levels import LevelError, parse_level
 from stormcellar.store.core.data.record import dead_since_ms, merge
 from stormcellar.store.core.messages import (
     DataRecord,

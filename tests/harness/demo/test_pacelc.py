@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from stormcellar.checkers.history import Op
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster
 from stormcellar.harness.cluster.base import ClusterError, Evidence, LateMs
 from stormcellar.harness.demo import pacelc
 from stormcellar.harness.demo.base import Conditions, DemoError
 from stormcellar.harness.demo.pacelc import CLIENTS, MS, REGIONS, round_trip_ms, seats_of, wait_ms
 from stormcellar.harness.demo.table import Row
 from stormcellar.harness.records.run_dir import LATEST, ROOT, find_run_dir
-from stormcellar.harness.simulator.world.cluster import SimCluster
 from tests.harness.demo.demo_runs import SEED, run_of
 
 

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 import trio
 
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster
 from stormcellar.harness.cluster.base import NotSent
 from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.runner.connection import ClientConnection
 from stormcellar.harness.runner.interpreter_sim import _Connection
-from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.store.core.messages import Body, Done, Response
 
 PUT = Call("write", "k", (b"v",), "one")

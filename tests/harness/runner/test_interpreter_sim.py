@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Checker
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster
 from stormcellar.harness.generators import (
     any_of,
     clients,
@@ -22,7 +23,6 @@ from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.interfaces.workload import Steps, Workload
 from stormcellar.harness.runner.interpreter_sim import simulate
 from stormcellar.harness.runner.scheduler import Dispatch, Finished, Scheduler, Wait
-from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.harness.simulator.world.world import MS, SECOND, SimulationError
 from stormcellar.store.core.machine import FromClient, Input
 from tests.support.echo import Echo

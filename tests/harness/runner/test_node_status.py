@@ -9,12 +9,12 @@ import pytest
 import trio
 import trio.testing
 
+from stormcellar.harness.bundled_store.node_config import PACE
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.cluster.base import Lost
-from stormcellar.harness.cluster.node_config import PACE
 from stormcellar.harness.records.run_dir import read_lines
 from stormcellar.harness.runner import node_status
 from stormcellar.harness.runner.node_status import StatusRecorder, StatusSample, sample_of
-from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
 from stormcellar.store.core.messages import Report
 
 

@@ -12,6 +12,7 @@ import trio
 from stormcellar.checkers.formats import read_history
 from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.assembly import catalog
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.cli import main
 from stormcellar.harness.cluster.base import NodeState, NotSent, Session, TooSlow
 from stormcellar.harness.planning.plan import Plan
@@ -19,7 +20,6 @@ from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.run import execute
 from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.runner.stalls import STALL_MIN_S, describe_stalls
-from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
 from stormcellar.store.core.machine import Effect, Input
 from stormcellar.store.core.node import Node
 

@@ -71,7 +71,10 @@ def test_fingerprint_of_paths_and_contents(tmp_path: Path, monkeypatch: pytest.M
         file.write("\n")
     shutil.copytree(tmp_path / "a", tmp_path / "c")
     (tmp_path / "c/stormcellar/store/runtime.py").rename(tmp_path / "c/stormcellar/store/runtimes.py")
-    assert len({of_copy(name) for name in "abc"}) == 3
+    shutil.copytree(tmp_path / "a", tmp_path / "d")
+    with (tmp_path / "d/stormcellar/levels.py").open("a") as file:  # a shared module that nodes import
+        file.write("\n")
+    assert len({of_copy(name) for name in "abcd"}) == 4
     assert fingerprint("no_such_package") == ""
 
 

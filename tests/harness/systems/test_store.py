@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.cluster.node_config import PACE
+from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.systems.node import Node
 from stormcellar.store.config import NodeConfig, load
 from stormcellar.systems.store import Store

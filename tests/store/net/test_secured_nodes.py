@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 import trio
 
+from stormcellar.dialing import dial
 from stormcellar.store.cli.session import security_of
 from stormcellar.store.client import NotSent, NotServed, connect
 from stormcellar.store.core.messages import HelloPeer
 from stormcellar.store.net import certs
-from stormcellar.store.net.channel import Outbox, dial
+from stormcellar.store.net.channel import Outbox
 from stormcellar.store.net.security import PLAIN, Security, SecurityError, secret, tls
 from stormcellar.store.net.tls import Tls
 from tests.support.runtimes import Nodes

@@ -11,9 +11,10 @@ from typing import Any
 import pytest
 import trio
 
+from stormcellar.dialing import dial
 from stormcellar.store.core.messages import Challenge, HelloClient, HelloPeer, Proof
 from stormcellar.store.net import certs
-from stormcellar.store.net.channel import Channel, Outbox, dial
+from stormcellar.store.net.channel import Channel, Outbox
 from stormcellar.store.net.handshake import Arrival
 from stormcellar.store.net.security import PLAIN, AuthenticationError, Security, SecurityError, secret, tls
 from stormcellar.store.net.wire import FrameDecoder, decode_opening, decode_response, frame

@@ -30,7 +30,12 @@ class Machine:
         self.project = project
         self.world = World(seed)
         self._stations = {address: Station(name, address) for name, address in HOSTS.items()}
-        network = Network(self.world, DELAYS, dict.fromkeys(HOSTS, lambda event: event.message.arrive()))
+        network = Network(
+            self.world,
+            DELAYS,
+            dict.fromkeys(HOSTS, lambda _, packet: packet.arrive()),
+            lambda packet: packet.size,
+        )
         self._wires = Wires(self.world, network, self._stations)
         self._hosts: list[ProgramHost] = []
         self.server = ForkServer(python, preloading(PYTHON_LIBRARY, folder))

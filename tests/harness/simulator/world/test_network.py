@@ -1,11 +1,20 @@
+from typing import NamedTuple
+
 import pytest
 
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions
 from stormcellar.harness.simulator.world.world import MS, US, World
-from stormcellar.store.core.machine import FromPeer
-from stormcellar.store.core.messages import Stored
 
 INSTANT = NetworkOptions(delay_min_us=1000, delay_mean_us=0)
+
+
+class Stored(NamedTuple):
+    rid: int
+
+
+class Heard(NamedTuple):
+    peer: str
+    message: Stored
 
 
 class Nodes:
@@ -13,8 +22,11 @@ class Nodes:
 
     def __init__(self, options: NetworkOptions = INSTANT) -> None:
         self.world = World(1)
-        self.heard: dict[str, list[FromPeer]] = {name: [] for name in "abc"}
-        self.network = Network(self.world, options, {name: self.heard[name].append for name in "abc"})
+        self.heard: dict[str, list[Heard]] = {name: [] for name in "abc"}
+        self.network = Network(self.world, options, {name: self._ear(name) for name in "abc"}, len)
+
+    def _ear(self, name: str):
+        return lambda peer, message: self.heard[name].append(Heard(peer, message))
 
     def rids(self, name: str) -> list[int]:
         return [event.message.rid for event in self.heard[name]]
@@ -26,7 +38,7 @@ def test_message_delay_and_sender():
     nodes.world.run_until(1 * MS - 1)
     assert nodes.heard["b"] == []
     nodes.world.run_until(1 * MS)
-    assert nodes.heard["b"] == [FromPeer("a", Stored(1))]
+    assert nodes.heard["b"] == [Heard("a", Stored(1))]
 
 
 def test_messages_are_reordered():
@@ -44,7 +56,8 @@ def test_delay_minimum_and_mean():
     nodes.network = Network(
         nodes.world,
         NetworkOptions(delay_min_us=200, delay_mean_us=800),
-        {"a": print, "b": lambda event: arrivals.append(nodes.world.now)},
+        {"a": print, "b": lambda peer, message: arrivals.append(nodes.world.now)},
+        len,
     )
     for rid in range(5000):
         nodes.network.send("a", "b", Stored(rid))

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from stormcellar.harness.bundled_store.sim.cluster import wire_bytes
 from stormcellar.harness.cluster.base import PacketConditions
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions
 from stormcellar.harness.simulator.world.packets import PacketCounts, Shaper
 from stormcellar.harness.simulator.world.world import MS, SECOND, World
-from stormcellar.store.core.machine import FromPeer
 from stormcellar.store.core.messages import Stored
 from stormcellar.store.net.wire import frame
 
@@ -79,11 +79,11 @@ class Nodes:
     def __init__(self) -> None:
         self.world = World(1)
         self.arrivals: dict[str, list[tuple[str, int]]] = {name: [] for name in "abc"}
-        self.network = Network(self.world, INSTANT, {name: self._ear(name) for name in "abc"})
+        self.network = Network(self.world, INSTANT, {name: self._ear(name) for name in "abc"}, wire_bytes)
 
     def _ear(self, name: str):  # type: ignore[no-untyped-def]
-        def hear(event: FromPeer) -> None:
-            self.arrivals[name].append((event.peer, self.world.now))
+        def hear(peer: str, message: object) -> None:
+            self.arrivals[name].append((peer, self.world.now))
 
         return hear
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from stormcellar.store.core.data.levels import Level, parse_level
+from stormcellar.levels import Level, parse_level
 from stormcellar.store.core.machine import FromPeer
 from stormcellar.store.core.messages import (
     Body,

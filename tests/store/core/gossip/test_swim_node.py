@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from stormcellar.harness.simulator.world.cluster import SimCluster, SimOptions
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.simulator.world.network import NetworkOptions
 from stormcellar.harness.simulator.world.world import SECOND
 from stormcellar.store.core.messages import Report, Status

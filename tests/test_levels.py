@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from stormcellar.store.core.data.levels import NAMES, Level, LevelError, parse_level
+from stormcellar.levels import NAMES, Level, LevelError, parse_level
 
 
 @pytest.mark.parametrize(

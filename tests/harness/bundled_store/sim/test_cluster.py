@@ -2,6 +2,7 @@ from functools import partial
 
 import pytest
 
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster
 from stormcellar.harness.cluster.base import (
     ClientPartition,
     Clock,
@@ -22,7 +23,6 @@ from stormcellar.harness.cluster.base import (
     Strobe,
 )
 from stormcellar.harness.simulator.world.clock import EPOCH_NS
-from stormcellar.harness.simulator.world.cluster import SimCluster
 from stormcellar.harness.simulator.world.world import MS, SECOND
 from stormcellar.store.core.machine import Input
 from stormcellar.store.core.messages import Done, Put, Status

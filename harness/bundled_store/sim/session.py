@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from stormcellar.harness.bundled_store.sim.host import Process
 from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.simulator.world.host import Process
 from stormcellar.harness.simulator.world.world import SECOND, Future, World
 from stormcellar.store.core.machine import FromClient
 from stormcellar.store.core.messages import Body, Request, Response, coordinators_ms

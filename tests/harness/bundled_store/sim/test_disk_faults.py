@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from stormcellar.harness.simulator.world.disk import DiskOptions, SimDisk
+from stormcellar.harness.bundled_store.sim.disk import DiskOptions, SimDisk
 from stormcellar.harness.simulator.world.world import US, World
 from stormcellar.store.core.machine import DamagedRecord, Persist
 from stormcellar.store.core.messages import Cell

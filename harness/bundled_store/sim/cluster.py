@@ -7,6 +7,7 @@ effect only if there was something to undo and a probe shows that it is undone.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -14,28 +15,31 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from stormcellar.harness.bundled_store.node_config import buckets
+from stormcellar.harness.bundled_store.operator import ROLES, Operator, ask, roles_of
+from stormcellar.harness.bundled_store.sim.disk import DiskOptions
+from stormcellar.harness.bundled_store.sim.host import Host, MakeMachine
+from stormcellar.harness.bundled_store.sim.session import SimSession
 from stormcellar.harness.cluster.base import (
     ClusterError,
     Evidence,
     NotSent,
     listed,
 )
-from stormcellar.harness.cluster.membership import ROLES, StoreMembership, ask, spare_names
-from stormcellar.harness.cluster.node_config import buckets
-from stormcellar.harness.simulator.world.disk import DiskOptions
-from stormcellar.harness.simulator.world.host import Host, MakeMachine
+from stormcellar.harness.cluster.membership import StoreMembership, spare_names
+from stormcellar.harness.simulator.world.conditions import Conditions
 from stormcellar.harness.simulator.world.host_faults import HostFaults, probed
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions
 from stormcellar.harness.simulator.world.network_faults import NetworkFaults
-from stormcellar.harness.simulator.world.session import SimSession
 from stormcellar.harness.simulator.world.world import MS, SECOND, ShuffledWorld, World
 from stormcellar.harness.traces.recorder import SimulatedSpans, TraceRecorder
 from stormcellar.marks import declare
-from stormcellar.store.core.messages import Status
+from stormcellar.store.core.messages import PeerMessage, Status, Traced
 from stormcellar.store.core.node import Node
 from stormcellar.store.core.options import QUIET, Options
 from stormcellar.store.core.ownership.layout import first_layout
 from stormcellar.store.core.traced_node import TracedNode
+from stormcellar.store.net.wire import frame
 
 CONNECT_LIMIT_NS: Final = SECOND
 ROT_ONE_IN: Final = 10
@@ -51,6 +55,17 @@ class SimOptions:
     """The number of nodes that are not members at first."""
     shuffled: bool = False
     """Whether simultaneous events run in a random order, chosen from the seed."""
+
+    @classmethod
+    def under(cls, conditions: Conditions, network: NetworkOptions, core: Options, spares: int) -> SimOptions:
+        """Returns the options under the conditions of `--world`. `network` is the usual network."""
+        disk = DiskOptions(torn=conditions.unsynced != "lost")
+        return cls(conditions.network(network), disk, core, spares, shuffled=conditions.order == "drawn")
+
+
+def wire_bytes(message: PeerMessage) -> int:
+    """The size of a message without its trace, because traces must not change the run."""
+    return len(frame(message.message if isinstance(message, Traced) else message))
 
 
 class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership):
@@ -81,7 +96,7 @@ class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership):
         for node in self.spares:
             self._hosts[node] = Host(self.world, node, None, make, options.disk, joining)
         receivers = {node: host.receive for node, host in self._hosts.items()}
-        self._network = Network(self.world, options.network, receivers)
+        self._network = Network(self.world, options.network, receivers, wire_bytes)
         self._clients = 0
         self._rotted = False
         self._log_dir: Path | None = None
@@ -103,7 +118,7 @@ class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership):
         evidence = await self.start(self.nodes)
         if not evidence.took_effect:
             raise ClusterError(f"the simulated cluster does not start: {evidence.detail}")
-        waiting = await self.until_all_serve()
+        waiting = await Operator(self).until_all_serve()
         if waiting:
             raise ClusterError(f"nodes have no part in the simulated cluster: {listed(waiting)}")
 
@@ -182,6 +197,11 @@ class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership):
         left = sum(len(host.disk.rotten) for host in self._hosts.values())
         mended, self._rotted = self._rotted and left == 0, left > 0
         return Evidence(mended, f"records damaged: {left}")
+
+    async def roles(self) -> Mapping[str, tuple[str, ...]]:
+        all_nodes = (*self.nodes, *self.spares)
+        running = [node for node in all_nodes if self.running(node)]
+        return await roles_of(self.connect, running, all_nodes)
 
     async def begin(self, node: str, afresh: bool) -> None:
         host = self._host(node)

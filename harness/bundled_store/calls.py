@@ -1,23 +1,23 @@
-"""Operations by name as messages of the bundled store. `store_library.py` has the longer ones.
+"""Operations by name as messages of the bundled store. `library.py` has the longer ones.
 
 The same messages are the interface of a `System` whose sessions have the method `request`."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final, cast
+from typing import Any, Final
 
+from stormcellar.harness.bundled_store.library import OF_LIBRARY, LibraryCalls
 from stormcellar.harness.cluster.base import NotSent, Session
-from stormcellar.harness.cluster.store_library import OF_LIBRARY, LibraryCalls
 from stormcellar.harness.interfaces.calls import (
     Call,
-    Caller,
     CallerWrapper,
     Refused,
     Siblings,
     Undecided,
     UnfitResult,
 )
+from stormcellar.old_names import keep_attributes
 from stormcellar.store.client import streams
 from stormcellar.store.client.errors import NotServed, refusal
 from stormcellar.store.client.operations import TIMEOUT_S, Operations, R
@@ -46,6 +46,8 @@ from stormcellar.store.core.messages import (
     Transacted,
 )
 
+keep_attributes(__name__)
+
 LINEARIZABLE: Final = "linearizable"
 OF_STREAMS: Final = ("publish_after", "events", "follow")
 
@@ -56,11 +58,6 @@ def operations_at(level: str) -> tuple[str, ...]:
     always = ("read", "write", "delete", "cas", "txn")
     convergent = ("add", "remove", "increment", "siblings")
     return (*always, *((*OF_STREAMS, *OF_LIBRARY) if level == LINEARIZABLE else convergent))
-
-
-def as_caller(session: Session | Caller) -> Caller:
-    """The session, if it takes calls by name, or a translator for one that takes messages."""
-    return StoreCalls(cast(Session, session)) if hasattr(session, "request") else session
 
 
 class StoreCalls(CallerWrapper):
@@ -112,7 +109,8 @@ class _Requests(Operations):
         self._session = session
 
     async def request(self, body: Body, timeout_s: float = TIMEOUT_S) -> Response:
-        return await self._session.request(body, timeout_s)
+        response: Response = await self._session.request(body, timeout_s)
+        return response
 
     async def _ask(self, body: Body, expected: type[R], timeout_s: float) -> R:
         response = await self.request(body, timeout_s)

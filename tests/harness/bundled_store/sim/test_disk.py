@@ -3,7 +3,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from stormcellar.harness.simulator.world.disk import DiskOptions, SimDisk
+from stormcellar.harness.bundled_store.sim.disk import DiskOptions, SimDisk
 from stormcellar.harness.simulator.world.world import US, World
 from stormcellar.store.core.machine import Persist
 from stormcellar.store.core.messages import Cell

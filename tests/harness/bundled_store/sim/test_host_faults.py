@@ -5,8 +5,9 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from stormcellar.harness.simulator.world.disk import DiskOptions
-from stormcellar.harness.simulator.world.host import Host
+from stormcellar.harness.bundled_store.sim.cluster import wire_bytes
+from stormcellar.harness.bundled_store.sim.disk import DiskOptions
+from stormcellar.harness.bundled_store.sim.host import Host
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions
 from stormcellar.harness.simulator.world.world import MS, SECOND, World
 from stormcellar.store.core.machine import (
@@ -72,7 +73,7 @@ class Lab:
             QUIET,
             service_us=0,
         )
-        self.network = Network(self.world, NetworkOptions(), {"a": self.host.receive})
+        self.network = Network(self.world, NetworkOptions(), {"a": self.host.receive}, wire_bytes)
         self.host.start(self.network)
         self.run()
 
@@ -90,7 +91,7 @@ class Lab:
         return heard
 
     def say(self, rid: int) -> None:
-        self.host.receive(FromPeer("b", Stored(rid)))
+        self.host.receive("b", Stored(rid))
 
 
 def test_addresses_of_first_members() -> None:

@@ -67,7 +67,9 @@ class _Store(Operations):
             only_reads(body) or (type(body) is Transact and body.accesses[0].key.startswith(PREFIX))
         )
         try:
-            response = await self._session.request(body, min(timeout_s, self.timeout_s + waits_s(body)))
+            response: Response = await self._session.request(
+                body, min(timeout_s, self.timeout_s + waits_s(body))
+            )
         except NotSent as error:
             raise Lost(str(error)) if self.may_have_changed else error from None
         except Lost:

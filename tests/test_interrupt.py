@@ -9,7 +9,7 @@ from collections.abc import Coroutine
 import pytest
 import trio
 
-from stormcellar.store import interrupt
+from stormcellar import interrupt
 
 
 async def asleep() -> None:

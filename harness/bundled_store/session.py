@@ -6,12 +6,11 @@ from __future__ import annotations
 import sys
 from typing import Final, Self
 
+from stormcellar.dialing import Dial, dial
 from stormcellar.harness.cluster.base import Lost, NotSent
 from stormcellar.harness.systems.traits import Package
 from stormcellar.store import client
-from stormcellar.store.client.connection import Dial
 from stormcellar.store.core.messages import Body, Response
-from stormcellar.store.net.channel import dial
 from stormcellar.store.net.security import PLAIN, Security
 
 CONNECT_LIMIT_S: Final = 1.0

@@ -10,9 +10,9 @@ from typing import Any, Final, Protocol
 
 from msgspec.structs import replace
 
+from stormcellar.harness.bundled_store.sim.disk import DiskOptions, SimDisk
 from stormcellar.harness.cluster.base import NodeState
 from stormcellar.harness.simulator.world.clock import WallClock
-from stormcellar.harness.simulator.world.disk import DiskOptions, SimDisk
 from stormcellar.harness.simulator.world.network import Network
 from stormcellar.harness.simulator.world.world import SECOND, US, World
 from stormcellar.store.core.machine import (
@@ -33,7 +33,7 @@ from stormcellar.store.core.machine import (
     Started,
     TimerFired,
 )
-from stormcellar.store.core.messages import Layout, Response
+from stormcellar.store.core.messages import Layout, PeerMessage, Response
 from stormcellar.store.core.options import Options
 
 
@@ -90,10 +90,10 @@ class Host:
         self._lives = 1
         self._log: list[str] = []
 
-    def receive(self, event: FromPeer) -> None:
+    def receive(self, peer: str, message: PeerMessage) -> None:
         """Delivers a message from a peer; it is lost while the process is down."""
         if self.process is not None:
-            self.process.feed(event)
+            self.process.feed(FromPeer(peer, message))
 
     def state(self) -> NodeState:
         if self.process is None:

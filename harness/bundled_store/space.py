@@ -10,7 +10,7 @@ from stormcellar.harness.assembly import catalog
 from stormcellar.harness.fuzz.space import AT_ALL_LEVELS, Space
 from stormcellar.harness.generators.seeded import choice, fork
 from stormcellar.harness.planning.plan import Plan
-from stormcellar.store.core.data.levels import SLOPPY
+from stormcellar.levels import SLOPPY
 
 WEAK_LEVELS: Final = ("one", "quorum", "all", "r=1,w=3", "r=3,w=1", "one,sloppy", "quorum,sloppy")
 STORE_LEVELS: Final = (*WEAK_LEVELS, LINEARIZABLE, LINEARIZABLE, LINEARIZABLE)

@@ -2,11 +2,12 @@ from functools import partial
 
 import pytest
 
+from stormcellar.harness.bundled_store.sim.cluster import wire_bytes
+from stormcellar.harness.bundled_store.sim.disk import DiskOptions
+from stormcellar.harness.bundled_store.sim.host import Host
+from stormcellar.harness.bundled_store.sim.session import SimSession
 from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.simulator.world.disk import DiskOptions
-from stormcellar.harness.simulator.world.host import Host
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions
-from stormcellar.harness.simulator.world.session import SimSession
 from stormcellar.harness.simulator.world.world import MS, SECOND, US, World
 from stormcellar.store.core.machine import FromClient, FromPeer, Input, Persisted, Started, TimerFired
 from stormcellar.store.core.messages import Cell, Done, Found, Get, Put, Status, Store, Stored
@@ -37,6 +38,7 @@ class Pair:
             self.world,
             NetworkOptions(client_delay_mean_us=0),
             {name: host.receive for name, host in self.hosts.items()},
+            wire_bytes,
         )
         for host in self.hosts.values():
             host.start(self.network)
@@ -86,7 +88,7 @@ def test_inputs_handled_in_order():
     times: list[int] = []
     assert pair.a.process is not None
     for rid in range(3):
-        pair.a.receive(FromPeer("b", Stored(rid)))
+        pair.a.receive("b", Stored(rid))
         times.append(len(pair.heard["a"]))
     pair.run(150 * US)
     times.append(len(pair.heard["a"]))
@@ -101,12 +103,12 @@ def test_inputs_during_pause():
     pair.run(200 * US)
     assert pair.a.pause()
     for rid in range(3):
-        pair.a.receive(FromPeer("b", Stored(rid)))
+        pair.a.receive("b", Stored(rid))
     pair.run(1 * SECOND)
     assert pair.heard["a"][1:] == []
     assert results == []
     assert pair.a.resume() == 5
-    pair.a.receive(FromPeer("b", Stored(3)))
+    pair.a.receive("b", Stored(3))
     pair.run(10 * MS)
     stored = [event for event in pair.heard["a"] if isinstance(event, FromPeer)]
     assert stored == [FromPeer("b", Stored(rid)) for rid in range(4)]
@@ -117,7 +119,7 @@ def test_inputs_during_pause():
 def test_pause_with_queued_inputs():
     pair = Pair(service_us=100)
     for rid in range(4):
-        pair.a.receive(FromPeer("b", Stored(rid)))
+        pair.a.receive("b", Stored(rid))
     pair.run(150 * US)
     pair.a.pause()
     pair.run(10 * MS)
@@ -130,7 +132,7 @@ def test_pause_with_queued_inputs():
 def test_short_pause_keeps_service_time():
     pair = Pair(service_us=100)
     for rid in range(3):
-        pair.a.receive(FromPeer("b", Stored(rid)))
+        pair.a.receive("b", Stored(rid))
     pair.a.pause()
     pair.a.resume()
     pair.run(99 * US)
@@ -182,7 +184,7 @@ def test_process_after_restart():
     pair = Pair()
     pair.later(pair.session(), put())
     pair.run(5 * MS)
-    pair.a.receive(FromPeer("b", Stored(1)))
+    pair.a.receive("b", Stored(1))
     pair.a.kill()
     pair.heard["a"].clear()
     pair.a.start(pair.network)
@@ -240,6 +242,6 @@ def test_core_exception_names_node(monkeypatch):
     pair = Pair()
     monkeypatch.setattr(Echo, "step", breaks)
     with pytest.raises(ZeroDivisionError) as caught:
-        pair.a.receive(FromPeer("b", Stored(9)))
+        pair.a.receive("b", Stored(9))
     assert "node a failed at 0 ns" in caught.value.__notes__[0]
     assert "Stored(rid=9)" in caught.value.__notes__[0]

@@ -1,0 +1,4 @@
+"""What the harness knows about the bundled store: its messages, replicas, members and simulated nodes.
+
+The rest of the harness reaches this package only through the store's description,
+`stormcellar/systems/store.py`, so the test of a service never imports it."""

@@ -1,0 +1,165 @@
+"""The disk of a simulated node: group commits, crashes, and faults.
+
+One commit runs at a time. It takes a random time and contains all records that were persisted before it
+began. A crash loses the records that wait, and keeps a random prefix of the running commit: records are
+written in order, so none survives without all before it. A full disk commits nothing and drops nothing. A
+damaged record is still listed, but cannot be read until it is written again. Undetected damage is left out,
+as the real storage has checksums.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right, insort
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Any, Final
+
+from stormcellar.harness.simulator.world.disk import DiskState
+from stormcellar.harness.simulator.world.world import US, World
+from stormcellar.store.core.machine import DamagedRecord, Persist
+from stormcellar.store.core.messages import Record
+
+_ROTTEN: Final[Any] = object()
+"""The value of a damaged record."""
+
+
+@dataclass(frozen=True, slots=True)
+class DiskOptions:
+    """The duration of a commit is uniform between these limits. `torn`: a part of it may survive a crash."""
+
+    commit_min_us: int = 300
+    commit_max_us: int = 2000
+    torn: bool = True
+
+
+class SimDisk(DiskState):
+    """A simulated disk. `boot` counts the starts of the process, and is durable like the records."""
+
+    def __init__(self, world: World, name: str, options: DiskOptions) -> None:
+        super().__init__()
+        self.boot = 0
+        self._world = world
+        self._rng = world.random(f"disk {name}")
+        self._min_ns = options.commit_min_us * US
+        self._span_ns = (options.commit_max_us - options.commit_min_us) * US
+        self._torn = options.torn
+        self._durable: dict[str, Record] = {}
+        self._keys: list[str] = []  # sorted; the order of code points is that of UTF-8 bytes
+        self._waiting: list[Persist] = []
+        self._committing: list[Persist] = []
+        self._refused: Callable[[bool], None] | None = None
+
+    def get(self, key: str) -> Record | None:
+        """The durable record; raises `DamagedRecord`."""
+        found = self._durable.get(key)
+        if found is _ROTTEN:
+            raise DamagedRecord(key)
+        return found
+
+    def scan(self, prefix: str, after: str, limit: int) -> list[str]:
+        """As `Records.scan`."""
+        keys = self._keys
+        first = bisect_right(keys, after) if after >= prefix else bisect_left(keys, prefix)
+        found = keys[first : first + limit]
+        if found and not found[-1].startswith(prefix):
+            del found[bisect_right(found, prefix, key=lambda key: key[: len(prefix)]) :]
+        return found
+
+    def persist(self, effect: Persist) -> None:
+        """Adds a record to the next commit."""
+        self._waiting.append(effect)
+
+    def commit(self, on_durable: Callable[[int], None], on_room: Callable[[bool], None]) -> None:
+        """Begins a commit of all waiting records, unless one is running or none waits. Afterwards
+        `on_durable` gets the last token, and must call `commit` again for later records. A full disk calls
+        `on_room(True)` once, and `on_room(False)` when `commit` can be called again."""
+        if not self._waiting or self._committing:
+            return
+        if self.full:
+            self._refuse(on_room)
+            return
+        self._committing, self._waiting = self._waiting, []
+        takes_ns = int((self._min_ns + int(self._rng.random() * self._span_ns)) * self.slowness)
+        self._world.at(self._world.now + takes_ns, self._finish, self._committing, on_durable, on_room)
+
+    def _finish(
+        self, batch: list[Persist], on_durable: Callable[[int], None], on_room: Callable[[bool], None]
+    ) -> None:
+        if batch is not self._committing:
+            return  # a crash came first
+        self._committing = []
+        if self.full:
+            self._waiting = batch + self._waiting
+            self._refuse(on_room)
+        else:
+            self._keep(batch)
+            on_durable(batch[-1].token)
+
+    def _refuse(self, on_room: Callable[[bool], None]) -> None:
+        if self._refused is None:
+            self._refused = on_room
+            on_room(True)
+
+    def crash(self) -> int:
+        """Loses what is not durable; returns the number of lost records."""
+        survive = self._rng.randint(0, len(self._committing) if self._torn else 0)
+        lost = len(self._committing) - survive + len(self._waiting)
+        self._keep(self._committing[:survive])
+        self._committing, self._waiting = [], []
+        self._refused = None
+        return lost
+
+    def close(self) -> None:
+        """A clean shutdown: keeps all persisted records, unless the disk is full."""
+        if not self.full:
+            self._keep(self._committing + self._waiting)
+        self._committing, self._waiting = [], []
+        self._refused = None
+
+    def fill(self, full: bool) -> None:
+        """Fills the disk, or makes room again."""
+        self.full = full
+        if not full and self._refused is not None:
+            refused, self._refused = self._refused, None
+            refused(False)
+
+    def slow(self, factor: float) -> None:
+        """Multiplies the duration of commits by `factor`; 1 is normal."""
+        if factor <= 0:
+            raise ValueError(f"a disk is slower by a factor greater than 0, not {factor}")
+        self.slowness = factor
+
+    def readable(self, prefix: str = "") -> list[str]:
+        """The storage keys with this prefix and an undamaged record, in order."""
+        found = self.scan(prefix, "", len(self._keys))
+        return [key for key in found if self._durable[key] is not _ROTTEN]
+
+    @property
+    def rotten(self) -> list[str]:
+        """The storage keys of damaged records, in order."""
+        return [key for key in self._keys if self._durable[key] is _ROTTEN]
+
+    def rot(self, keys: Iterable[str]) -> list[str]:
+        """Damages the undamaged records of `keys`; returns their keys."""
+        rotten = [key for key in keys if self._durable.get(key, _ROTTEN) is not _ROTTEN]
+        self._durable.update(dict.fromkeys(rotten, _ROTTEN))
+        return rotten
+
+    def wipe(self) -> int:
+        """Loses all data and the boot number; returns the number of lost records."""
+        lost = len(self._durable)
+        self.boot = 0
+        self._durable.clear()
+        self._keys.clear()
+        return lost
+
+    def _keep(self, effects: list[Persist]) -> None:
+        durable, keys = self._durable, self._keys
+        for effect in effects:
+            key = effect.key
+            if effect.record is not None:
+                if key not in durable:
+                    insort(keys, key)
+                durable[key] = effect.record
+            elif durable.pop(key, None) is not None:
+                del keys[bisect_left(keys, key)]
