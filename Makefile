@@ -2,7 +2,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: setup run test test-all test-nightly quick test-without-nodes test-systems test-versions check docs bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
+.PHONY: setup run test test-all test-nightly quick test-without-nodes test-systems test-versions check check-c format ubsan docs bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
 .DELETE_ON_ERROR:
 
 setup: .venv/run.stamp
@@ -69,11 +69,24 @@ ifeq ($(VERSIONS),lowest)
 	.venv/lowest/bin/python -m pytest -n $(WAITING_WORKERS) tests/harness/plugin
 endif
 
-check: .venv/dev.stamp
+check: .venv/dev.stamp check-c
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+
+C_FILES := $(shell find harness tests -name '*.[ch]')
+check-c: .venv/check.stamp
+	$(BIN)/clang-format --dry-run -Werror $(C_FILES)
+	$(BIN)/python -m tests.c_check
+
+format: .venv/dev.stamp
+	$(BIN)/ruff format .
+	$(BIN)/clang-format -i $(C_FILES)
+
+# The shop, with the simulator's C libraries built under UBSan. It needs PostgreSQL and Redis.
+ubsan: .venv/dev.stamp
+	STORMCELLAR_NO_SKIPS=1 .ci/ubsan $(BIN)/python -m pytest tests/harness/simulator/native/test_example_shop.py
 
 # The manual as a web site in site/, after copying the examples into the pages that include them. A broken link fails
 # the build. `.venv/bin/mkdocs serve` shows it while you write.
@@ -136,11 +149,17 @@ EDITABLE := $(if $(wildcard src/stormcellar/harness/__init__.py),-e)
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r requirements-dev.lock
 	touch $@
 
+.venv/check.stamp: .venv/dev.stamp requirements-check.lock
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r requirements-check.lock
+	touch $@
+
 lock:
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header --upgrade \
 	    --group build pyproject.toml -o requirements.lock
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header --upgrade \
 	    --group dev -c requirements.lock pyproject.toml -o requirements-dev.lock
+	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header --upgrade \
+	    --group check -c requirements-dev.lock -o requirements-check.lock
 
 clean:
 	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis .coverage htmlcov dist site

@@ -173,6 +173,27 @@ jobs:
           path: |
             runs/known-bugs/table.json
             examples/known_bugs/runs/
+  # The simulator's C libraries must have no undefined behaviour while they run the shop.
+  ubsan:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+        with:
+          python-version: "3.11"
+      - run: |
+          sudo apt-get update
+          sudo apt-get install -y --no-install-recommends redis-server postgresql
+      - shell: bash
+        run: make ubsan | tee ubsan.txt
+      - if: always()
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: ubsan
+          path: ubsan.txt
   campaign:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

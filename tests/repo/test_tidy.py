@@ -18,13 +18,13 @@ def tracked(*patterns: str) -> list[Path]:
     return [ROOT / name for name in listed.stdout.split("\0") if name]
 
 
-@pytest.mark.parametrize("lock", ["requirements.lock", "requirements-dev.lock"])
+@pytest.mark.parametrize("lock", ["requirements.lock", "requirements-dev.lock", "requirements-check.lock"])
 def test_lock_files_have_no_addresses(lock: str) -> None:
     text = (ROOT / lock).read_text()
     assert "://" not in text
     pins = re.findall(r"^[a-z0-9-]+==\S+", text, re.MULTILINE)
     blocks = re.split(r"^(?=[a-z0-9-]+==)", text, flags=re.MULTILINE)[1:]
-    assert len(pins) == len(blocks) > 3
+    assert len(pins) == len(blocks) > (0 if "check" in lock else 3)
     assert all("--hash=sha256:" in block for block in blocks)
 
 
