@@ -1,6 +1,8 @@
 import asyncio, sys, httpx
 from fastapi import FastAPI
 
+from stormcellar import Service
+
 app, balances, client = FastAPI(), {}, httpx.Client()
 
 
@@ -24,7 +26,7 @@ def add(node, key, amount):
     client.post(f"{node.url}/{key}?amount={amount}").raise_for_status()
 
 
-def test_no_deposit_is_lost(chaos_cluster, chaos_run):
+def test_no_deposit_is_lost(chaos_run):
     uvicorn = [sys.executable, "-m", "uvicorn", "test_bank:app", "--host", "{host}", "--port", "{port}"]
-    bank = chaos_cluster(uvicorn, nodes=1)
+    bank = Service(uvicorn, nodes=1)
     chaos_run(bank, {"read": read, "add": add}, model="counter", faults=["pause"])

@@ -2,6 +2,8 @@ import json
 import sys
 from urllib.request import Request, urlopen
 
+from stormcellar import Service
+
 
 def read(node, key):
     with urlopen(f"{node.url}/{key}", timeout=1) as answer:
@@ -13,8 +15,8 @@ def write(node, key, value):
     urlopen(Request(f"{node.url}/{key}", body, method="PUT"), timeout=1).close()
 
 
-def test_acknowledged_writes_survive(chaos_cluster, chaos_run):
-    service = chaos_cluster([sys.executable, "kv.py", "{port}", "{data}/log"], nodes=1)
+def test_acknowledged_writes_survive(chaos_run):
+    service = Service([sys.executable, "kv.py", "{port}", "{data}/log"], nodes=1)
     chaos_run(
         service,
         {"read": read, "write": write},

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 from argparse import ArgumentTypeError
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, TypedDict
 
@@ -130,10 +130,10 @@ def read_arguments(
 ) -> tuple[dict[str, Any], Definition]:
     """Returns the settings by the field of `Plan`, and the objects. Raises `PlanError`."""
     try:
-        options = current_keywords(options)
+        current = current_keywords(options)
     except ValueError as error:
         raise PlanError(str(error)) from None
-    rest = {name: value for name, value in options.items() if not (value is None or value == "")}
+    rest = {name: value for name, value in current.items() if not (value is None or value == "")}
     if isinstance(allowed := rest.get("allow_errors"), list | tuple):  # a status of HTTP may be a number
         rest["allow_errors"] = [str(each) if type(each) is int else each for each in allowed]
     definition = Definition()
@@ -165,19 +165,20 @@ def read_arguments(
     recorded = read_plan_file(os.fspath(rest.pop("plan"))) if "plan" in rest else None
     if recorded is not None and recorded.is_test and not definition.given:
         raise PlanError(f"plan: {recorded.path} was made by a test, so give its service and operations, too")
-    return {**(recorded.settings if recorded else {}), **_settings(rest)}, definition
+    return {**(recorded.settings if recorded else {}), **_settings(rest, options)}, definition
 
 
-def _settings(options: Mapping[str, Any]) -> dict[str, Any]:
-    seen: dict[str, str] = {}
+def _settings(options: Mapping[str, Any], written: Collection[str]) -> dict[str, Any]:
+    """`written` are the keywords as the user has spelt them, so that an error can name those."""
     for option in options:
-        if (name := FIELDS.get(option.replace("_", "-").removesuffix("-s"))) is None:
+        if option.replace("_", "-") not in FIELDS:
             known = ", ".join(name for name in Options.__annotations__ if name not in KEYWORDS)
             raise PlanError(f"there is no argument {option!r}; there are {known}")
-        if seen.setdefault(name, option) != option:
-            raise PlanError(f"{seen[name]} and {option} are the same argument, so give only one of them")
     try:
-        return read_settings("", {option: _plain(value) for option, value in options.items()})
+        old = {KEYWORDS[name]: name for name in written if name in KEYWORDS}
+        return read_settings(
+            "", {old.get(option, option): _plain(value) for option, value in options.items()}
+        )
     except PlanError as error:
         raise PlanError(str(error).removeprefix(": ")) from None
 

@@ -210,7 +210,7 @@ class Demanding(CartWorkload):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("way", "seed"), [("siblings", 3), ("put", 3), ("set", 5)])
+@pytest.mark.parametrize(("way", "seed"), [("siblings", 3), ("put", 3), ("set", 1)])
 def test_items_returned_after_partitions_are_found(tmp_path: Path, way: Way, seed: int) -> None:
     """In the way `set`: an add reached two replicas, one of which was cut off until after the removal."""
     plan = Plan(

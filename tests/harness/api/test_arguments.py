@@ -135,7 +135,7 @@ def test_checker_decides_the_run(place, operations):
 
 
 def test_run_takes_every_option():
-    assert SETTINGS.keys() - {"system"} <= Options.__annotations__.keys()
+    assert {name.removesuffix("_s") for name in SETTINGS} - {"system"} <= Options.__annotations__.keys()
 
 
 def test_run_of_the_store():

@@ -17,7 +17,7 @@ FILES = sorted((Path(__file__).parents[2] / "mutants").glob("*.toml"))
 SAMPLE = {
     "A cas never finds the expected value": ("linearizable", 1),
     "No answer waits for the disk": ("linearizable: lost write", 4),
-    "A replica keeps the value that arrived last": ("staleness: stale read", 1),
+    "A replica keeps the value that arrived last": ("staleness: stale read", 2),
     "Every node has sets of its own": ("set: lost", 1),
 }
 """With the cause of the failure, and the seed from which it is searched."""

@@ -221,7 +221,7 @@ def test_documented_service_orders_its_log(tmp_path: Path) -> None:
 def test_documented_test_finds_lost_writes(
     pytester: pytest.Pytester,
 ) -> None:
-    test = example("test_kv.py").replace("time_limit_s=5", "time_limit_s=2")
+    test = example("test_kv.py").replace("time_limit=5", "time_limit=2")
     pytester.path.joinpath("kv.py").write_text(example("kv.py"))
     pytester.path.joinpath("lossy.py").write_text(lossy())
     pytester.path.joinpath("test_kv.py").write_text(test)
@@ -538,7 +538,7 @@ def test_service_without_keys_uses_checker(pytester: pytest.Pytester) -> None:
     forgetful = IDS.replace("os.path.exists(path)", "False").replace("        with asking:\n", slow_start)
     for name, text in (("ids", IDS), ("forgetful", forgetful), ("my_client", CLIENT)):
         pytester.path.joinpath(f"{name}.py").write_text(text)
-    test = example("test_ids.py").replace("time_limit_s=5", "time_limit_s=2")
+    test = example("test_ids.py").replace("time_limit=5", "time_limit=2")
     pytester.path.joinpath("test_ids.py").write_text(test)
     pytester.path.joinpath("test_forgetful.py").write_text(test.replace("ids.py", "forgetful.py"))
     result = pytester.runpytest_inprocess(*OURS, "--chaos", "--chaos-seed", "3")
