@@ -24,7 +24,7 @@ VALUES = {
 
 
 def digest(*world: str) -> str:
-    given = {"time_limit_s": 1.0, "fault_interval_s": 0.5, "faults": ("kill:all",), "rate": 500.0, "seed": 1}
+    given = {"time_limit_s": 1.0, "fault_interval_s": 0.5, "faults": ("kill:all",), "rate": 500.0, "seed": 2}
     plan = complete({**given, "world": world}, ())
     return play(plan, catalog.assemble(plan)).digest
 
