@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
 from stormcellar.checkers.ladder import LINEARIZABLE
-from stormcellar.harness.assembly import catalog
 from stormcellar.harness.fuzz.space import AT_ALL_LEVELS, Space
 from stormcellar.harness.generators.seeded import choice, fork
 from stormcellar.harness.planning.plan import Plan
@@ -67,13 +66,10 @@ class StoreSpace(Space):
 
     def fitting(self, plan: Plan) -> dict[str, Any]:
         settings = {text.partition("=")[0]: text for text in plan.set}
-        # A damaged and an absent replica leave a key without a majority, and its transactions lock others.
-        destroys = any(
-            catalog.FAULTS[it.name].loses_copies for it in plan.fault_specs if it.name in catalog.FAULTS
-        )
+        changes_members = any(spec.name == "membership" for spec in plan.fault_specs)
         return super().fitting(plan) | {
             "replication": min(plan.replication, len(plan.nodes)),
-            "repair": "all" if destroys else plan.repair,
+            "repair": "all" if changes_members else plan.repair,  # members must stay for a majority
             "set": tuple(
                 [text for name, text in settings.items() if name not in USUAL or not USUAL[name](plan)]
             ),

@@ -85,6 +85,6 @@ def test_forgetting_faults_are_not_chosen() -> None:
     assert chosen == {"files:flip"}
 
 
-def test_rot_needs_all_nodes_back():
+def test_rot_meets_absent_nodes():
     given = {"faults": ("kill", "rot"), "workload": "register", "level": "linearizable"}
-    assert {drawn(given, seed)[0].repair for seed in range(8)} == {"all"}
+    assert {drawn(given, seed)[0].repair for seed in range(8)} == {"all", "majority"}
