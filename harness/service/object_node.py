@@ -18,13 +18,14 @@ import signal
 import socket
 import sys
 import threading
+import time
 import traceback
 from collections.abc import Awaitable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, suppress
 from functools import partial
 from io import BufferedRWPair
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from stormcellar.harness.interfaces.calls import Call, Refused, Undecided
 from stormcellar.harness.runner.client_exceptions import recorded
@@ -34,6 +35,9 @@ from stormcellar.harness.scenario.declarations import Scenario
 from stormcellar.harness.scenario.performer import Context, Performer
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE, receive, send
 from stormcellar.harness.systems.cancellation import CancelPoint, Order, cancelling
+
+FINISH_S: Final = 1.0
+POLL_S: Final = 0.01
 
 
 class ObjectNode:
@@ -48,12 +52,21 @@ class ObjectNode:
         self._secret = secret
         self._loop = loop
         self._is_stopping = False
+        self._calling: set[int] = set()
+        """The threads that are within a plain method."""
 
     def stop(self) -> None:
         """Stops the loop, and refuses further calls, as a server does before it shuts down. A running call
         that raises from now on is no bug, because its instance is being closed."""
         self._is_stopping = True
         self._loop.stop()
+
+    def finish_calls(self) -> None:
+        """Gives the plain methods that are running some time to return, before their instance is closed. One
+        that was admitted just before the signal would otherwise find it closed at its first line."""
+        end_s = time.monotonic() + FINISH_S
+        while self._calling and time.monotonic() < end_s:
+            time.sleep(POLL_S)
 
     def accept(self, listener: socket.socket) -> None:
         while True:
@@ -72,8 +85,12 @@ class ObjectNode:
         self, stream: BufferedRWPair, point: CancelPoint | None, kind: str, *details: Any
     ) -> tuple[str, Any]:
         try:
-            self._refuse_if_stopping()
-            result = self._call(*details) if kind == "method" else self._perform(stream, *details)
+            self._calling.add(thread := threading.get_ident())
+            try:
+                self._refuse_if_stopping()
+                result = self._call(*details) if kind == "method" else self._perform(stream, *details)
+            finally:
+                self._calling.discard(thread)
             if inspect.isawaitable(result):
                 order = None if point is None else Order(point, partial(_report_cancelled, stream))
                 task = self._variables.copy().run(
@@ -153,6 +170,7 @@ def main(host: str, port: str, data: str) -> None:
         threading.Thread(target=node.accept, args=(listener,), name="listener", daemon=True).start()
         loop.add_signal_handler(signal.SIGTERM, node.stop)
         loop.run_forever()
+        node.finish_calls()
         runner.run(exits.aclose())
 
 
