@@ -216,7 +216,7 @@ def test_project_with_same_folder_names(chaos: tuple[str, ...], tmp_path: Path) 
         (tmp_path / name / "__init__.py").write_text(f"NAME = '{name}'\n")
     lines = [f"import {name}\nassert {name}.NAME == '{name}'" for name in (*FOLDERS, "tests")]
     if chaos:  # pytest has not rewritten the package
-        lines += ["import sys", "loader = sys.modules['stormcellar.harness.catalog'].__loader__"]
+        lines += ["import sys", "loader = sys.modules['stormcellar.harness.assembly.catalog'].__loader__"]
         lines.append("assert 'pytest' not in type(loader).__module__")
     (tmp_path / "tests/test_mine.py").write_text("\n".join([*lines, "def test_it(): pass\n"]))
     done = run_python(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider", *chaos)

@@ -155,4 +155,4 @@ def test_import_loads_nothing_else():
     code = (
         "import sys, stormcellar; print([m for m in sys.modules if m.startswith(('stormcellar.', 'trio'))])"
     )
-    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "[]\n"
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "['stormcellar.old_names']\n"

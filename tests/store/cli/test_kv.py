@@ -104,7 +104,7 @@ def test_streams_from_command_line(tmp_path: Path, ask: Ask) -> None:
         (tmp_path / "dump").write_text(dumped)
         assert ask("delete", "account/7", *at).status == 0
         assert ask("load", str(tmp_path / "dump"), "--existing", "overwrite", *at).status == 0
-        assert ask("dump", *at).out == dumped
+        assert ask("dump", *at).out.splitlines()[1:] == dumped.splitlines()[1:]  # the first has the time
         assert ask("put", "account/7", "x", *at).status == 254
         steps = [word for _ in range(40) for word in ("event", "account/long", '{"type": "paid"}')]
         assert ask("txn", *steps, *at).status == 0
