@@ -4,6 +4,6 @@ run          the function, from its arguments to a result
 options      its arguments, as a plan's settings and a `Definition`
 result       `Result`
 caller       the test or program that calls it: where its runs are kept, and how they are repeated
-search       many simulated runs, the last failure first
+search       the search of a test: its last failure first, and the run that decides it
 handover     gives `harness replay` and `harness shrink` the objects of a test
 """

@@ -2,6 +2,9 @@
 
 declarations   `Scenario` and its decorators
 assertions     failed `assert` statements, explained with their values
+tracebacks     the failed assertion within an exception, and the text for other exceptions
+http_statuses  responses with HTTP 500, as the usual clients receive them
+unawaited      coroutines that a method never awaits
 history        the operations so far, as rules see them
 performer      calls one method of a scenario with the arguments that it asks for
 generators     the order of operations, retries and rules
