@@ -23,6 +23,7 @@ KEEPALIVE = {"connect_timeout": 3, "keepalives_idle": 2, "keepalives_interval": 
 settings.configure(
     ALLOWED_HOSTS=["*"],
     DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "OPTIONS": KEEPALIVE, **DATABASE}},
+    LOGGING_CONFIG=None,  # so that the exception behind an HTTP 500 goes to standard error
     ROOT_URLCONF=__name__,
     SECRET_KEY="a key for tests",
 )
