@@ -20,30 +20,23 @@ from stormcellar.harness.cluster.base import (
     Evidence,
     Power,
     Session,
-    antithesis_output,
     listed,
 )
 from stormcellar.harness.cluster.deaths import Deaths, never_accepted
 from stormcellar.harness.cluster.interference import ConnectionFaults, Interference
-from stormcellar.harness.cluster.workers import needs_runtime_directory, starts_workers
+from stormcellar.harness.cluster.workers import starts_workers
 from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.records.janitor import Janitor
-from stormcellar.harness.simulator.inside import program as programs
-from stormcellar.harness.simulator.machine import PYTHON_LIBRARY, preloading
-from stormcellar.harness.simulator.native.launcher import Launcher
-from stormcellar.harness.simulator.programs import templates
 from stormcellar.harness.simulator.programs.clients import READY_S, ClientsHost, NoAnswer
-from stormcellar.harness.simulator.programs.host import Program, ProgramHost, last_line
-from stormcellar.harness.simulator.programs.isolation import Isolation
-from stormcellar.harness.simulator.programs.libraries import Libraries
+from stormcellar.harness.simulator.programs.host import ProgramHost
 from stormcellar.harness.simulator.programs.one_core import on_one_core
-from stormcellar.harness.simulator.programs.process import Process
-from stormcellar.harness.simulator.programs.warm_starts import RunServers
+from stormcellar.harness.simulator.programs.preparation import copy_prepared, prepare_node
+from stormcellar.harness.simulator.programs.process import until_ended
+from stormcellar.harness.simulator.programs.starts import Starts
 from stormcellar.harness.simulator.programs.wires import Station, Wires
 from stormcellar.harness.simulator.programs.workers import SimulatedWorkers
 from stormcellar.harness.simulator.protocol import events
-from stormcellar.harness.simulator.world.clock import EPOCH_NS, WallClock
 from stormcellar.harness.simulator.world.conditions import USUAL, Conditions
 from stormcellar.harness.simulator.world.host_faults import SERVE_LIMIT_S, HostFaults, probed
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions, Packet
@@ -56,11 +49,6 @@ from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import TraceRecorder, traced_run
 
 CLIENTS: Final = "clients"
-CLIENTS_MODULE: Final = "stormcellar.harness.simulator.inside.clients"
-WORKLOAD_MODULES: Final = (
-    "stormcellar.harness.assembly.client_functions",
-    "stormcellar.harness.scenario.workload",
-)
 PORT: Final = 8000
 """The port of services that get their port from the command line."""
 DELAYS: Final = NetworkOptions(delay_min_us=100, delay_mean_us=300)
@@ -116,12 +104,10 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         self._first_start_s: dict[str, float] = {}
         self._out_of_room: set[str] = set()
         """The nodes that have exited while their disk was full."""
-        self._servers = RunServers((), self._preload)
         self._scheduling = ExitStack()
         self._hosts: dict[str, ProgramHost] = {}
         self._traces: MessageTraces | None = None
         self._janitor: Janitor | None = None
-        self._isolation: Isolation | None = None
         # `secret` is random otherwise.
         self.database.__dict__["secret"] = f"{self.world.random('secret').getrandbits(128):032x}"
 
@@ -137,14 +123,11 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         logs = run_dir.absolute() / "nodes"  # noqa: ASYNC240 -- reads no disk
         self._open(logs, logs / "data")
         self._janitor = Janitor(self._scratch, self._synced, *self._running_database.disposable())
-        self._preload()  # without the libraries, nothing may start
-        prepared = None
-        if self.database.preparation:
-            key = self.database.preparation, self.nodes
-            prepared = templates.copy(key, self._make_template, logs / "data")
-        self._isolate(logs / "data", prepared)
+        self._starts.preload()  # without the libraries, nothing may start
+        prepared = copy_prepared(self._starts, self._make_template)
+        self._starts.isolate(self._hosts, self._clients, prepared)
         await self._begin_clients()
-        if self.database.preparation:
+        if prepared:
             for host in self._hosts.values():
                 host.keep_files()
         else:
@@ -154,11 +137,11 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         await self._clients.ask("once", timeout_s=PREPARE_S)
 
     def _open(self, logs: Path, homes: Path, scratch: Path | None = None) -> None:
+        """`scratch`: that of the run for which this simulation only prepares the data."""
         self._logs = logs
         self._scratch = scratch or Path(
             mkdtemp(prefix="stormcellar-")
         )  # LD_PRELOAD allows no spaces in paths
-        self._launcher = Launcher(self._scratch)
         self._synced = logs / "synced"  # on the file system of `data`, as links need
         addresses = {name: f"10.0.0.{number}" for number, name in enumerate((*self.nodes, CLIENTS), 1)}
         port = self.database.port or PORT
@@ -166,34 +149,16 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             Node(name, addresses[name], port, str(homes / name), addresses[name]) for name in self.nodes
         ]
         self._running_database = RunningDatabase(self.database, described)
+        places = homes, logs, self._scratch, self._cwd
+        self._starts = Starts(self._running_database, *places, self.objects, is_preparing=bool(scratch))
         self._make_hosts(described, addresses)
 
-    def _isolate(self, homes: Path, prepared: templates.Prepared | None = None) -> None:
-        """Gives the hosts their rules for files. With prepared data, their clocks continue from the first
-        full second after the preparation."""
-        own = homes, self._logs, self._scratch, self._cwd, self.database.shared
-        self._isolation = Isolation(self.nodes, *own, prepared.place if prepared else None)
-        self._clients.isolation = self._isolation.of_clients()
-        for name, host in self._hosts.items():
-            host.isolation = self._isolation.of_node(name)
-        if prepared:
-            for host in (*self._hosts.values(), self._clients):
-                host.clock = WallClock(EPOCH_NS + (prepared.duration_ns // SECOND + 1) * SECOND)
-
     async def _begin_clients(self) -> None:
-        described = self._running_database.nodes
-        try:
-            for node in described:
-                self._running_database.write_files(node)
-        except OSError as error:
-            raise ClusterError(f"the simulated nodes cannot be prepared: {error}") from None
-        own = self._running_database.describe(self.database.client_environment, described[0])
-        env = {**os.environ, **own, "PYTHONPATH": os.pathsep.join(sys.path)}
-        log = self._logs / f"{CLIENTS}.log"
-        self._servers = RunServers(self._libraries(described), self._preload)
-        server = self._servers.server(sys.executable, self._environment(described[0]))
-        self._clients.open(Program("", server, CLIENTS, env, os.getcwd(), log))
-        await self._clients.ask("begin", self.database, described, self.client_nodes)
+        self._clients.open(self._starts.begin())
+        await self._clients.ask("begin", self.database, self._running_database.nodes, self.client_nodes)
+
+    async def _prepare(self, node: Node) -> None:
+        await prepare_node(self.world, self._starts, self._hosts[node.name], node)
 
     def _make_template(self, homes: Path) -> int:
         """Prepares the nodes in a simulation of its own, so that the run which happens to come first has the
@@ -203,7 +168,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         )
         early.objects = self.objects
         early._open(self._logs, homes, self._scratch)
-        early._isolate(homes)
+        early._starts.isolate(early._hosts, early._clients)
 
         async def prepare() -> None:
             await early._begin_clients()
@@ -214,7 +179,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             early.world.complete(prepare())
         finally:
             early._kill_all()
-            early._servers.close()
+            early._starts.close()
         return early.world.now
 
     async def _start_first(self, nodes: tuple[str, ...]) -> None:
@@ -240,7 +205,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         common = self.world, wires, addresses, self._died
         for node in nodes:
             kept = str(self._synced / node.name) if Power in self.abilities else ""
-            programs = partial(self._programs, node)
+            programs = partial(self._starts.programs, node)
             self._hosts[node.name] = ProgramHost(*common, stations[node.name], programs, node.home, kept)
             self._hosts[node.name].lag_ms = self._conditions.lag
         self._clients = ClientsHost(*common, stations[CLIENTS], lambda: (), os.getcwd())
@@ -280,11 +245,8 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
 
     def notes(self) -> list[str]:
         """The notes for the report, including the features that this machine does not allow."""
-        lacks = []
-        if not all(server.has_fixed_addresses for server in self._servers.used.values()):
-            lacks.append("personality(2) is forbidden here, so the order of objects in sets may differ")
-        of_files = self._isolation.notes(Power in self.abilities) if self._isolation else []
-        return [*self._deaths.notes, *lacks, *of_files]
+        of_starts = self._starts.notes(Power in self.abilities) if self._hosts else []
+        return [*self._deaths.notes, *of_starts]
 
     async def show_stacks(self) -> None:
         for host in self._hosts.values():
@@ -294,7 +256,8 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
 
     async def teardown(self) -> None:
         self._kill_all()
-        self._servers.close()
+        if self._hosts:
+            self._starts.close()
         self._scheduling.close()
         if self._janitor is not None:
             self._janitor.clean_up()
@@ -314,62 +277,6 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         running = [name for name, state in self.states().items() if state == "up"]
         roles: Mapping[str, tuple[str, ...]] = await self._clients.ask("roles", running)
         return roles
-
-    # Nodes -------------------------------------------------------------------------------------------
-
-    def _programs(self, node: Node) -> list[Program]:
-        describe = self._running_database.describe
-        commands = describe(self.database.commands, node)
-        return [
-            self._program(node, "" if len(commands) == 1 else name, words) for name, words in commands.items()
-        ]
-
-    def _program(self, node: Node, name: str, command: str | Sequence[str]) -> Program:
-        """Raises `ClusterError` for a program that cannot be simulated."""
-        words, cwd = programs.words(command), str(self._cwd or node.home)
-        log = self._logs / (f"{node.name}-{name}.log" if name else f"{node.name}.log")
-        own = {"XDG_RUNTIME_DIR": node.home} if needs_runtime_directory(words) else {}
-        env = antithesis_output(log) | self._environment(node, own)
-        if (found := programs.split(words)) is None:
-            self._launcher.check(words[0], env.get("PATH"), cwd)
-            return Program(name, self._launcher, words, env, cwd, log)
-        return Program(name, self._servers.server(found[0], env), found[1], env, cwd, log)
-
-    def _environment(self, node: Node, own: Mapping[str, str] = {}) -> dict[str, str]:
-        return {**os.environ, **own, **self._running_database.describe(self.database.environment, node)}
-
-    def _libraries(self, nodes: Sequence[Node]) -> list[str]:
-        """The modules that the fork servers import before the first start."""
-        libraries = Libraries()
-        libraries.of_objects([self.database, *(self.database.traits.functions or {}).values(), *self.objects])
-        for node in nodes:
-            path = self._environment(node).get("PYTHONPATH", "").split(os.pathsep)
-            for command in self._running_database.describe(self.database.commands, node).values():
-                if found := programs.split(programs.words(command)):
-                    libraries.of_command(found[1], self._cwd or Path(node.home), path)
-        return [CLIENTS_MODULE, *WORKLOAD_MODULES, *libraries.names]
-
-    def _preload(self) -> dict[str, str]:
-        return preloading(PYTHON_LIBRARY, self._scratch)
-
-    async def _prepare(self, node: Node) -> None:
-        """Runs the commands that make the node's first data, one after the other."""
-        host = self._hosts[node.name]
-        commands = self._running_database.describe(self.database.prepare, node)
-        if commands:
-            host.keep_files()  # so that their syncs have a place
-        for number, command in enumerate(commands):
-            program = self._program(node, f"prepare-{number}", command)
-            process = host.begin(program)
-            process.is_stopping = True
-            await self._until_ended([process], int(PREPARE_S * SECOND))
-            host.kill()
-            if process.status != 0:
-                ended = (
-                    f"ended with status {process.status}" if process.status else f"ran for {PREPARE_S:g} s"
-                )
-                raise ClusterError(f"{process.name} {ended}: {last_line(program.log)}")
-        host.keep_files()
 
     # Faults ------------------------------------------------------------------------------------------
 
@@ -412,7 +319,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         processes = [process for host in struck for process in host.processes.values()]
         for process in processes:
             process.terminate()
-        await self._until_ended(processes, int(STOP_LIMIT_S * SECOND))
+        await until_ended(self.world, processes, int(STOP_LIMIT_S * SECOND))
         late = [process.name for process in processes if process.is_running]
         for host in struck:
             host.kill()
@@ -433,7 +340,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
                 process.doom(0, int(2 ** self._dooms.uniform(0, CALLS_EXPONENT)))
             else:
                 process.doom(int(2 ** self._dooms.uniform(0, LINES_EXPONENT)), 0)
-        await self._until_ended(processes, DOOM_NS)
+        await until_ended(self.world, processes, DOOM_NS)
         working = [process.name for process in processes if not process.is_running]
         for host in struck:
             host.kill()
@@ -442,11 +349,6 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         return Evidence(
             took_effect, f"refusing connections: {listed(refusing)}; killed while busy: {listed(working)}"
         )
-
-    async def _until_ended(self, processes: Sequence[Process], limit_ns: int) -> None:
-        until = self.world.now + limit_ns
-        while any(process.is_running for process in processes) and self.world.now < until:
-            await self.world.sleep(MS)
 
     async def power_off(self, nodes: tuple[str, ...]) -> Evidence:
         self._deaths.strike(host.name for host in self._running(nodes))
@@ -485,7 +387,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         described = self._running_database.nodes[self.nodes.index(node)]
         is_worker = not self.database.listens(described)
         while self._hosts[node].state() == "up":
-            is_recovering = self.world.now < until and self._launcher.is_syncing(described.home)
+            is_recovering = self.world.now < until and self._starts.launcher.is_syncing(described.home)
             if is_worker:
                 return True
             asks_health = not self.database.health_needs_all or set(self.states().values()) == {"up"}

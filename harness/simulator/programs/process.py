@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import signal
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol, assert_never
 
@@ -14,7 +15,7 @@ from stormcellar.harness.simulator.programs.relatives import Relatives
 from stormcellar.harness.simulator.programs.routes import Routes
 from stormcellar.harness.simulator.protocol import actions, events
 from stormcellar.harness.simulator.protocol.order import Order
-from stormcellar.harness.simulator.world.world import US, World
+from stormcellar.harness.simulator.world.world import MS, US, World
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -276,6 +277,12 @@ class Process:
         self.is_running = False
         for member in self._members.values():
             member.kill(by)
+
+
+async def until_ended(world: World, processes: Sequence[Process], limit_ns: int) -> None:
+    until = world.now + limit_ns
+    while any(process.is_running for process in processes) and world.now < until:
+        await world.sleep(MS)
 
 
 def _with_program(order: Order, program: actions.Exec | actions.Spawn) -> Order:
