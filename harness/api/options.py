@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import math
 import os
-from argparse import ArgumentTypeError
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, TypedDict
 
 from stormcellar.checkers.models import Model, model_named
 from stormcellar.checkers.verdict import Checker
-from stormcellar.duration import parse_seconds
+from stormcellar.duration import positive_seconds
 from stormcellar.harness.assembly.catalog import FAULTS
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.generators.generator import Generator
@@ -239,10 +237,4 @@ def _listed(name: str, values: Any) -> tuple[Any, ...]:
 
 def seconds_of(name: str, value: Time) -> float:
     """Raises `PlanError` unless the value is a time of more than 0 seconds."""
-    try:
-        seconds = parse_seconds(str(value))
-    except ArgumentTypeError as error:
-        raise PlanError(f"{name}: {error}") from None
-    if not 0 < seconds < math.inf:
-        raise PlanError(f"{name} is {value!r}; allowed: more than 0 seconds")
-    return seconds
+    return positive_seconds(name, value, PlanError)

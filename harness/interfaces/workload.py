@@ -12,7 +12,7 @@ methods. A scenario performs its operations itself.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from collections.abc import Generator as Procedure
 from typing import Any, Protocol
 
@@ -24,6 +24,8 @@ from stormcellar.harness.interfaces.calls import Call, Refused
 
 Steps = Procedure[Call, Any, Any]
 """Yields calls, gets the result of each, or a `Refused`, and returns the value of the completed operation."""
+OnClient = Callable[[int, Callable[[Any], Any]], Awaitable[Any]]
+"""Like `Target.run`, for the client with this number, and outside of any operation."""
 
 
 class Garbled(Exception):
@@ -77,6 +79,15 @@ class Workload(ABC):
     """The operations that a test must have carried out to count as complete, if the user has listed them."""
     how_to_read: str = ""
     """The advice for a run in which nothing was read after a crash."""
+
+    def check_names(self, of_service: Collection[str]) -> None:
+        """Raises ValueError if it needs a value that is not among the system's `scenario_values`."""
+        return
+
+    async def set_up(self, on_client: OnClient) -> None:
+        """Prepares the started system and the clients, before the first operation and the first fault. It is
+        called in the process of the clients. Raises `ClusterError`."""
+        return
 
     @abstractmethod
     def generator(self, seed: int) -> Generator:

@@ -10,12 +10,12 @@ from typing import Any, cast
 
 import pytest
 
+from stormcellar.duration import positive_seconds
 from stormcellar.harness.api.options import File, Names, Placed, Time
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.cluster.base import ClusterError, check_nodes
 from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.scenario.declarations import class_of
-from stormcellar.harness.service.arguments import time_limit
 from stormcellar.harness.service.description import READY_S, Program, Service, names_of_nodes
 from stormcellar.harness.systems.database import Database
 
@@ -56,7 +56,7 @@ class MakeCluster:
         of_compose = {"profile": profile, "project": project, "skip_override": skip_override, "share": share}
         try:
             _check_names(of_service)
-            limit_s = None if ready_s is None else time_limit("ready_s", ready_s)
+            limit_s = None if ready_s is None else positive_seconds("ready_s", ready_s)
             if compose is not None or containers:
                 _refuse("is not for containers", cwd=cwd, simulated=simulated, **of_service)
                 system = _in_containers(argv, port)

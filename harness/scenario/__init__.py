@@ -7,6 +7,7 @@ http_statuses  responses with HTTP 500, as the usual clients receive them
 unawaited      coroutines that a method never awaits
 history        the operations so far, as rules see them
 performer      calls one method of a scenario with the arguments that it asks for
+set_up         runs one set-up step, and explains its failure
 generators     the order of operations, retries and rules
 workload       a scenario as a `Workload`
 rules          the checker, which reads the results of the rules from the history

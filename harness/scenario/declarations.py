@@ -5,19 +5,24 @@ from __future__ import annotations
 import inspect
 import math
 import sys
-from argparse import ArgumentTypeError
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from types import FrameType
 from typing import Any, Final, Literal, TypeVar, overload
 
-from stormcellar.duration import parse_seconds
+from stormcellar.duration import positive_seconds
 
 Method = TypeVar("Method", bound=Callable[..., Any])
 
-OF_RULES: Final = ("node", "history", "client")
-OF_OPERATIONS: Final = (*OF_RULES, "id", "random")
-"""The parameters that a method may ask for."""
+OFFERED: Final = {
+    "operation": ("node", "history", "client", "id", "random"),
+    "invariant": ("node", "history", "client"),
+    "eventually": ("node", "history", "client"),
+    "set_up": ("node",),
+    "set_up_client": ("node", "client", "number"),
+}
+"""The parameters that each kind of method may ask for, whatever the service."""
+STEPS: Final = ("set_up", "set_up_client")
 SETTLE_S: Final = 1.0
 _ATTRIBUTE: Final = "_stormcellar_declared"
 _IN_BODY: Final = "_stormcellar_marks"
@@ -27,8 +32,8 @@ _IN_BODY: Final = "_stormcellar_marks"
 class Scenario:
     """The operations that clients send to your service, and the rules that it must keep.
 
-    Mark methods with `operation`, `invariant` and `eventually`. They may be plain or `async`, and they ask
-    for what they need by the names of their parameters:
+    Mark methods with `operation`, `invariant`, `eventually`, `set_up` and `set_up_client`. They may be plain
+    or `async`, and they ask for what they need by the names of their parameters:
 
     | parameter | value |
     |---|---|
@@ -37,6 +42,9 @@ class Scenario:
     | `client` | a namespace that belongs to this client alone, for example for its connection |
     | `id` | (operations only) a unique text of digits, which stays the same when the operation is retried |
     | `random` | (operations only) a `random.Random` that repeats its choices in retries and replays |
+    | `number` | (`set_up_client` only) the number of the client, from 0 |
+    | the name of a node or a fake, such as `db` | that `Node` or `Fake` |
+    | a placeholder, such as `db_url` | its value |
 
     All clients of a run share one instance, and call it at the same time."""
 
@@ -44,9 +52,10 @@ class Scenario:
 @dataclass(frozen=True, slots=True)
 class Declared:
     """What a decorator says about a method. `earlier` maps parameters to the operations whose results they
-    get. `name` and `line` are those of the function that was marked."""
+    get. `of_service` are the parameters that name a node, a fake or a placeholder, and `parameters` the
+    others. `name` and `line` are those of the function that was marked."""
 
-    kind: Literal["operation", "invariant", "eventually"]
+    kind: Literal["operation", "invariant", "eventually", "set_up", "set_up_client"]
     reads: bool = True
     retry: bool = False
     weight: float = 1.0
@@ -56,6 +65,7 @@ class Declared:
     holds_for_s: float = SETTLE_S
     name: str = ""
     line: int = 0
+    of_service: tuple[str, ...] = ()
 
 
 @overload
@@ -106,19 +116,23 @@ def eventually(method: Any = None, /, *, within: float | str = "30s", holds_for:
 
     It must still be true `holds_for` later. Raise that time if a job may be repeated late, for example after
     the visibility timeout of a queue."""
-    within_s, holds_for_s = _seconds("within", within), _seconds("holds_for", holds_for)
+    within_s, holds_for_s = positive_seconds("within", within), positive_seconds("holds_for", holds_for)
     declared = Declared("eventually", within_s=within_s, holds_for_s=holds_for_s)
     return _marking(declared) if method is None else _marking(declared)(method)
 
 
-def _seconds(name: str, value: float | str) -> float:
-    try:
-        seconds = parse_seconds(str(value))
-    except ArgumentTypeError as error:
-        raise ValueError(f"{name}: {error}") from None
-    if not 0 < seconds < math.inf:
-        raise ValueError(f"{name} is {value!r}; it must be more than 0 seconds")
-    return seconds
+def set_up(method: Method, /) -> Method:
+    """Marks a step that runs once in each run, when the service is ready, and before any operation or fault.
+    Use it to create the accounts and articles that the operations need, and keep their ids in `self`.
+
+    If it raises an exception or fails an assertion, the run has failed, which is not a finding."""
+    return _marking(Declared("set_up"))(method)
+
+
+def set_up_client(method: Method, /) -> Method:
+    """Marks a step that runs once for each client, after those of `set_up`. Use it to log in, and keep the
+    session with its cookies in `client`. The parameter `number` tells the clients apart."""
+    return _marking(Declared("set_up_client"))(method)
 
 
 def _marking(declared: Declared) -> Callable[[Method], Method]:
@@ -139,7 +153,8 @@ def _applied(declared: Declared, method: Callable[..., Any]) -> Declared:
     if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
         raise TypeError(f"{method.__name__} contains yield, so calling it would not run its body")
     line = inspect.unwrap(method).__code__.co_firstlineno
-    return replace(declared, parameters=_parameters(method, declared), name=method.__name__, line=line)
+    own, of_service = _parameters(method, declared)
+    return replace(declared, parameters=own, of_service=of_service, name=method.__name__, line=line)
 
 
 def _note_in_class_body(declared: Declared) -> None:
@@ -151,19 +166,30 @@ def _note_in_class_body(declared: Declared) -> None:
         frame.f_locals[_IN_BODY] = (*frame.f_locals.get(_IN_BODY, ()), declared)
 
 
-def _parameters(method: Callable[..., Any], declared: Declared) -> tuple[str, ...]:
-    """The parameters that get a value. Raises TypeError for one that has neither a value nor a default."""
-    offered = (*(OF_OPERATIONS if declared.kind == "operation" else OF_RULES), *declared.earlier)
+def _parameters(method: Callable[..., Any], declared: Declared) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The parameters that the scenario has a value for, and those that the service must have one for. Any
+    other parameter keeps its default. Raises TypeError."""
+    offered = (*OFFERED[declared.kind], *declared.earlier)
     parameters = list(inspect.signature(method).parameters.values())[1:]
-    for parameter in parameters:
-        if parameter.name not in offered and parameter.default is parameter.empty:
-            raise TypeError(
-                f"{method.__name__} asks for {parameter.name!r}; it can ask for {', '.join(offered)}"
-            )
-    asked = tuple([parameter.name for parameter in parameters if parameter.name in offered])
-    if unused := [name for name in declared.earlier if name not in asked]:
+    own = tuple([each.name for each in parameters if each.name in offered])
+    others = [each for each in parameters if each.name not in offered and each.default is each.empty]
+    for each in others:
+        if each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD) or each.name in OFFERED["operation"]:
+            raise TypeError(_lacking(method.__name__, each.name, offered))
+    if unused := [name for name in declared.earlier if name not in own]:
         raise TypeError(f"{method.__name__} has no parameter {unused[0]!r} for the result that it is to get")
-    return asked
+    return own, tuple([each.name for each in others])
+
+
+def check_parameters(declared: Mapping[str, Declared], of_service: Collection[str]) -> None:
+    """Raises ValueError if a method asks for something that the service does not have."""
+    for method, each in declared.items():
+        if unknown := [name for name in each.of_service if name not in of_service]:
+            raise ValueError(_lacking(method, unknown[0], (*OFFERED[each.kind], *each.earlier, *of_service)))
+
+
+def _lacking(method: str, parameter: str, offered: Collection[str]) -> str:
+    return f"{method} asks for {parameter!r}; it can ask for {', '.join(offered)}"
 
 
 def is_scenario(value: object) -> bool:

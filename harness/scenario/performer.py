@@ -32,12 +32,13 @@ WITHOUT_ASSERTIONS: Final = (
 
 
 class Request(NamedTuple):
-    """One call of a method. `earlier` has the results of other operations, by parameter."""
+    """One call of a method. `given` has the results of other operations, and the service's nodes and
+    placeholders, by parameter."""
 
     name: str
     id: str
     client: int
-    earlier: Mapping[str, Any]
+    given: Mapping[str, Any]
     is_final: bool = False
 
 
@@ -67,7 +68,8 @@ class _RecordingRandom(Random):
 
 
 class Performer:
-    """Calls the methods of one instance."""
+    """Calls the methods of one instance. It has all that the set-up steps leave behind: the instance, and the
+    namespaces of the clients."""
 
     def __init__(self, scenario: Scenario) -> None:
         self._scenario = scenario
@@ -87,9 +89,11 @@ class Performer:
             "id": request.id,
             "client": self._clients[request.client],
             "history": History(context.operations, names),
-            **request.earlier,
+            "number": request.client,
+            **request.given,
         }
-        parameters = self._declared[request.name].parameters
+        declared = self._declared[request.name]
+        parameters = (*declared.parameters, *declared.of_service)
         if "random" in parameters:
             offered.setdefault("random", _RecordingRandom(f"{request.name} {request.id}", context.chosen))
         method = self._methods[request.name]

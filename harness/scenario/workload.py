@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import threading
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -19,13 +19,21 @@ from stormcellar.harness.generators.final import SILENCE_NS, AskAll, Later
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import fork, uniform_int
 from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX, Refused
-from stormcellar.harness.interfaces.workload import Target, Watcher, Workload
+from stormcellar.harness.interfaces.workload import OnClient, Target, Watcher, Workload
 from stormcellar.harness.scenario.abbreviations import abbreviated
-from stormcellar.harness.scenario.declarations import Scenario, class_of, declarations
+from stormcellar.harness.scenario.declarations import (
+    STEPS,
+    Scenario,
+    check_parameters,
+    class_of,
+    declarations,
+)
 from stormcellar.harness.scenario.generators import Operations, UntilTrue, is_unanswered
 from stormcellar.harness.scenario.history import Journal
 from stormcellar.harness.scenario.performer import Context, Performer, Request
 from stormcellar.harness.scenario.rules import FirstBroken, Rules
+from stormcellar.harness.scenario.set_up import run_step
+from stormcellar.harness.systems.function_session import service_values
 from stormcellar.harness.systems.node import Node
 
 Perform = Callable[[Request, Node, Context], Any]
@@ -58,7 +66,14 @@ class ScenarioWorkload(Workload):
         """Raises ValueError."""
         self.name = class_of(scenario).__name__
         self._scenario = scenario
-        self._declared = declarations(scenario)
+        self._methods = declarations(scenario)
+        self._declared = {name: each for name, each in self._methods.items() if each.kind not in STEPS}
+        """The operations and the rules."""
+        if remote is not None and (of_clients := self._steps("set_up_client")):
+            raise ValueError(
+                f"{self.name}.{of_clients[0]} is marked with @set_up_client, but {self.name} lives inside "
+                "the nodes, so a crash would erase what it has prepared; do that work in the constructor"
+            )
         self._concurrency = concurrency
         self._nodes = tuple(nodes)
         self._perform = remote
@@ -70,6 +85,23 @@ class ScenarioWorkload(Workload):
         )
         waits_s = [each.within_s + 2 * each.holds_for_s for each in self._declared.values() if each.within_s]
         self.final_s = 4 * SILENCE_NS / 1e9 + sum(waits_s)
+
+    def check_names(self, of_service: Collection[str]) -> None:
+        check_parameters(self._methods, of_service)
+
+    async def set_up(self, on_client: OnClient) -> None:
+        """The steps run one after the other, because a race between them would not be a finding."""
+        steps = [(0, name) for name in self._steps("set_up")]
+        steps += [
+            (client, name) for client in range(self._concurrency) for name in self._steps("set_up_client")
+        ]
+        for client, name in steps:
+            whose = f" of client {client}" if self._methods[name].kind == "set_up_client" else ""
+            call = partial(self._call, Request(name, name, client, {}, is_final=True))
+            await run_step(f"the set-up step {self.name}.{name}{whose}", call, partial(on_client, client))
+
+    def _steps(self, kind: str) -> list[str]:
+        return [name for name, each in self._methods.items() if each.kind == kind]
 
     def generator(self, seed: int) -> Generator:
         """The ids differ between seeds, because the random choices of an operation depend on its id alone."""
@@ -168,8 +200,15 @@ class ScenarioWorkload(Workload):
         async def later(result: Awaitable[Any]) -> dict[str, Any]:
             return value_of(await result)
 
-        result = self._performer()(request, node, Context(journal.since_now(), note_choice, incidents.append))
+        result = self._call(request, node, Context(journal.since_now(), note_choice, incidents.append))
         return later(result) if inspect.isawaitable(result) else value_of(result)
+
+    def _call(self, request: Request, node: Node, context: Context) -> Any:
+        """Adds the nodes and placeholders that the method asks for."""
+        if asked := self._methods[request.name].of_service:
+            values = service_values.get()()
+            request = request._replace(given={**request.given, **{name: values[name] for name in asked}})
+        return self._performer()(request, node, context)
 
     def _performer(self) -> Perform:
         """Creates the instance on first use, so that it may hold what cannot be pickled."""

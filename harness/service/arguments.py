@@ -3,26 +3,11 @@ raise ValueError."""
 
 from __future__ import annotations
 
-import math
 import os
 import re
-from argparse import ArgumentTypeError
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
-
-from stormcellar.duration import parse_seconds
-
-
-def time_limit(option: str, given: object) -> float:
-    """The seconds in a number, or in a text such as `"30s"`."""
-    try:
-        seconds = parse_seconds(str(given))
-    except ArgumentTypeError as error:
-        raise ValueError(f"{option}: {error}") from None
-    if not 0 < seconds < math.inf:
-        raise ValueError(f"{option} is {given!r}; allowed: more than 0 seconds")
-    return seconds
 
 
 def list_of_names(option: str, given: Any) -> tuple[str, ...]:

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import cloudpickle
 
+from stormcellar.duration import positive_seconds
 from stormcellar.harness.cluster.local.command_line import CommandLine, filled, words_of
 from stormcellar.harness.planning.plan import NODES_MAX, node_names
 from stormcellar.harness.service import arguments
@@ -78,7 +79,7 @@ class Service(CommandLine):
         clients = arguments.list_of_names("clients", clients)
         supervised = arguments.list_of_names("supervised", supervised)
         self.cwd = arguments.directory("cwd", cwd)
-        self.ready_s = arguments.time_limit("ready_s", ready_s)
+        self.ready_s = positive_seconds("ready_s", ready_s)
         self.ready = arguments.health_path(ready)
         self.health_needs_all = True
         self.shared = arguments.shared_paths(shared, self.cwd)

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from secrets import token_hex
-from typing import ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
 from stormcellar.harness.systems.clients import Client
 from stormcellar.harness.systems.node import Node
@@ -123,6 +123,11 @@ class Database:
         """Returns the environment variables for the process of simulated clients. `node` is the first
         node."""
         return {}
+
+    def scenario_values(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
+        """Returns what the methods of a scenario can ask for by the names of their parameters. `node` is the
+        one that the client uses. By default these are the nodes, with `_` for each `-` in their names."""
+        return {other.name.replace("-", "_"): other for other in nodes}
 
     def prepare(self, node: Node, nodes: Sequence[Node]) -> Sequence[str | Sequence[str]]:
         """Returns the commands that create a node's initial data, such as `initdb`. They run once, before the

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import cache
@@ -26,6 +26,14 @@ NEEDS_TRIO: Final = ("must be called from async context", "Task got bad yield", 
 """The messages with which each library reports that it runs in the other's loop."""
 
 
+class OtherLoop(Lost):
+    """A function was awaited in the wrong loop. Its next call gets the right one."""
+
+
+def needs_other_loop(error: BaseException, signs: Sequence[str] = (*NEEDS_ASYNCIO, *NEEDS_TRIO)) -> bool:
+    return any(sign in str(each) for each in _chain(error) for sign in signs)
+
+
 class EventLoops:
     """Remembers which loop each function of a run needs."""
 
@@ -33,18 +41,17 @@ class EventLoops:
         self._uses_trio: dict[str, bool] = {}
 
     async def wait(self, name: str, function: Callable[..., Any], awaitable: Awaitable[Any]) -> Any:
-        """Returns the result of `awaitable`, which `function` has returned. Raises its exceptions, and `Lost`
-        if it needs the other loop."""
+        """Returns the result of `awaitable`, which `function` has returned. Raises its exceptions, and
+        `OtherLoop`."""
         uses_trio = self._uses_trio.setdefault(name, "trio" in getattr(function, "__globals__", ()))
         try:
             return await (awaitable if uses_trio else in_asyncio(awaitable))
         except Exception as error:
-            signs = NEEDS_ASYNCIO if uses_trio else NEEDS_TRIO
-            if not any(sign in str(each) for each in _chain(error) for sign in signs):
+            if not needs_other_loop(error, NEEDS_ASYNCIO if uses_trio else NEEDS_TRIO):
                 raise
             self._uses_trio[name] = not uses_trio
             needed = "asyncio" if uses_trio else "trio"
-            raise Lost(f"the function turned out to need {needed}, which it gets from now on") from None
+            raise OtherLoop(f"the function turned out to need {needed}, which it gets from now on") from None
 
 
 async def in_asyncio(awaitable: Awaitable[Any]) -> Any:

@@ -10,6 +10,7 @@ import inspect
 import math
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Any, Final
 
 import msgspec
@@ -30,6 +31,9 @@ OWN_WORK: Final = "perform"
 ENDS: Final = (trio.Cancelled, KeyboardInterrupt, GeneratorExit)
 """Exceptions that belong to the harness' own event loop."""
 
+service_values: ContextVar[Callable[[], Mapping[str, Any]]] = ContextVar("service_values", default=dict)
+"""Within a client's call, it returns `Database.scenario_values` for that client's node."""
+
 
 class FunctionSession:
     """Implements `Caller` with `functions` by the name of their operation. A plain function is called in a
@@ -48,6 +52,7 @@ class FunctionSession:
         loops: EventLoops | None = None,
         enter: Callable[[], None] | None = None,
         cancellations: Cancellations | None = None,
+        values: Callable[[], Mapping[str, Any]] = dict,
     ) -> None:
         self.via: str | None = None
         self.position: Any = None
@@ -57,6 +62,7 @@ class FunctionSession:
         self._late = late or LateCalls()
         self._loops = loops or EventLoops()
         self._enter = enter
+        self._values = values
         self._cancellations = cancellations or Cancellations()
         self._thread: ClientThread | None = None
         self._results = Results()
@@ -102,6 +108,7 @@ class FunctionSession:
 
         def call() -> Any:
             current.order = order
+            service_values.set(self._values)
             answered = function(self._node, *arguments)
             return cancelling(answered, order) if order and inspect.isawaitable(answered) else answered
 

@@ -6,6 +6,7 @@ import shlex
 import socket
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import Any, Final, TypeVar, cast, get_type_hints
@@ -139,6 +140,7 @@ class RunningDatabase:
                 loops=self._loops,
                 enter=self._own_network,
                 cancellations=self.cancellations,
+                values=partial(self.database.scenario_values, node, self.nodes),
             )
         if isinstance(self.database, OpensSessions):
             return await self.database.session(node, self._dial)

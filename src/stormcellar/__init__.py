@@ -20,7 +20,14 @@ if TYPE_CHECKING:
     from stormcellar.harness.api.run import run
     from stormcellar.harness.generators import numbered
     from stormcellar.harness.interfaces.calls import Answer, Refused
-    from stormcellar.harness.scenario.declarations import Scenario, eventually, invariant, operation
+    from stormcellar.harness.scenario.declarations import (
+        Scenario,
+        eventually,
+        invariant,
+        operation,
+        set_up,
+        set_up_client,
+    )
     from stormcellar.harness.scenario.history import History, Operation
     from stormcellar.harness.service.description import Service
     from stormcellar.harness.service.servers import Postgres, Redis
@@ -56,6 +63,8 @@ __all__ = [
     "numbered",
     "operation",
     "run",
+    "set_up",
+    "set_up_client",
     "sometimes",
 ]
 
@@ -86,6 +95,8 @@ _HOMES = {
     "numbered": "harness.generators",
     "operation": "harness.scenario.declarations",
     "run": "harness.api.run",
+    "set_up": "harness.scenario.declarations",
+    "set_up_client": "harness.scenario.declarations",
     "sometimes": "marks",
 }
 

@@ -21,3 +21,15 @@ def parse_seconds(text: str) -> float:
         return float(text)
     except ValueError:
         raise argparse.ArgumentTypeError(f"{text!r} is not {TIMES}") from None
+
+
+def positive_seconds(option: str, given: object, error: type[Exception] = ValueError) -> float:
+    """The seconds in a number or in one of `TIMES`. Raises `error`, with a message that names the option,
+    unless that is a finite time of more than 0 seconds."""
+    try:
+        seconds = parse_seconds(str(given))
+    except argparse.ArgumentTypeError as reason:
+        raise error(f"{option}: {reason}") from None
+    if not 0 < seconds < math.inf:
+        raise error(f"{option} is {given!r}; allowed: more than 0 seconds")
+    return seconds

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Any, Final
 
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.node import Node
@@ -45,6 +45,10 @@ class CommandLine(Database):
 
     def placeholders(self, node: Node, nodes: Sequence[Node]) -> dict[str, str]:
         return placeholders(node, nodes)
+
+    def scenario_values(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
+        values = {name.replace("-", "_"): value for name, value in self.placeholders(node, nodes).items()}
+        return {**values, **super().scenario_values(node, nodes)}
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Sequence[str]]:
         """Raises `PlaceholderError`."""

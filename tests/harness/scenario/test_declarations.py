@@ -17,7 +17,7 @@ def generating(self):
 @pytest.mark.parametrize(
     ("declare", "reason"),
     [
-        (lambda: operation(lambda self, nod: None), "it can ask for node"),
+        (lambda: operation(lambda self, *nodes: None), "it can ask for node"),
         (lambda: invariant(lambda self, id: None), "asks for 'id'"),
         (lambda: operation(retries=True), "no option retries"),
         (lambda: operation(weight=0), "greater than 0"),

@@ -1,0 +1,64 @@
+"""Runs one set-up step of a scenario. It is not part of the history, so its failure is a failure of the
+run."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from stormcellar.checkers.history import Incident
+from stormcellar.harness.cluster.base import ClusterError, Lost
+from stormcellar.harness.interfaces.calls import Undecided
+from stormcellar.harness.runner.client_exceptions import recorded
+from stormcellar.harness.scenario.performer import Context
+from stormcellar.harness.systems.event_loops import OtherLoop, needs_other_loop
+from stormcellar.harness.systems.node import Node
+
+
+async def run_step(
+    title: str,
+    call: Callable[[Node, Context], Any],
+    on_client: Callable[[Callable[[Node], Any]], Awaitable[Any]],
+) -> None:
+    """Has `on_client` make the `call` in a client's thread. Raises `ClusterError` with the step's traceback.
+
+    The step's exceptions travel as results, because the client would repeat a call whose connection was
+    refused, although the step's earlier requests may have had an effect."""
+    incidents: list[Incident] = []
+
+    def failure(error: Exception) -> str:
+        lines = [line for each in incidents if each.kind != "http-500" for line in each.lines]
+        if not lines:
+            return f"{title} failed: {error if isinstance(error, Undecided) else recorded(error)}"
+        last = incidents[-1]
+        return "\n    ".join([f"{title} failed{f' at {last.place}' if last.place else ''}:", *lines])
+
+    async def later(result: Awaitable[Any]) -> str | None:
+        try:
+            await result
+        except Exception as error:
+            if needs_other_loop(error):
+                raise
+            return failure(error)
+        return None
+
+    def work(node: Node) -> Awaitable[str | None] | str | None:
+        incidents.clear()
+        try:
+            result = call(node, Context(list, lambda _: None, incidents.append))
+        except Exception as error:
+            return failure(error)
+        return later(result) if inspect.isawaitable(result) else None
+
+    try:
+        try:
+            failed = await on_client(work)
+        except OtherLoop:  # at its first `await`
+            failed = await on_client(work)
+    except Lost as error:
+        failed = f"{title} did not finish: {error}"
+    except Exception as error:
+        failed = failure(error)
+    if failed:
+        raise ClusterError(failed)
