@@ -20,8 +20,8 @@ from typing import Any
 
 from stormcellar import marks
 from stormcellar.harness.simulator.inside.kernel import kernel
-from stormcellar.harness.simulator.inside.priority import SPAN_NS, priority_of
-from stormcellar.harness.simulator.inside.scheduler import scheduler
+from stormcellar.harness.simulator.inside.priority import SPAN_NS, priorities, priority_of
+from stormcellar.harness.simulator.inside.scheduler import Strand, scheduler
 from stormcellar.harness.simulator.inside.sharing import STATELESS
 
 LINES_ONE_IN = 8
@@ -72,7 +72,22 @@ _LIBRARIES = (sysconfig.get_path("purelib"), sysconfig.get_path("platlib"))
 def begin() -> None:
     """Turns on preemption for all threads that start from now on."""
     sys._getframe().f_trace_opcodes = True  # Python 3.12 traces none unless a frame asks before `settrace`
-    scheduler.trace = trace
+    scheduler.retrace = _retrace
+
+
+def reseed(seed: int, origin: int) -> None:
+    """Handles the event `Reseed`."""
+    scheduler.reseed(seed, origin)
+    _lines.until = 0
+
+
+def _retrace(me: Strand) -> None:
+    """Turns tracing on or off for the current thread, including in functions that are already running."""
+    frame: FrameType | None = sys._getframe()
+    while me.is_traced and frame is not None:
+        frame.f_trace = trace(frame, "call", None)
+        frame = frame.f_back
+    sys.settrace(trace if me.is_traced else None)
 
 
 def trace(frame: FrameType, event: str, value: Any) -> Any:
@@ -154,10 +169,10 @@ _tracers: dict[int, tuple[CodeType, Callable[..., Any] | None]] = {}
 
 
 def _reach(frame: FrameType, place: int) -> None:
-    span, me = kernel.now // SPAN_NS, scheduler.current
+    span, me = priorities.span(kernel.now), scheduler.current
     if kernel.now >= _lines.until:
         _lines.clear()
-        _lines.until = (span + 1) * SPAN_NS
+        _lines.until = span + SPAN_NS
     if me.stopped_in == span:
         return
     draw = priority_of(_LINES + place, kernel.now)

@@ -13,19 +13,21 @@ _MASK = (1 << 64) - 1
 
 
 class Priorities:
-    """Random priorities, chosen from `seed`. If the seed is 0, all priorities are equal."""
+    """Random priorities, chosen from `seed`. If the seed is 0, all priorities are equal. The spans of time
+    count from `origin`."""
 
     def __init__(self) -> None:
-        self.seed = 0
+        self.seed = self.origin = 0
 
-    def make_equal(self) -> None:
-        """From now on, no thread is preempted and the process does not lag."""
-        self.seed = 0
+    def span(self, now: int) -> int:
+        """The time at which the present span began."""
+        return now - (now - self.origin) % SPAN_NS
 
     def of(self, number: int, now: int) -> int:
         if not self.seed:
             return 0
-        mixed = (self.seed ^ (number * 0x9E3779B97F4A7C15) ^ (now // SPAN_NS * 0xBF58476D1CE4E5B9)) & _MASK
+        span = (now - self.origin) // SPAN_NS
+        mixed = (self.seed ^ (number * 0x9E3779B97F4A7C15) ^ (span * 0xBF58476D1CE4E5B9)) & _MASK
         mixed = (mixed ^ mixed >> 31) * 0x94D049BB133111EB & _MASK
         return mixed >> 32
 

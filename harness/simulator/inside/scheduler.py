@@ -17,7 +17,7 @@ from typing import Any
 
 from stormcellar.harness.simulator.inside import garbage
 from stormcellar.harness.simulator.inside.kernel import kernel
-from stormcellar.harness.simulator.inside.priority import HALF, SPAN_NS, priority_of
+from stormcellar.harness.simulator.inside.priority import HALF, priorities, priority_of
 from stormcellar.harness.simulator.protocol import actions
 
 new_lock = _thread.allocate_lock
@@ -31,7 +31,17 @@ class Strand:
     """A thread. It runs while its `gate` is open. `waits` counts its waits, so that late timers are
     recognized."""
 
-    __slots__ = ("at_end", "gate", "is_gone", "is_ready", "number", "stopped_in", "stopped_s", "waits")
+    __slots__ = (
+        "at_end",
+        "gate",
+        "is_gone",
+        "is_ready",
+        "is_traced",
+        "number",
+        "stopped_in",
+        "stopped_s",
+        "waits",
+    )
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -40,6 +50,8 @@ class Strand:
         self.is_ready = False
         self.is_gone = False
         """True for a thread of the parent process, because a fork does not copy other threads."""
+        self.is_traced = False
+        """Whether the seed allowed preemption when the thread last looked."""
         self.waits = 0
         self.stopped_in = -1
         """The last span of time in which `preemption.py` stopped it."""
@@ -70,6 +82,8 @@ class Scheduler:
         """Called by each thread when it resumes."""
         self.trace: Callable[..., Any] | None = None
         """The trace function of new threads."""
+        self.retrace: Callable[[Strand], None] = lambda strand: None
+        """Called by a thread other than the main one when preemption has been turned on or off."""
         self.alarm: tuple[int, Callable[[], None]] | None = None
         """A time, and the function that is called then: the timer of `signal.setitimer`."""
         self.interruptions: list[Callable[[], None]] = []
@@ -78,9 +92,9 @@ class Scheduler:
         """The most by which the process wakes up late."""
         self._iterations = 0
         self._lagged_in = -1
+        """The last span of time in which a busy event loop was held up."""
         self._stopped_s = 0.0
         """The longest that any one thread has been stopped in all."""
-        """The last span of time in which a busy event loop was held up."""
         self._count = 0
         self._strands = 1
         self._living = {self.main: None}
@@ -97,6 +111,11 @@ class Scheduler:
             for act in strand.at_end:
                 act()
 
+    def reseed(self, seed: int, origin: int) -> None:
+        """Handles the event `Reseed`."""
+        priorities.seed, priorities.origin = seed, origin
+        self._iterations = 0
+
     def wake(self, strand: Strand) -> None:
         if not strand.is_ready:
             strand.is_ready = True
@@ -110,6 +129,7 @@ class Scheduler:
             heappush(self._timers, (until, self._count, me.waits, me))
         self._hand_over(me)
         me.waits += 1
+        self._follow_seed(me)
         garbage.count_wait()
         if self.interruptions:
             self.interrupt()
@@ -129,14 +149,22 @@ class Scheduler:
                 self.wake(me)
             self._switch(me, chosen)
             me.waits += 1
+            self._follow_seed(me)
         self.interrupt()
+
+    def _follow_seed(self, me: Strand) -> None:
+        """Tracing is slow, so a thread turns it off while it cannot be preempted. The countdown of a kill,
+        which uses `on_resume`, needs its tracing in any case."""
+        if me.is_traced != (priorities.seed != 0) and me.number and self.on_resume is None:
+            me.is_traced = not me.is_traced
+            self.retrace(me)
 
     def iterate(self) -> None:
         """Called for an iteration of an event loop that has work to do. With a lag, one iteration in each
         span of time may take long, so that a timer can expire between any two steps of a task."""
         kernel.turn()
         self._iterations += 1
-        span = kernel.now // SPAN_NS
+        span = priorities.span(kernel.now)
         is_chosen = self.lag_ns and priority_of(_LAG + self._iterations, kernel.now) % BUSY_LAG_ONE_IN == 1
         if is_chosen and span != self._lagged_in:
             self._lagged_in = span
@@ -169,7 +197,9 @@ class Scheduler:
         def body() -> None:
             strand.gate.acquire()
             _first.ending = Ending()  # in no variable, because a traceback may keep this frame
-            sys.settrace(self.trace)
+            if self.on_resume is not None:
+                sys.settrace(self.trace)
+            self._follow_seed(strand)
             try:
                 Context().run(run)
             finally:

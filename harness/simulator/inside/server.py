@@ -34,7 +34,6 @@ from stormcellar.harness.simulator.inside.endpoints import lingering
 from stormcellar.harness.simulator.inside.kernel import kernel, real_exit
 from stormcellar.harness.simulator.inside.link import Link
 from stormcellar.harness.simulator.inside.polling import open_files
-from stormcellar.harness.simulator.inside.priority import priorities
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 from stormcellar.harness.simulator.inside.sharing import inherited as shared_modules
 from stormcellar.harness.simulator.protocol import ProtocolError, events
@@ -134,8 +133,9 @@ def _take_over(order: Order, fds: list[int]) -> None:
     kernel.boot = order.boot
     lingering.update(order.lingering)
     randomness.begin(order.seed)
-    priorities.seed = order.priorities
-    kernel.on(events.Calm, priorities.make_equal)
+    preemption.reseed(*order.priorities)
+    kernel.on(events.Reseed, preemption.reseed)
+    kernel.on(events.Calm, lambda: preemption.reseed(0, 0))
     scheduler.lag_ns = round(order.lag_ms * 1e6)
     files.begin(order)
     boundary.install()

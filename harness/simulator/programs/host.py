@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import assert_never
+from random import Random
+from typing import NamedTuple, assert_never
 
 from stormcellar.harness.cluster.base import NodeState
 from stormcellar.harness.simulator.inside.durable import keep_all, lose_unsynced
@@ -35,6 +36,18 @@ class Program:
     env: Mapping[str, str]
     cwd: str
     log: Path
+
+
+class Stop(NamedTuple):
+    """A thread of the program `name` was preempted at the virtual time `at`, before this line or after a call
+    in it. `traceparent` names the operation for which it was working, and may be empty."""
+
+    at: int
+    name: str
+    duration_s: float
+    file: str
+    line: int
+    traceparent: str
 
 
 class ProgramHost:
@@ -73,6 +86,9 @@ class ProgramHost:
         self._home = home
         self._kept = kept
         self._is_calm = False
+        self._priorities: Random | None = None
+        """The source of the priorities of processes since the last `reseed`."""
+        self._origin = 0
         self._last_pid = FIRST_PID
         self._boots = world.random(f"boots of {self.name}")
         self._boot = -self._boots.randrange(BOOT_MAX_NS, UPTIME_MAX_NS)
@@ -124,10 +140,13 @@ class ProgramHost:
         return order._replace(
             pid=self._last_pid,
             seed=rng.getrandbits(62),
-            priorities=0 if self._is_calm else rng.getrandbits(62),
+            priorities=self._next_priorities(rng),
             lingering=tuple(self.station.lingering.items()),
             disk=(self.disk.full, self.disk.slowness),
         )
+
+    def _next_priorities(self, default: Random) -> tuple[int, int]:
+        return 0 if self._is_calm else (self._priorities or default).getrandbits(62), self._origin
 
     def wall_offset(self) -> int:
         return self.clock.read(self._world.now) - self._world.now
@@ -197,9 +216,17 @@ class ProgramHost:
     def resume(self) -> int:
         return sum([process.resume() for process in self.processes.values()])
 
+    def reseed(self, seed: int) -> None:
+        """Chooses the order, the preemption and the lag of threads from this seed and from the time that has
+        passed since this call, in the running processes and in later ones. The seed 0 makes them calm."""
+        self._is_calm, self._origin = not seed, self._world.now
+        rng = self._priorities = Random(f"{seed} {self.name}")
+        for process in self.processes.values():
+            process.reseed(lambda: self._next_priorities(rng))
+
     def calm_down(self) -> None:
-        """Ends the preemption of threads and the lag, for good. They slow a program down, which must not
-        count against it when it has to show that it works again."""
+        """Ends the preemption of threads and the lag until the next `reseed`. They slow a program down, which
+        must not count against it when it has to show that it works again."""
         if not self._is_calm:
             self._is_calm = True
             for process in self.processes.values():

@@ -76,6 +76,14 @@ class Calm(NamedTuple):
     """Threads are no longer preempted or woken late."""
 
 
+class Reseed(NamedTuple):
+    """A new seed for the priorities of threads, whose spans of time count from the time `origin`. With the
+    seed 0, threads are neither preempted nor woken late."""
+
+    seed: int
+    origin: int
+
+
 class Stacks(NamedTuple):
     """The process writes the stacks of its threads to its log."""
 
@@ -127,7 +135,20 @@ class Shared(NamedTuple):
 
 
 SocketEvent = Accepted | Connected | Failed | Data | Ended | Reset | Room | Datagram | Unreachable
-Event = SocketEvent | Disk | Calm | Stacks | Signal | Doom | Answer | ChildExited | Orphaned | Exited | Shared
+Event = (
+    SocketEvent
+    | Disk
+    | Calm
+    | Reseed
+    | Stacks
+    | Signal
+    | Doom
+    | Answer
+    | ChildExited
+    | Orphaned
+    | Exited
+    | Shared
+)
 
 NAMES: dict[type, str] = {kind: kind.__name__ for kind in get_args(Event)}
 
