@@ -23,6 +23,8 @@ from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.priority import SPAN_NS, priorities, priority_of
 from stormcellar.harness.simulator.inside.scheduler import Strand, scheduler
 from stormcellar.harness.simulator.inside.sharing import STATELESS
+from stormcellar.harness.simulator.protocol import events
+from stormcellar.trace_context import parse, traceparent
 
 LINES_ONE_IN = 8
 RARER_MAX = 10
@@ -69,15 +71,31 @@ _STANDARD = (sysconfig.get_path("stdlib"), sysconfig.get_path("platstdlib"), "<"
 _LIBRARIES = (sysconfig.get_path("purelib"), sysconfig.get_path("platlib"))
 
 
+_ordered: list[events.Stop] = []
+"""The stops that the harness has asked for, and that no thread has reached yet."""
+
+
 def begin() -> None:
     """Turns on preemption for all threads that start from now on."""
     sys._getframe().f_trace_opcodes = True  # Python 3.12 traces none unless a frame asks before `settrace`
     scheduler.retrace = _retrace
 
 
-def reseed(seed: int, origin: int) -> None:
-    """Handles the event `Reseed`."""
-    scheduler.reseed(seed, origin)
+def choose_from(seed: int) -> None:
+    """Lets the seed choose the order of threads and their stops. With 0, the process is calm."""
+    priorities.seed = seed
+    _ordered.clear()
+    _refresh()
+
+
+def order_stop(*fields: Any) -> None:
+    """Handles the event `Stop`."""
+    _ordered.append(events.Stop(*fields))
+    _refresh()
+
+
+def _refresh() -> None:
+    scheduler.may_preempt = bool(priorities.seed or _ordered)
     _lines.until = 0
 
 
@@ -142,7 +160,8 @@ class Lines(dict[int, bool]):
     until = 0
 
     def __missing__(self, line: int) -> bool:
-        self[line] = may_stop = priority_of(_LINES + line, kernel.now) % LINES_ONE_IN == 1
+        is_chosen = priority_of(_LINES + line, kernel.now) % LINES_ONE_IN == 1
+        self[line] = may_stop = is_chosen or any(stop.line == line for stop in _ordered)
         return may_stop
 
 
@@ -169,17 +188,39 @@ _tracers: dict[int, tuple[CodeType, Callable[..., Any] | None]] = {}
 
 
 def _reach(frame: FrameType, place: int) -> None:
-    span, me = priorities.span(kernel.now), scheduler.current
+    span, me = kernel.now // SPAN_NS, scheduler.current
     if kernel.now >= _lines.until:
         _lines.clear()
-        _lines.until = span + SPAN_NS
+        _lines.until = (span + 1) * SPAN_NS
+    if _ordered and _stop_as_ordered(frame, place):
+        return
     if me.stopped_in == span:
         return
     draw = priority_of(_LINES + place, kernel.now)
     if draw % LINES_ONE_IN == 1 and draw % _one_in(me.number) == 1:
         me.stopped_in = span
         if not _is_importing(frame):
-            scheduler.stop(STOP_MAX_S * draw / (1 << 32))
+            scheduler.stop(STOP_MAX_S * draw / (1 << 32), *_named(frame, place))
+
+
+def _named(frame: FrameType, place: int) -> tuple[str, int, int]:
+    return frame.f_code.co_filename, place % _CALL, place // _CALL
+
+
+def _stop_as_ordered(frame: FrameType, place: int) -> bool:
+    named, own = _named(frame, place), _trace_id(traceparent.get())
+    for stop in _ordered:
+        is_meant = (stop.file, stop.line, stop.call) == named and _trace_id(stop.traceparent) in ("", own)
+        if is_meant and not _is_importing(frame):
+            _ordered.remove(stop)
+            _refresh()
+            scheduler.stop(stop.duration_s, *named)
+            return True
+    return False
+
+
+def _trace_id(header: str) -> str:
+    return context.trace_id if (context := parse(header)) else header
 
 
 def _is_importing(frame: FrameType | None) -> bool:

@@ -13,21 +13,15 @@ _MASK = (1 << 64) - 1
 
 
 class Priorities:
-    """Random priorities, chosen from `seed`. If the seed is 0, all priorities are equal. The spans of time
-    count from `origin`."""
+    """Random priorities, chosen from `seed`. If the seed is 0, all priorities are equal."""
 
     def __init__(self) -> None:
-        self.seed = self.origin = 0
-
-    def span(self, now: int) -> int:
-        """The time at which the present span began."""
-        return now - (now - self.origin) % SPAN_NS
+        self.seed = 0
 
     def of(self, number: int, now: int) -> int:
         if not self.seed:
             return 0
-        span = (now - self.origin) // SPAN_NS
-        mixed = (self.seed ^ (number * 0x9E3779B97F4A7C15) ^ (span * 0xBF58476D1CE4E5B9)) & _MASK
+        mixed = (self.seed ^ (number * 0x9E3779B97F4A7C15) ^ (now // SPAN_NS * 0xBF58476D1CE4E5B9)) & _MASK
         mixed = (mixed ^ mixed >> 31) * 0x94D049BB133111EB & _MASK
         return mixed >> 32
 

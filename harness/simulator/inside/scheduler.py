@@ -17,7 +17,7 @@ from typing import Any
 
 from stormcellar.harness.simulator.inside import garbage
 from stormcellar.harness.simulator.inside.kernel import kernel
-from stormcellar.harness.simulator.inside.priority import HALF, priorities, priority_of
+from stormcellar.harness.simulator.inside.priority import HALF, SPAN_NS, priority_of
 from stormcellar.harness.simulator.protocol import actions
 
 new_lock = _thread.allocate_lock
@@ -51,7 +51,7 @@ class Strand:
         self.is_gone = False
         """True for a thread of the parent process, because a fork does not copy other threads."""
         self.is_traced = False
-        """Whether the seed allowed preemption when the thread last looked."""
+        """The value of `Scheduler.may_preempt` when the thread last looked."""
         self.waits = 0
         self.stopped_in = -1
         """The last span of time in which `preemption.py` stopped it."""
@@ -82,8 +82,9 @@ class Scheduler:
         """Called by each thread when it resumes."""
         self.trace: Callable[..., Any] | None = None
         """The trace function of new threads."""
+        self.may_preempt = False
         self.retrace: Callable[[Strand], None] = lambda strand: None
-        """Called by a thread other than the main one when preemption has been turned on or off."""
+        """Called by a thread other than the main one when `may_preempt` has changed."""
         self.alarm: tuple[int, Callable[[], None]] | None = None
         """A time, and the function that is called then: the timer of `signal.setitimer`."""
         self.interruptions: list[Callable[[], None]] = []
@@ -111,11 +112,6 @@ class Scheduler:
             for act in strand.at_end:
                 act()
 
-    def reseed(self, seed: int, origin: int) -> None:
-        """Handles the event `Reseed`."""
-        priorities.seed, priorities.origin = seed, origin
-        self._iterations = 0
-
     def wake(self, strand: Strand) -> None:
         if not strand.is_ready:
             strand.is_ready = True
@@ -129,7 +125,7 @@ class Scheduler:
             heappush(self._timers, (until, self._count, me.waits, me))
         self._hand_over(me)
         me.waits += 1
-        self._follow_seed(me)
+        self._follow_preemption(me)
         garbage.count_wait()
         if self.interruptions:
             self.interrupt()
@@ -149,13 +145,13 @@ class Scheduler:
                 self.wake(me)
             self._switch(me, chosen)
             me.waits += 1
-            self._follow_seed(me)
+            self._follow_preemption(me)
         self.interrupt()
 
-    def _follow_seed(self, me: Strand) -> None:
+    def _follow_preemption(self, me: Strand) -> None:
         """Tracing is slow, so a thread turns it off while it cannot be preempted. The countdown of a kill,
         which uses `on_resume`, needs its tracing in any case."""
-        if me.is_traced != (priorities.seed != 0) and me.number and self.on_resume is None:
+        if me.is_traced != self.may_preempt and me.number and self.on_resume is None:
             me.is_traced = not me.is_traced
             self.retrace(me)
 
@@ -164,19 +160,19 @@ class Scheduler:
         span of time may take long, so that a timer can expire between any two steps of a task."""
         kernel.turn()
         self._iterations += 1
-        span = priorities.span(kernel.now)
+        span = kernel.now // SPAN_NS
         is_chosen = self.lag_ns and priority_of(_LAG + self._iterations, kernel.now) % BUSY_LAG_ONE_IN == 1
         if is_chosen and span != self._lagged_in:
             self._lagged_in = span
             self._lag()
         self.give_way()
 
-    def stop(self, seconds: float) -> None:
+    def stop(self, seconds: float, file: str, line: int, call: int) -> None:
         """Preempts the current thread, and tells the simulator how far that has set the process back."""
         self.current.stopped_s += seconds
-        if (more_s := self.current.stopped_s - self._stopped_s) > 0:
-            self._stopped_s += more_s
-            kernel.act(actions.HeldUp, more_s)
+        more_s = max(0.0, self.current.stopped_s - self._stopped_s)
+        self._stopped_s += more_s
+        kernel.act(actions.HeldUp, more_s)
         self.sleep(seconds)
 
     def sleep(self, seconds: float) -> None:
@@ -199,7 +195,7 @@ class Scheduler:
             _first.ending = Ending()  # in no variable, because a traceback may keep this frame
             if self.on_resume is not None:
                 sys.settrace(self.trace)
-            self._follow_seed(strand)
+            self._follow_preemption(strand)
             try:
                 Context().run(run)
             finally:

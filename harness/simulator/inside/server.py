@@ -133,9 +133,9 @@ def _take_over(order: Order, fds: list[int]) -> None:
     kernel.boot = order.boot
     lingering.update(order.lingering)
     randomness.begin(order.seed)
-    preemption.reseed(*order.priorities)
-    kernel.on(events.Reseed, preemption.reseed)
-    kernel.on(events.Calm, lambda: preemption.reseed(0, 0))
+    preemption.choose_from(order.priorities)
+    kernel.on(events.Calm, lambda: preemption.choose_from(0))
+    kernel.on(events.Stop, preemption.order_stop)
     scheduler.lag_ns = round(order.lag_ms * 1e6)
     files.begin(order)
     boundary.install()

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from random import Random
-from typing import NamedTuple, assert_never
+from typing import assert_never
 
 from stormcellar.harness.cluster.base import NodeState
 from stormcellar.harness.simulator.inside.durable import keep_all, lose_unsynced
@@ -38,18 +37,6 @@ class Program:
     log: Path
 
 
-class Stop(NamedTuple):
-    """A thread of the program `name` was preempted at the virtual time `at`, before this line or after a call
-    in it. `traceparent` names the operation for which it was working, and may be empty."""
-
-    at: int
-    name: str
-    duration_s: float
-    file: str
-    line: int
-    traceparent: str
-
-
 class ProgramHost:
     """`programs` returns the node's programs at each start. `on_death` gets the sentence with the reason when
     one of them has ended by itself."""
@@ -75,6 +62,8 @@ class ProgramHost:
         """The most by which its processes wake up late."""
         self.held_up_s = 0.0
         """The time that its processes have lost to preemption and lag."""
+        self.stops: list[tuple[int, events.Stop]] = []
+        """Each preemption with its virtual time. `stop_at` repeats one."""
         self.isolation = ""
         """The rules that keep its processes away from the user's files (`isolation.py`)."""
         self.processes: dict[str, Process] = {}
@@ -85,10 +74,7 @@ class ProgramHost:
         self._on_death = on_death
         self._home = home
         self._kept = kept
-        self._is_calm = False
-        self._priorities: Random | None = None
-        """The source of the priorities of processes since the last `reseed`."""
-        self._origin = 0
+        self._is_calm = self._has_ordered_stops = False
         self._last_pid = FIRST_PID
         self._boots = world.random(f"boots of {self.name}")
         self._boot = -self._boots.randrange(BOOT_MAX_NS, UPTIME_MAX_NS)
@@ -140,13 +126,10 @@ class ProgramHost:
         return order._replace(
             pid=self._last_pid,
             seed=rng.getrandbits(62),
-            priorities=self._next_priorities(rng),
+            priorities=0 if self._is_calm else rng.getrandbits(62),
             lingering=tuple(self.station.lingering.items()),
             disk=(self.disk.full, self.disk.slowness),
         )
-
-    def _next_priorities(self, default: Random) -> tuple[int, int]:
-        return 0 if self._is_calm else (self._priorities or default).getrandbits(62), self._origin
 
     def wall_offset(self) -> int:
         return self.clock.read(self._world.now) - self._world.now
@@ -216,21 +199,20 @@ class ProgramHost:
     def resume(self) -> int:
         return sum([process.resume() for process in self.processes.values()])
 
-    def reseed(self, seed: int) -> None:
-        """Chooses the order, the preemption and the lag of threads from this seed and from the time that has
-        passed since this call, in the running processes and in later ones. The seed 0 makes them calm."""
-        self._is_calm, self._origin = not seed, self._world.now
-        rng = self._priorities = Random(f"{seed} {self.name}")
-        for process in self.processes.values():
-            process.reseed(lambda: self._next_priorities(rng))
-
     def calm_down(self) -> None:
-        """Ends the preemption of threads and the lag until the next `reseed`. They slow a program down, which
-        must not count against it when it has to show that it works again."""
-        if not self._is_calm:
-            self._is_calm = True
+        """Ends the preemption of threads and the lag, for good. They slow a program down, which must not
+        count against it when it has to show that it works again."""
+        if not self._is_calm or self._has_ordered_stops:
+            self._is_calm, self._has_ordered_stops = True, False
             for process in self.processes.values():
                 process.post(events.Calm())
+
+    def stop_at(self, stop: events.Stop) -> None:
+        """Preempts one thread of each running process at this place, even if the host is calm. `calm_down`
+        withdraws the stops that no thread has reached."""
+        self._has_ordered_stops = True
+        for process in self.processes.values():
+            process.post(stop)
 
     def log(self, text: str) -> None:
         """Does nothing, because the host's programs write their own logs."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol, assert_never
 
@@ -89,11 +89,6 @@ class Process:
                     member.post(event)
                 else:
                     member.inbox.append(event)
-
-    def reseed(self, priorities: Callable[[], tuple[int, int]]) -> None:
-        """Gives each of its processes the next of these priorities."""
-        for member in self._members.running():
-            member.post(events.Reseed(*priorities()))
 
     def _in_any_order(self, pids: list[int]) -> list[Member]:
         """The seed decides which of several waiting processes gets a connection or a lock."""

@@ -73,15 +73,18 @@ class Disk(NamedTuple):
 
 
 class Calm(NamedTuple):
-    """Threads are no longer preempted or woken late."""
+    """Threads are no longer preempted or woken late, and no earlier `Stop` takes place."""
 
 
-class Reseed(NamedTuple):
-    """A new seed for the priorities of threads, whose spans of time count from the time `origin`. With the
-    seed 0, threads are neither preempted nor woken late."""
+class Stop(NamedTuple):
+    """The first thread that reaches this place for the operation in `traceparent`, or for any if that is
+    empty, is preempted there: before the line if `call` is 0, and otherwise after that call within it."""
 
-    seed: int
-    origin: int
+    traceparent: str
+    file: str
+    line: int
+    call: int
+    duration_s: float
 
 
 class Stacks(NamedTuple):
@@ -139,7 +142,7 @@ Event = (
     SocketEvent
     | Disk
     | Calm
-    | Reseed
+    | Stop
     | Stacks
     | Signal
     | Doom

@@ -32,8 +32,8 @@ class Order(NamedTuple):
     # The host sets these anew for each process.
     pid: int = 0
     seed: int = 0
-    priorities: tuple[int, int] = (0, 0)
-    """The fields of the event `Reseed`."""
+    priorities: int = 0
+    """The seed of the threads' priorities; 0 makes them equal."""
     lingering: tuple[tuple[int, int], ...] = ()
     """The ports in the state TIME_WAIT, each with the time at which that ends."""
     disk: tuple[bool, float] = (False, 1.0)

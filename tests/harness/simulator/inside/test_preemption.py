@@ -2,23 +2,23 @@
 
 import pytest
 
-from stormcellar.harness.simulator.world.world import MS, SECOND
+from stormcellar.harness.simulator.protocol.events import Stop
+from stormcellar.harness.simulator.world.world import SECOND
 from tests.support.programs.snippets import Machine
 
 pytestmark = pytest.mark.real
 
-WORKER = """
+MINE, OTHER = (f"00-{digit * 32}-{'1' * 16}-01" for digit in "ab")
+WORKER = f"""
 import signal, sys, threading, time
 from stormcellar.trace_context import traceparent
 
 def work():
-    traceparent.set("mine")
-    while True:
-        wanted.acquire()
+    traceparent.set({MINE!r})
+    while wanted.acquire():
         began = time.monotonic()
         for _ in range(20):
-            first = 1
-            second = 2
+            total = len("a") + 1
             time.sleep(0.05)
         print(round(time.monotonic() - began, 3), sys.gettrace() is not None)
 
@@ -28,23 +28,33 @@ threading.Thread(target=work).start()
 while True:
     time.sleep(100)
 """
+SUM_LINE = 10
 
 
-def lines_after(machine, *seeds):
-    """Lets the thread work once after each seed, at times that have no common rhythm."""
-    process = machine.start(WORKER)
-    for seed in seeds:
-        machine.world.run_until(machine.world.now + 1017 * MS)
-        machine.host.reseed(seed)
-        machine.world.run_until(machine.world.now + 10 * MS)
-        process.terminate()
-        machine.world.run_until(machine.world.now + 4 * SECOND)
-    return machine.output().splitlines()
-
-
-def test_new_seed_repeats_its_stops(tmp_path):
+@pytest.fixture
+def machine(tmp_path):
     with Machine(tmp_path) as machine:
-        lines = lines_after(machine, 0, *range(1, 6), 0, *range(1, 6))
-    assert lines[0] == "1.0 False"
-    assert lines[:6] == lines[6:]
-    assert len(set(lines[1:6])) > 1
+        machine.start(WORKER)
+        machine.world.run_until(SECOND)
+        yield machine
+
+
+def work(machine):
+    """How long the thread has taken for a second's work, and whether it is still traced."""
+    machine.host.processes[""].terminate()
+    machine.world.run_until(machine.world.now + 5 * SECOND)
+    return machine.output().splitlines()[-1]
+
+
+@pytest.mark.parametrize("call", [0, 1])
+def test_calm_thread_stops_as_ordered(machine, call):
+    machine.host.calm_down()
+    assert work(machine) == "1.0 False"
+    place = str(machine.folder / "snippet.py"), SUM_LINE, call
+    machine.host.stop_at(Stop(MINE.replace("1" * 16, "2" * 16), *place, 0.25))
+    assert work(machine) == "1.25 False"
+    machine.host.stop_at(Stop(OTHER, *place, 0.25))
+    assert work(machine) == "1.0 True"
+    machine.host.stop_at(Stop("", *place, 0.25))
+    machine.host.calm_down()
+    assert work(machine) == "1.0 False"
