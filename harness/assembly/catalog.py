@@ -30,6 +30,7 @@ from stormcellar.harness.service.description import Service
 from stormcellar.harness.simulator.python_programs import is_python
 from stormcellar.harness.simulator.world.conditions import parse_conditions
 from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.traits import Adapts, OpensSessions, Simulated
 from stormcellar.nemesis.base import Fault
 from stormcellar.nemesis.compose import AMOUNTS, FAULTS, Nemesis, make_faults
@@ -76,9 +77,20 @@ class Place(NamedTuple):
             system.traits = system.traits._replace(functions=workload.functions)
         if isinstance(system, Service):
             definition = _of_service(plan, system, definition)
+        if workload is not None and workload.functions is not None:
+            _check_names(workload, system, plan)
         if isinstance(system, Adapts):
             system.adapt(plan)
         return self.place(plan, system, definition)
+
+
+def _check_names(workload: Workload, system: Database, plan: Plan) -> None:
+    """Raises `PlanError` if a scenario asks for a node or a placeholder that the system does not have."""
+    nodes = [Node(name, "", 0) for name in plan.nodes]
+    try:
+        workload.check_names(system.scenario_values(nodes[0], nodes))
+    except ValueError as error:
+        raise PlanError(str(error)) from None
 
 
 def _of_service(plan: Plan, service: Service, definition: Definition) -> Definition:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Any, Final
+
 import trio
 
 from stormcellar.checkers.history import Op
@@ -9,6 +12,9 @@ from stormcellar.harness.cluster.base import Cluster, client_nodes
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.connection import ClientConnection
 from stormcellar.harness.runner.operation import perform
+
+SET_UP_S: Final = 120.0
+"""The timeout of each set-up step."""
 
 
 class ClientThreads:
@@ -19,15 +25,29 @@ class ClientThreads:
         self._workload = workload
         self._connections: dict[int, ClientConnection] = {}
 
+    async def set_up(self) -> None:
+        """Runs the workload's set-up steps in the threads of its clients. Raises `ClusterError`."""
+
+        async def on_client(thread: int, work: Callable[[Any], Any]) -> Any:
+            return await self._connection(thread).run(None, work, SET_UP_S)
+
+        try:
+            await self._workload.set_up(on_client)
+        except BaseException:
+            with trio.CancelScope(shield=True):
+                await self.close()
+            raise
+
+    def _connection(self, thread: int) -> ClientConnection:
+        if thread not in self._connections:
+            nodes = client_nodes(self._cluster)
+            self._connections[thread] = ClientConnection(self._cluster, nodes[thread % len(nodes)])
+        return self._connections[thread]
+
     async def perform(self, thread: int, op: Op, timeout_s: float) -> Op:
         """The completion of an operation. After an error with an unknown outcome the thread gets a new
         connection."""
-        connection = self._connections.get(thread)
-        if connection is None:
-            nodes = client_nodes(self._cluster)
-            node = nodes[thread % len(nodes)]
-            connection = self._connections[thread] = ClientConnection(self._cluster, node)
-        trusted = False
+        connection, trusted = self._connection(thread), False
         try:
             completion = await perform(self._workload, connection, op, timeout_s)
             trusted = completion.type != "info" and not connection.doubtful

@@ -46,14 +46,17 @@ async def interpret(
     should_stop: Callable[[], bool],
     early_end: Callable[[], Generator],
     tick: Callable[[], None],
+    clients: ClientThreads | None = None,
 ) -> None:
     """Runs until the scheduler has finished, or for `hard_deadline_s`, on a cluster that is set up.
 
     `nemesis` carries out one fault operation and returns its completion. `tick` and `should_stop` are called
     every `CHECK_S`; once `should_stop` is true, `early_end()` replaces the generator. Raises the errors of
-    the generator and the recorder, and `CompletionError`.
+    the generator and the recorder, and `CompletionError`. `clients` are those that have run the set-up steps.
     """
-    run = _Run(scheduler, cluster, workload, nemesis, op_timeout_s, nemesis_timeout_s)
+    run = _Run(
+        scheduler, clients or ClientThreads(cluster, workload), nemesis, op_timeout_s, nemesis_timeout_s
+    )
     hard_deadline = run.start + hard_deadline_s
     check_at = run.start
     stopping = False
@@ -97,8 +100,7 @@ class _Job:
 @dataclass
 class _Run:
     _scheduler: Scheduler
-    _cluster: Cluster
-    _workload: Workload
+    _clients: ClientThreads
     _nemesis: Callable[[Op], Awaitable[Op]]
     _op_timeout_s: float
     _nemesis_timeout_s: float
@@ -107,7 +109,6 @@ class _Run:
     _given_up: list[_Job] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self._clients = ClientThreads(self._cluster, self._workload)
         self._send, self._receive = trio.open_memory_channel[tuple[_Job, Op]](inf)
 
     def now(self) -> int:

@@ -36,6 +36,7 @@ from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.records.run_dir import RunDir, append_lines
 from stormcellar.harness.runner.backlog import DRAIN_MAX_NS
+from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.runner.crash_loops import STABLE_S, crash_loop, exits_in
 from stormcellar.harness.runner.interpreter import interpret
 from stormcellar.harness.runner.interpreter_sim import simulate
@@ -236,16 +237,17 @@ class _Run:
 
     async def real(self) -> None:
         self.observer.phase("starting nodes")
+        clients = ClientThreads(self.pieces.cluster, self.pieces.workload)
         try:
-            if await self._set_up():
+            if await self._set_up(clients):
                 self.observer.phase(RUNNING)
-                await self._interpreted()
+                await self._interpreted(clients)
             self.observer.phase("stopping nodes")
         finally:
             with trio.CancelScope(shield=True):
                 await self.pieces.cluster.teardown()
 
-    async def _set_up(self) -> bool:
+    async def _set_up(self, clients: ClientThreads) -> bool:
         """False if a stop was requested meanwhile, since hosts may take minutes to start."""
         is_ready = False
         processors = ProcessorMonitor()
@@ -253,6 +255,7 @@ class _Run:
             nursery.start_soon(self._watch_start, processors, nursery.cancel_scope)
             try:
                 await self.pieces.cluster.setup(self.run_dir.path)
+                await clients.set_up()
             except ClusterError as error:
                 if isinstance(self.pieces.cluster, Noting):
                     self.recorded.notes += self.pieces.cluster.notes()
@@ -277,7 +280,7 @@ class _Run:
             of_hosts = cluster.processors() if isinstance(cluster, Measured) else {}
             processors.tick(now_s, own_usage() | of_hosts)
 
-    async def _interpreted(self) -> None:
+    async def _interpreted(self, clients: ClientThreads) -> None:
         cluster = self.pieces.cluster
         start = trio.current_time()
         if self.traces is not None:
@@ -319,6 +322,7 @@ class _Run:
                     should_stop=should_stop,
                     early_end=self._early_end,
                     tick=tick,
+                    clients=clients,
                 )
                 beside.cancel_scope.cancel()
             await self._look_inside(cluster)

@@ -90,8 +90,10 @@ class Clients:
         self.nodes = client_nodes
         self._running = RunningDatabase(database, nodes)
 
-    def use(self, workload: Workload) -> None:
+    async def use(self, workload: Workload) -> None:
+        """Returns when all set-up steps have finished. Raises `ClusterError`."""
         self._threads = ClientThreads(self, workload)  # type: ignore[arg-type]
+        await self._threads.set_up()
 
     async def connect(self, node: str) -> Caller | Session:
         return await self._running.connect(self._by_name[node])
