@@ -46,7 +46,8 @@ from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_lines
 from stormcellar.harness.traces.messages import MessageTraces
-from stormcellar.harness.traces.recorder import TraceRecorder, traced_run
+from stormcellar.harness.traces.recorder import TraceRecorder
+from stormcellar.harness.traces.steps import Steps
 
 CLIENTS: Final = "clients"
 PORT: Final = 8000
@@ -55,6 +56,8 @@ DELAYS: Final = NetworkOptions(delay_min_us=100, delay_mean_us=300)
 POLL_S: Final = 0.05
 GRACE_S: Final = 1.0
 """The time after its timeout in which an operation may still complete by itself."""
+ALL_SET_UP_S: Final = 86_400.0
+"""The time for all set-up steps together, each of which has a timeout of its own."""
 STOP_LIMIT_S: Final = 10.0
 """The time within which a node must exit after SIGTERM."""
 DOOM_NS: Final = 50 * MS
@@ -107,6 +110,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         self._scheduling = ExitStack()
         self._hosts: dict[str, ProgramHost] = {}
         self._traces: MessageTraces | None = None
+        self.steps = Steps()
         self._janitor: Janitor | None = None
         # `secret` is random otherwise.
         self.database.__dict__["secret"] = f"{self.world.random('secret').getrandbits(128):032x}"
@@ -115,6 +119,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
 
     def trace(self, traces: TraceRecorder) -> None:
         self._traces = MessageTraces(traces, lambda: self.world.now)
+        self.steps.run = traces.run
 
     async def setup(self, run_dir: Path) -> None:
         if sys.platform != "linux":
@@ -200,7 +205,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         self._network = Network(
             self.world, delays, dict.fromkeys(self.nodes, _arrive), lambda packet: packet.size
         )
-        wires = Wires(self.world, self._network, {s.address: s for s in stations.values()}, self._traces)
+        wires = Wires(
+            self.world, self._network, {s.address: s for s in stations.values()}, self._traces, self.steps
+        )
         self._wires = wires
         common = self.world, wires, addresses, self._died
         for node in nodes:
@@ -215,7 +222,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
 
     async def performer(self, workload: Workload) -> Callable[[int, Op, float], Awaitable[Op]]:
         """The function that performs a client thread's operation within a timeout."""
-        await self._clients.ask("use", workload)
+        await self._clients.ask("use", workload, timeout_s=ALL_SET_UP_S)
         return self._perform
 
     async def _perform(self, thread: int, op: Op, timeout_s: float) -> Op:
@@ -223,7 +230,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             host.calm_down()
         try:
             completion: Op = await self._clients.ask(
-                "perform", thread, op, timeout_s, traced_run.get(), timeout_s=timeout_s + GRACE_S
+                "perform", thread, op, timeout_s, self.steps.run, timeout_s=timeout_s + GRACE_S
             )
             return completion
         except NoAnswer:
