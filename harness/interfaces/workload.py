@@ -93,6 +93,12 @@ class Workload(ABC):
     def generator(self, seed: int) -> Generator:
         """The operations of all clients, without an end: the plan limits their duration and rate."""
 
+    def save(self) -> None:  # noqa: B027 -- most workloads have no state
+        """Called after the set-up if several tries will share one simulation."""
+
+    def restore(self) -> None:  # noqa: B027
+        """Forgets all that has happened since `save`."""
+
     def final_generator(self, history: Sequence[Op]) -> Generator | None:
         """The operations after all faults are undone, such as a read of every key, given the history until
         then; None for none."""

@@ -1,0 +1,1 @@
+"""The search that aims at what an application was seen to do (docs/design/search.md)."""

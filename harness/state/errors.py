@@ -1,0 +1,5 @@
+"""The exception of this package."""
+
+
+class NotRestorable(Exception):
+    """The state cannot be read or put back, so the next try needs a fresh start. The message says why."""
