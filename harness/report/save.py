@@ -10,13 +10,16 @@ from stormcellar.harness.report.html import page
 from stormcellar.harness.report.plots import plots
 from stormcellar.harness.runner.node_status import StatusSample
 from stormcellar.harness.traces.exchange import read_traces
+from stormcellar.harness.traces.recording import Recording, encoded
 
 
-def save(summary: RunSummary) -> str | None:
+def save(summary: RunSummary, recording: Recording | None = None) -> str | None:
     """Writes the ledger, the results and the report into the run directory. Returns an error message if that
-    fails, as the verdict is worth printing all the same."""
+    fails, as the verdict is worth printing all the same. `recording` is that of a run that has just ended."""
     run_dir = RunDir(summary.run_dir)
     try:
+        if recording is not None and (recording.steps or recording.stops):
+            write_atomically(run_dir.steps, encoded(recording))
         run_dir.write_faults(summary.entries)
         run_dir.write_results(as_json(summary))
         status_samples = read_lines(run_dir.status_samples, StatusSample)

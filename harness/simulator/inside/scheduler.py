@@ -19,6 +19,7 @@ from stormcellar.harness.simulator.inside import garbage
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.priority import HALF, SPAN_NS, priority_of
 from stormcellar.harness.simulator.protocol import actions
+from stormcellar.trace_context import traceparent
 
 new_lock = _thread.allocate_lock
 """Python's own lock factory, saved before it is replaced."""
@@ -172,7 +173,7 @@ class Scheduler:
         self.current.stopped_s += seconds
         more_s = max(0.0, self.current.stopped_s - self._stopped_s)
         self._stopped_s += more_s
-        kernel.act(actions.HeldUp, more_s)
+        kernel.act(actions.HeldUp, more_s, (traceparent.get(), file, line, call, seconds))
         self.sleep(seconds)
 
     def sleep(self, seconds: float) -> None:
@@ -231,7 +232,7 @@ class Scheduler:
         spans of time have no lag."""
         until = kernel.now + self.lag_ns * (priority_of(_LAG, kernel.now) - HALF) // HALF
         if kernel.now < until:
-            kernel.act(actions.HeldUp, (until - kernel.now) / 1e9)
+            kernel.act(actions.HeldUp, (until - kernel.now) / 1e9, None)
         while kernel.now < until:
             self._pass_time(until)
 

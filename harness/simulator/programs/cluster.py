@@ -47,6 +47,7 @@ from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_lines
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import TraceRecorder
+from stormcellar.harness.traces.recording import Recording, ThreadStop
 from stormcellar.harness.traces.steps import Steps
 
 CLIENTS: Final = "clients"
@@ -237,6 +238,15 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             return replace(
                 op, type="info", error=f"indeterminate: no answer within {timeout_s + GRACE_S:g} s"
             )
+
+    def recording(self, start_ns: int) -> Recording:
+        stops = [
+            ThreadStop(name, self.steps.operation_of(context), at, int(seconds * SECOND), file, line, call)
+            for name, host in self._hosts.items()
+            for at, (context, file, line, call, seconds) in host.stops
+            if at >= start_ns
+        ]
+        return Recording([step for step in self.steps.recorded if step.sent_ns >= start_ns], stops, start_ns)
 
     def held_up_s(self) -> float:
         return max(host.held_up_s for host in self._hosts.values())

@@ -141,6 +141,8 @@ class ProgramHost:
                 wires.data(process, at, *action)
             case actions.HeldUp():
                 self.held_up_s += action.duration_s
+                if action.stop is not None:
+                    self.stops.append((at, events.Stop(*action.stop)))
             case actions.Connect():
                 wires.connect(station, process, at, *action)
             case actions.Close():

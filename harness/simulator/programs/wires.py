@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import errno
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import count
+from itertools import count, islice
 from typing import Any, Final, NamedTuple, TypeVarTuple
 
 from stormcellar.harness.cluster.base import Side
@@ -21,8 +21,9 @@ from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.protocol import actions, events
 from stormcellar.harness.simulator.world.network import Network, Packet
 from stormcellar.harness.simulator.world.world import MS, SECOND, US, World
-from stormcellar.harness.traces.messages import Dialogue, MessageTraces
+from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import OpenSpan
+from stormcellar.harness.traces.steps import Dialogue, Origin, Step, StepMishap, Steps
 
 LOOPBACK_NS: Final = 20 * US
 RESEND_NS: Final = 200 * MS
@@ -39,6 +40,8 @@ BYTE_NS: Final = 8
 HEADER_BYTES: Final = 40
 RESET_NS: Final = 100 * US
 """The time until both ends know of a reset that the network has made up."""
+TRACE_CHARS: Final = 35
+"""The length of a `traceparent` up to the end of its trace's id."""
 
 Fields = TypeVarTuple("Fields")
 
@@ -118,6 +121,8 @@ class Segment:
     """The fields of `kind` after the connection's number, which differs between the ends."""
     sent_at: int
     span: OpenSpan | None = None
+    steps: Sequence[Step] = ()
+    """The steps whose requests or responses have arrived when this packet has."""
     arrived: bool = False
     tries: int = 0
 
@@ -133,8 +138,10 @@ class Wires:
         network: Network,
         stations: dict[str, Station],
         traces: MessageTraces | None = None,
+        steps: Steps | None = None,
     ) -> None:
         """`stations` are the hosts by their address."""
+        self.steps = steps or Steps()
         self._traces = traces
         self._world = world
         self._network = network
@@ -156,31 +163,55 @@ class Wires:
         end.other.other = end
         self._send(end, at, actions.Connect, address, port, own)
 
-    def data(self, process: Process, at: int, number: int, data: bytes, cause: str) -> None:
-        """Sends data from a process. `cause` is the trace context in which it sends them."""
+    def data(
+        self,
+        process: Process,
+        at: int,
+        number: int,
+        data: bytes,
+        cause: str,
+        origin: tuple[str, int, str] | None = None,
+    ) -> None:
+        """Sends data from a process. The last arguments are those of `actions.Send`."""
         if (end := self._ends.get((process, number))) is None:
             return
+        steps = self._record(end, at, data, cause, origin)
         if end.is_server and end.talk.is_leaving:
             self._leave(end.other)
         if not (end.is_server or end.station.is_client or end.other.station is end.station):
             end.other.station.is_queried = True
         side: Side = "response" if end.is_server else "request"
-        match None if end.is_forgotten else self.interference.meet(end.talk, side, at / SECOND):
+        mishap = None if end.is_forgotten else self.interference.meet(end.talk, side, at / SECOND)
+        if mishap is not None:  # the first piece of a response answers no step yet
+            for step in steps or islice(end.dialogue.waiting.values(), int(end.is_server)):
+                step.suffer(StepMishap(side, *mishap))
+        match mishap:
             case None:
-                self._write(end, at, data, cause)
+                self._write(end, at, data, cause, steps)
             case ("slow", delay_s):
-                self._write(end, at + int(delay_s * SECOND), data, cause)
+                self._write(end, at + int(delay_s * SECOND), data, cause, steps)
             case ("reset", _):
                 for each in (end, end.other):
                     each.is_forgotten = True
                     self._world.at(at + RESET_NS, self._abort, each, events.Reset)
             case ("disconnect", 0):
                 _, stop = next(self._pieces(len(data), is_loopback=False))
-                self._write(end, at, data[:stop], cause)
+                self._write(end, at, data[:stop], cause, steps if stop == len(data) else ())
                 self._leave(end)
             case ("disconnect", stays_s):
-                self._write(end, at, data, cause)
+                self._write(end, at, data, cause, steps)
                 self._world.at(at + int(stays_s * SECOND), self._leave, end)
+
+    def _record(
+        self, end: End, at: int, data: bytes, cause: str, origin: tuple[str, int, str] | None
+    ) -> list[Step]:
+        """The steps of a write. The processes of one node send each other none."""
+        if end.station is end.other.station:
+            return []
+        if end.is_server:
+            return self.steps.response(end.dialogue, data, at)
+        ends = end.station.name, end.other.station.name
+        return self.steps.request(end.dialogue, *ends, data, cause, Origin(*origin) if origin else None, at)
 
     def _leave(self, end: End) -> None:
         """Closes a client's end as if its program had given up. The program gets an error."""
@@ -188,17 +219,22 @@ class Wires:
             self._tell(end, events.Failed, errno.ECONNABORTED)
             self.close(end.process, self._world.now, end.number)
 
-    def _write(self, end: End, at: int, data: bytes, cause: str) -> None:
-        source, target = end.station.name, end.other.station.name
-        span = (
-            self._traces.sent(source, target, data, cause, "", end.dialogue, end.is_server)
-            if self._traces
-            else None
-        )
-        cause = span.traceparent if span else ""
+    def _write(self, end: End, at: int, data: bytes, cause: str, steps: Sequence[Step]) -> None:
+        span = None
+        if self._traces:
+            name = "; ".join(
+                step.result if end.is_server else step.text
+                for step in steps
+                if step.protocol in ("sql", "redis")
+            )
+            span = self._traces.sent(end.station.name, end.other.station.name, data, cause, name)
+        if span and span.traceparent[:TRACE_CHARS] == cause[:TRACE_CHARS]:
+            cause = span.traceparent  # never another trace, or traces would change the steps' operations
         for start, stop in self._pieces(len(data), end.station is end.other.station):
-            last = span if stop == len(data) else None
-            self._send(end, at + start * BYTE_NS, events.Data, data[start:stop], cause, span=last)
+            noted, ended = (span, steps) if stop == len(data) else (None, ())
+            self._send(
+                end, at + start * BYTE_NS, events.Data, data[start:stop], cause, span=noted, steps=ended
+            )
 
     def _pieces(self, size: int, is_loopback: bool) -> Iterator[tuple[int, int]]:
         """Splits a write as a network may. A piece is either as large as possible, or ends after a number of
@@ -233,7 +269,8 @@ class Wires:
     def _finish(self, end: End, at: int) -> None:
         if end.port:
             end.station.lingering[end.port] = at + TIME_WAIT_NS
-        self._send(end, at, events.Ended)
+        ended = self.steps.response(end.dialogue, b"", at) if end.is_server else ()
+        self._send(end, at, events.Ended, steps=ended)
 
     def end(self, process: Process) -> None:
         """Closes what a process has left open."""
@@ -303,8 +340,9 @@ class Wires:
         kind: Callable[[int, *Fields], events.Event | actions.Connect],
         *values: *Fields,
         span: OpenSpan | None = None,
+        steps: Sequence[Step] = (),
     ) -> None:
-        segment = Segment(end.other, end.sent, kind, values, at, span)
+        segment = Segment(end.other, end.sent, kind, values, at, span, steps)
         end.sent += 1
         self._transmit(segment, at, RESEND_NS)
 
@@ -357,6 +395,11 @@ class Wires:
     def _take(self, end: End, segment: Segment) -> None:
         if self._traces and segment.span:
             self._traces.arrived(segment.span, lost=segment.tries - 1)
+        for step in segment.steps if end.process is not None else ():
+            if end.is_server:
+                step.arrived_ns = self._world.now
+            else:
+                step.delivered_ns = self._world.now
         if segment.kind is actions.Connect:
             self._accept(end, *segment.values)
         elif end.process is None:

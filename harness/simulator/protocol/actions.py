@@ -17,9 +17,12 @@ class Connect(NamedTuple):
 
 
 class Send(NamedTuple):
+    """`origin` has the file, the line and the function of the application that sends a request."""
+
     connection: int
     data: bytes
     traceparent: str
+    origin: tuple[str, int, str] | None = None
 
 
 class GiveRoom(NamedTuple):
@@ -89,9 +92,11 @@ class SendDatagram(NamedTuple):
 
 
 class HeldUp(NamedTuple):
-    """Preemption or lag has cost a thread this much time."""
+    """Preemption or lag has set the process back by `duration_s`."""
 
     duration_s: float
+    stop: tuple[str, str, int, int, float] | None
+    """For a preemption, the fields of the `events.Stop` that would repeat it."""
 
 
 # For the program that the process belongs to -----------------------------------------------------------

@@ -58,3 +58,13 @@ def test_calm_thread_stops_as_ordered(machine, call):
     machine.host.stop_at(Stop("", *place, 0.25))
     machine.host.calm_down()
     assert work(machine) == "1.0 False"
+
+
+def test_reported_stop_can_be_repeated(machine):
+    while not machine.host.stops:
+        work(machine)
+    _, stop = machine.host.stops[0]
+    machine.host.calm_down()
+    machine.host.stop_at(stop)
+    assert float(work(machine).split()[0]) == pytest.approx(1 + stop.duration_s, abs=0.001)
+    assert (stop.traceparent, machine.host.stops[-1][1]) == (MINE, stop)

@@ -1,0 +1,64 @@
+"""Reads a protocol that we do not know. All writes up to a response are one request, and the first write of
+the server is that response."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from stormcellar.harness.traces import passwords
+from stormcellar.harness.traces.wire import Content, Wire
+
+KEPT_BYTES: Final = 2_000
+_VERB: Final = re.compile(rb"[A-Z]{2,12}\b")
+_LOGIN: Final = re.compile(r"^((?:AUTH|PASS|LOGIN) ).*", re.IGNORECASE | re.MULTILINE)
+
+
+class Writes(Content):
+    def __init__(self) -> None:
+        self.beginning = b""
+        self.size = 0
+        self.response = b""
+        self.response_size = 0
+
+    @property
+    def text(self) -> str:
+        return _shown(self.beginning, self.size)
+
+    @property
+    def shape(self) -> str:
+        verb = _VERB.match(self.beginning)
+        return f"{verb[0].decode()} ?" if verb else "?"
+
+    @property
+    def result(self) -> str:
+        return _shown(self.response, self.response_size) if self.response else ""
+
+
+class OtherWire(Wire):
+    protocol = "other"
+
+    def __init__(self) -> None:
+        self._open: Writes | None = None
+
+    def request(self, data: bytes) -> list[Content]:
+        writes = self._open = self._open or Writes()
+        writes.beginning += data[: KEPT_BYTES - len(writes.beginning)]
+        writes.size += len(data)
+        return [writes]
+
+    def response(self, data: bytes) -> list[Content]:
+        writes, self._open = self._open, None
+        if writes is None:
+            return []
+        writes.response, writes.response_size = data[:KEPT_BYTES], len(data)
+        return [writes]
+
+
+def _shown(beginning: bytes, size: int) -> str:
+    """Text as it is, and other data by their size."""
+    text = beginning.decode(errors="replace").strip()
+    if not text or "\ufffd" in text[:-1] or not "".join(text.split()).isprintable():
+        return "1 byte" if size == 1 else f"{size} bytes"
+    text = passwords.masked(_LOGIN.sub(rf"\1{passwords.MASK}", text))
+    return text + (f" ... ({size} bytes)" if size > len(beginning) else "")

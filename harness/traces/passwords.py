@@ -1,0 +1,30 @@
+"""Masks passwords, because reports are attached to tickets and kept by CI servers."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+MASK: Final = "***"
+NAME: Final = (
+    r"(?:password|passwd|passphrase|pwd|secret|requirepass|masterauth)(?:_?(?:hash|digest|confirm\w*)|\d)?"
+)
+"""The end of the name of a column or field that holds a password. `password_changed_at` holds none."""
+_NAMED: Final = re.compile(rf"{NAME}$", re.IGNORECASE)
+_WITHIN: Final = re.compile(
+    rf"""(?P<json>{NAME}(?P<quote>\\?["'])\s*:\s*(?P=quote))(?:(?!(?P=quote))\\?.)*
+    | (?P<form>{NAME}=)[^&\s;'"]+
+    | (?P<part>name="\w*{NAME}"\r\n\r\n)[^\r]+
+    | (?P<url>://[^/:@\s]*:)[^/@\s]+(?=@)""",
+    re.IGNORECASE | re.VERBOSE,
+)
+
+
+def is_password(name: str) -> bool:
+    """Whether a column, a field or a key of this name holds a password."""
+    return _NAMED.search(name) is not None
+
+
+def masked(text: str) -> str:
+    """Masks the passwords in JSON, forms, connection strings and URLs."""
+    return _WITHIN.sub(lambda at: (at["json"] or at["form"] or at["part"] or at["url"]) + MASK, text)

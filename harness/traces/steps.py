@@ -1,0 +1,204 @@
+"""Steps: the requests that nodes and clients send to other nodes, each with its response.
+
+A step is an SQL statement, a Redis command, an HTTP request, or a write in a protocol that we do not know.
+The search holds, orders and loses single steps, and the explanation of a failure lists them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Final, Literal, NamedTuple
+
+from stormcellar.harness.traces import http_wire, postgres_wire, redis_wire
+from stormcellar.harness.traces.other_wire import OtherWire
+from stormcellar.harness.traces.wire import Content, ProtocolName, Wire
+
+_RUN, _OPERATION = slice(3, 19), slice(19, 35)
+"""The two halves of the trace's id in a `traceparent`."""
+_WIRES: Final = (
+    (postgres_wire.STARTUP, postgres_wire.PostgresWire),
+    (redis_wire.STARTUP, redis_wire.RedisWire),
+    (http_wire.STARTUP, http_wire.HttpWire),
+)
+
+
+class Origin(NamedTuple):
+    """The line of the application that sent a request: the innermost frame outside the frameworks."""
+
+    file: str
+    line: int
+    function: str
+
+
+class StepMishap(NamedTuple):
+    """What a random fault of connections did to one side of a step. `seconds` is its delay, or how long its
+    client stayed."""
+
+    side: Literal["request", "response"]
+    action: Literal["reset", "slow", "disconnect"]
+    seconds: float
+
+
+@dataclass(eq=False, slots=True)
+class Step:
+    """One request with its response. Times are nanoseconds on the clock of whoever feeds `Steps`, and are
+    None for what has not happened."""
+
+    sender: str
+    receiver: str
+    connection: int
+    """A number that no other connection has."""
+    protocol: ProtocolName
+    operation: int | None
+    """The position in the history of the invocation on whose behalf it was sent. It is None for work that no
+    operation waits for, such as the job of a worker."""
+    origin: Origin | None
+    content: Content
+    sent_ns: int
+    arrived_ns: int | None = None
+    answered_ns: int | None = None
+    delivered_ns: int | None = None
+    """The time at which the response reached the sender."""
+    interference: str = ""
+    """What the test did to it, as a phrase such as "held for 30 ms" or "the response was lost"."""
+    mishap: StepMishap | None = None
+
+    def suffer(self, mishap: StepMishap) -> None:
+        """Notes what a random fault did to it."""
+        self.mishap = mishap
+        self.interference = {
+            "reset": f"the connection was reset, and the {mishap.side} was lost",
+            "slow": f"the {mishap.side} was delayed by {mishap.seconds * 1000:,.0f} ms",
+            "disconnect": "the client left without waiting for the response",
+        }[mishap.action]
+
+    @property
+    def text(self) -> str:
+        """Exactly what was sent, with the parameters in their places and with passwords masked."""
+        return self.content.text
+
+    @property
+    def shape(self) -> str:
+        """The text without its values, such as `SELECT stock FROM items WHERE name = ?`, `GET ?` or
+        `POST /orders/?`. It does not depend on whether the driver prepares the statement."""
+        return self.content.shape
+
+    @property
+    def is_chatter(self) -> bool:
+        """Whether it is a login, or something else that a driver sends by itself."""
+        return self.content.is_chatter
+
+    @property
+    def is_sent(self) -> bool:
+        """False while a part of the request, such as the body after the head, is still to be written."""
+        return self.content.is_sent
+
+    @property
+    def result(self) -> str:
+        """The response, such as `(1)`, `2 rows`, `nil` or `201 Created`. It is empty until there is one."""
+        return self.content.result
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the response says that nothing was found or changed, as that to an idle worker does."""
+        return self.content.is_empty
+
+    @property
+    def error(self) -> str:
+        """The code of a failure: an SQLSTATE, the first word of Redis' error, or a status from 400 on."""
+        return self.content.error
+
+    @property
+    def has_failed(self) -> bool:
+        return bool(self.content.error)
+
+    @property
+    def is_in_transaction(self) -> bool:
+        """Whether a transaction is open on its connection after the response."""
+        return self.content.is_in_transaction
+
+
+@dataclass(eq=False, slots=True)
+class Dialogue:
+    """What is known about one connection. Both of its ends share it, and it may outlive many runs."""
+
+    number: int = 0
+    wire: Wire | None = None
+    waiting: dict[Content, Step] = field(default_factory=dict)
+    """The steps that have no complete response yet, the oldest first."""
+
+
+class Steps:
+    """Records steps from the bytes that are written to connections. It does no I/O and reads no clock, so the
+    simulator and a relay between real processes can both feed it."""
+
+    def __init__(self) -> None:
+        self.recorded: list[Step] = []
+        """The steps since the last `take`, in the order in which they were sent."""
+        self._runs = count(1)
+        self._connections = count(1)
+        self.run = f"{next(self._runs):016x}"
+        """The first half of the trace ids that the operations of this run must have (see `traced_run`)."""
+
+    def take(self) -> list[Step]:
+        """Returns the recorded steps, and begins a new run. Whatever a node still does for an operation of an
+        earlier run belongs to no operation, because the positions in the history start again."""
+        taken, self.recorded = self.recorded, []
+        self.run = f"{next(self._runs):016x}"
+        return taken
+
+    def request(
+        self,
+        dialogue: Dialogue,
+        sender: str,
+        receiver: str,
+        data: bytes,
+        cause: str,
+        origin: Origin | None,
+        now_ns: int,
+    ) -> list[Step]:
+        """Takes a write of the side that opened the connection, and returns the steps that it begins or
+        continues. `cause` is the `traceparent` of the writer, or empty."""
+        if not dialogue.number:
+            dialogue.number = next(self._connections)
+        if dialogue.wire is None:
+            dialogue.wire = next((wire for start, wire in _WIRES if start.match(data)), OtherWire)()
+        try:
+            contents = dialogue.wire.request(data)
+        except (ValueError, RecursionError):
+            contents = _give_up(dialogue).request(data)
+        steps = []
+        for content in contents:
+            if (step := dialogue.waiting.get(content)) is None:
+                who = sender, receiver, dialogue.number, dialogue.wire.protocol, self.operation_of(cause)
+                step = dialogue.waiting[content] = Step(*who, origin, content, now_ns)
+                self.recorded.append(step)
+            steps.append(step)
+        return steps
+
+    def response(self, dialogue: Dialogue, data: bytes, now_ns: int) -> list[Step]:
+        """Takes a write of the side that accepted the connection, and returns the steps whose responses it
+        completes. Empty `data` means that this side has closed the connection."""
+        if dialogue.wire is None:
+            dialogue.wire = OtherWire()  # in the protocols that we know, the client speaks first
+        try:
+            contents = dialogue.wire.response(data) if data else dialogue.wire.end()
+        except (ValueError, RecursionError):
+            _give_up(dialogue)
+            return []
+        steps = [dialogue.waiting.pop(content) for content in contents if content in dialogue.waiting]
+        for step in steps:
+            step.answered_ns = now_ns
+        return steps
+
+    def operation_of(self, cause: str) -> int | None:
+        """The position of the invocation that a `traceparent` stands for, if it is of this run."""
+        return int(cause[_OPERATION], 16) - 1 if cause[_RUN] == self.run else None
+
+
+def _give_up(dialogue: Dialogue) -> Wire:
+    """Stops reading a connection that only began like a known protocol, or that is encrypted from now on."""
+    dialogue.waiting.clear()
+    dialogue.wire = OtherWire()
+    return dialogue.wire
