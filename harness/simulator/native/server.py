@@ -18,6 +18,7 @@ from typing import Any, Final
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.simulator.inside.boundary import ESCAPES, WAY_OUT
 from stormcellar.harness.simulator.machine import fixed_addresses
+from stormcellar.harness.simulator.native import linux
 from stormcellar.harness.simulator.native.connections import Connections
 from stormcellar.harness.simulator.native.disk import Disk
 from stormcellar.harness.simulator.native.page import Page, Request
@@ -39,7 +40,7 @@ class Server:
 
     def __init__(self, order: Order, preload: Mapping[str, str], scratch: Path) -> None:
         self._order = order
-        self._file = os.memfd_create("stormcellar")
+        self._file = linux.memory_file()
         os.ftruncate(self._file, ctypes.sizeof(Page))
         self._page = page = Page.from_buffer(mmap.mmap(self._file, 0))
         self._folder = Path(mkdtemp(prefix=f"{scratch.name}-", dir=scratch))
@@ -76,6 +77,7 @@ class Server:
             events.Signal: self._threads.signal_all,
             events.Doom: self._doom,
             events.Calm: lambda: None,  # its threads are never held up
+            events.Stop: lambda *_: None,
             events.Stacks: lambda: None,  # only Python programs can show theirs
         }
         self._handlers = {events.NAMES[kind]: handler for kind, handler in handlers.items()}

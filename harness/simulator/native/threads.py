@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
-import select
 import signal
-import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import cache
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
+from stormcellar.harness.simulator.native import linux
 from stormcellar.harness.simulator.native.page import FILES, FIRST_TICKET, NEVER, Page, Request
 
 LOOK_S: Final = 0.02
@@ -39,7 +36,7 @@ class Threads:
         self.turns_left = NEVER
         """No thread runs once this is zero, because the server is about to be killed."""
         for semaphore in (page.harness, page.threads[0].turn):
-            _libc().sem_init(semaphore, 1, 0)
+            linux.new_semaphore(semaphore)
 
     def begin(self, pid: int) -> None:
         """Takes over the first process, which waits for its first turn."""
@@ -57,7 +54,7 @@ class Threads:
                 self.turns_left -= 1
                 page.current = number = due.index(first)
                 page.due[number] = NEVER
-                _libc().sem_post(page.threads[number].turn)
+                linux.post(page.threads[number].turn)
                 self._serve(number)
             elif not self._ring():
                 return
@@ -82,7 +79,7 @@ class Threads:
     def signal_all(self, number: int) -> None:
         """Signals every process, as a service manager does."""
         for pid in self._pids():
-            os.kill(pid, number)
+            linux.kill(pid, number)
         self.wake(*range(self._page.used))
 
     def kill_all(self) -> None:
@@ -90,12 +87,12 @@ class Threads:
         handles = []
         for pid in self._pids():  # before any kill, while no id can be reused
             with suppress(ProcessLookupError):
-                handles.append(os.pidfd_open(pid))
+                handles.append(linux.open_process(pid))
         for handle in handles:
             with suppress(ProcessLookupError):
-                signal.pidfd_send_signal(handle, signal.SIGKILL)
+                linux.signal_process(handle, signal.SIGKILL)
         for handle in handles:
-            _is_readable(handle, KILL_S)
+            linux.has_exited(handle, KILL_S)
             os.close(handle)
         self._page.forks = 0
 
@@ -113,7 +110,7 @@ class Threads:
             return False
         thread = page.threads[number := alarms.index(first)]
         page.alarms[number] = page.now + thread.interval if thread.interval else NEVER
-        os.kill(thread.pid, signal.SIGALRM)
+        linux.kill(thread.pid, signal.SIGALRM)
         self.wake(*self._of_process(thread.pid))
         return True
 
@@ -132,13 +129,13 @@ class Threads:
                 look_s, exits_alone = EXITING_LOOK_S, bool(page.values[0])
             else:
                 page.values[0] = self._handlers[request](number, text, *page.values) or 0
-            _libc().sem_post(page.threads[number].turn)
+            linux.post(page.threads[number].turn)
         self._bury(number, exits_alone)
 
     def _has_request(self, number: int, look_s: float) -> bool:
         """Waits for the thread. Returns False if it has exited."""
         page, asleep, waited_s = self._page, 0, 0.0
-        while not _take(page.harness, look_s):
+        while not linux.take(page.harness, look_s):
             pid, tid = page.threads[number].pid, page.threads[number].tid
             if tid and (state := _state(pid, tid)) in "ZX":
                 return False
@@ -164,16 +161,6 @@ class Threads:
         self.wake(*range(page.used))
 
 
-@cache
-def _libc() -> Any:
-    return ctypes.CDLL(None)
-
-
-def _take(semaphore: Any, within_s: float) -> bool:
-    until = time.time() + within_s
-    return not _libc().sem_timedwait(semaphore, (ctypes.c_long * 2)(int(until), int(until % 1 * 1e9)))
-
-
 def _state(pid: int, tid: int) -> str:
     """The letter that `ps` shows for a thread, or X if it is gone."""
     try:
@@ -182,22 +169,15 @@ def _state(pid: int, tid: int) -> str:
         return "X"
 
 
-def _is_readable(handle: int, within_s: float) -> bool:
-    poll = select.poll()
-    poll.register(handle)
-    return bool(poll.poll(within_s * 1000))
-
-
 def _wait_until_dead(pid: int) -> None:
     with suppress(ProcessLookupError):
-        handle = os.pidfd_open(pid)
-        is_dead = _is_readable(handle, KILL_S)
+        handle = linux.open_process(pid)
+        is_dead = linux.has_exited(handle, KILL_S)
         os.close(handle)
         if not is_dead:
             raise Unsupported("has a thread that exits in an unknown way")
     # Linux reports the death a moment before it signals the parent, and this call waits for the same lock.
-    with suppress(ChildProcessError):
-        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    linux.look_at_children()
 
 
 def _why_blocked(pid: int, tid: int) -> str:
