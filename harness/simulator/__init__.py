@@ -8,3 +8,6 @@ native      real servers, such as PostgreSQL, as nodes of that world
 isolation   the C library that keeps processes away from the user's files and servers
 common      the C code that the libraries of `inside`, `native` and `isolation` share
 """
+
+WAY_OUT = "the same test works on real processes, so leave out `--chaos-sim`, or use `--cluster local`"
+"""Ends every message about something that the simulator cannot run."""

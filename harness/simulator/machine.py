@@ -18,6 +18,7 @@ from typing import Final
 
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
+from stormcellar.harness.simulator import WAY_OUT
 
 PYTHON_LIBRARY: Final = Path(__file__).with_name("inside")
 SERVER_LIBRARY: Final = Path(__file__).with_name("native") / "library"
@@ -25,8 +26,7 @@ ISOLATION_LIBRARY: Final = Path(__file__).with_name("isolation")
 COMMON: Final = Path(__file__).with_name("common")
 """The headers with the code that the libraries share."""
 INSTALL: Final = (
-    "install a compiler and the headers of the GNU C library (`apt install gcc libc6-dev`), or use real "
-    "processes with `--cluster local`, or pytest without `--chaos-sim`"
+    f"install a compiler and the headers of the GNU C library (`apt install gcc libc6-dev`); {WAY_OUT}"
 )
 ERRORS_SHOWN: Final = 3
 ADDR_NO_RANDOMIZE: Final = 0x0040000
@@ -91,28 +91,30 @@ def _compile(compiler: str, sources: Sequence[Path]) -> bytes:
 
 def preloading(library: Path, directory: Path) -> dict[str, str]:
     """The environment that loads `PYTHON_LIBRARY` or `SERVER_LIBRARY`, and `ISOLATION_LIBRARY` behind it.
-    They are put into `directory`. Raises `ClusterError`."""
+    They are put into `directory`, and so is `SERVER_LIBRARY` in any case, because a Python program may start
+    others. Raises `ClusterError`."""
     if {" ", ":"} & set(str(directory)):
         raise not_loaded(f"LD_PRELOAD allows neither a space nor a colon in {directory}")
-    paths = {folder: directory / f"{folder.name}.so" for folder in (library, ISOLATION_LIBRARY)}
+    paths = {
+        folder: directory / f"{folder.name}.so" for folder in (library, SERVER_LIBRARY, ISOLATION_LIBRARY)
+    }
     for folder, path in paths.items():
         if not path.exists():  # processes that run have it in their memory, and must not see it change
             path.write_bytes(compiled(*sorted(folder.glob("*.c"))))
             path.chmod(0o644)
-    return {"LD_PRELOAD": " ".join(map(str, paths.values()))}
+    return {"LD_PRELOAD": f"{paths[library]} {paths[ISOLATION_LIBRARY]}"}
 
 
 def not_loaded(why: str) -> ClusterError:
     return ClusterError(
         f"the simulator's C library cannot be loaded ({why}); it is in the temporary directory, so set "
-        "TMPDIR to a directory with a plain name from which programs may run"
+        f"TMPDIR to a directory with a plain name from which programs may run; {WAY_OUT}"
     )
 
 
 def check_libraries() -> None:
     """Raises `ClusterError` unless this machine can build the libraries, and load them."""
     with TemporaryDirectory(prefix="stormcellar-") as directory:
-        preloading(SERVER_LIBRARY, Path(directory))
         env = os.environ | preloading(PYTHON_LIBRARY, Path(directory))
         words = [sys.executable, "-I", "-S", "-c", ""]
         if why := subprocess.run(words, env=env, capture_output=True, text=True, check=False).stderr:

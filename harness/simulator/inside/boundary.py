@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import os
 import sys
+import sysconfig
 from pathlib import Path
 from traceback import FrameSummary, extract_stack
 from types import FrameType
 from typing import Any, NoReturn
 
+from stormcellar.harness.simulator import WAY_OUT
 from stormcellar.harness.simulator.inside.kernel import kernel, real_exit
 from stormcellar.harness.simulator.inside.sharing import library_folders
 from stormcellar.harness.simulator.protocol import actions
 
 LEAVES = {
-    "os.system": "starts a program that is not in Python",
+    "os.system": "calls `system` of the C library",
     "os.forkpty": "starts a process with a terminal",
 }
 """The ways to leave the simulation, by audit event. `SOCKETS` has the events of real sockets; simulated
@@ -25,7 +27,6 @@ ASKING = ("platform.py", "ctypes/util.py", "uuid.py", "sysconfig.py")
 _ASKING_PATHS = tuple(str(Path(os.__file__).parent / name) for name in ASKING)
 STUCK_SIGNAL = 63
 """Makes a process that never waits print its stacks and exit. Programs such as gunicorn catch SIGABRT."""
-WAY_OUT = "for real processes use `--cluster local`, or pytest without `--chaos-sim`"
 UNCONTROLLED = f"which the simulation cannot control; {WAY_OUT}"
 _SHARE = "name it in `Service(shared=[...])`"
 ESCAPES = (
@@ -36,11 +37,12 @@ ESCAPES = (
     ),
     (
         "changes the pipe or device {}",
-        f"which cannot be copied; create it below `{{{{data}}}}`, or {_SHARE}",
+        f"which cannot be copied; create it below `{{{{data}}}}`, or {_SHARE}; {WAY_OUT}",
     ),
     (
         "renames your directory {}",
-        f"which the simulator cannot do to a private copy; keep it below `{{{{data}}}}`, or {_SHARE}",
+        f"which the simulator cannot do to a private copy; keep it below `{{{{data}}}}`, or {_SHARE}; "
+        f"{WAY_OUT}",
     ),
     (
         "uses {} in the clients' process",
@@ -54,7 +56,8 @@ ESCAPES = (
     ),
 )
 """What the library in `isolation/` stops, in the order of `enum escape`: the act, and the reason with the
-remedy. Both are formatted with the path."""
+remedy. Both are formatted with the path. Where real processes would reach the user's own database, they are
+not recommended."""
 REAL_SOCKET = 0
 
 
@@ -66,7 +69,11 @@ def refuse(act: str, why: str = UNCONTROLLED) -> NoReturn:
     """Stops the program with all its processes, and writes the line that does `act` to its log.
 
     An exception would not do, because a framework or the end of a thread would swallow it."""
-    message = describe(_frames(), library_folders(), act, why)
+    stop(f"{by_caller(act)}, {why}")
+
+
+def stop(message: str) -> NoReturn:
+    """Like `refuse`, with a complete message."""
     if kernel.link is None:
         raise LeftSimulation(message)
     line = f"{message}\n".encode(errors="replace")
@@ -103,13 +110,20 @@ def install() -> None:
     sys.addaudithook(hook)
 
 
-def describe(
-    frames: list[FrameSummary], libraries: tuple[str, ...], act: str, why: str = UNCONTROLLED
-) -> str:
-    """The last line of the user's own code, and the library's function below it."""
-    if not frames:  # the program was given with -c
-        return f"the program {act}, {why}"
-    own = [frame for frame in frames if not frame.filename.startswith(libraries)] or frames
-    place, last = own[-1], frames[-1]
+def by_caller(act: str) -> str:
+    """Says which line does `act`: the innermost of the user's own code or, if there is none, of an installed
+    package. It also names the function below that line, outside of the standard library if possible."""
+    if not (frames := _frames()):  # the program was given with -c
+        return f"the program {act}"
+    libraries, standard = library_folders(), os.path.dirname(os.__file__)
+    outside = [
+        frame
+        for frame in frames
+        if not frame.filename.startswith(standard) or "-packages/" in frame.filename.removeprefix(standard)
+    ]
+    launchers = sysconfig.get_path("scripts")  # the script `gunicorn` is none of the user's code
+    own = [frame for frame in outside if not frame.filename.startswith((*libraries, f"{launchers}/"))]
+    place = (own or outside or frames)[-1]
+    last = outside[-1] if outside and outside[-1] is not place else frames[-1]
     through = f" ({last.name} in {Path(last.filename).name})" if last is not place else ""
-    return f"{place.filename}:{place.lineno}: `{place.line}` {act}{through}, {why}"
+    return f"{place.filename}:{place.lineno}: `{place.line}` {act}{through}"

@@ -31,12 +31,17 @@ PATH_MAX = 4096
 
 class Disk:
     """`home` is the directory of the node. `kept` is the directory of `durable.py`, or empty if the run has
-    no power failures."""
+    no power failures. `isolation` has the rules for private copies."""
 
     def __init__(self) -> None:
-        self.home = self.kept = ""
+        self.home = self.kept = self.isolation = ""
         self.is_full = False
         self.slowness = 1.0
+
+    @property
+    def scratch(self) -> str:
+        """The run's temporary directory, in which the rules place the folder of records."""
+        return os.path.dirname(next(rule[1:] for rule in self.isolation.split("\x1f") if rule[0] == "r"))
 
     def sync(self, file: Any) -> None:
         """Replaces `os.fsync`. Other threads run meanwhile."""
@@ -102,7 +107,7 @@ def set_clients_working(are_working: bool) -> None:
 
 def begin(order: Order) -> None:
     """Sets up the process after its fork."""
-    disk.home, disk.kept = order.home, order.kept
+    disk.home, disk.kept, disk.isolation = order.home, order.kept, order.isolation
     disk.set_state(*order.disk)
     kernel.on(events.Disk, disk.set_state)
     os.fsync = os.fdatasync = disk.sync  # type: ignore[assignment]

@@ -132,6 +132,7 @@ def _check_timeout(blocking: bool, timeout: float) -> None:
 
 def install() -> None:
     Lock.__module__ = RLock.__module__ = "_thread"  # which trio checks
+    Lock.__qualname__ = "LockType"  # by which `pickle` finds it, for example for `multiprocessing.Manager`
     for name in ("allocate_lock", "allocate", "LockType", "lock"):
         if hasattr(_thread, name):
             setattr(_thread, name, Lock)

@@ -1,7 +1,9 @@
-"""Starting another Python program: `subprocess`, the `spawn` of `multiprocessing`, `posix_spawn` and `exec`.
+"""Starting another program: `subprocess`, the `spawn` of `multiprocessing`, `posix_spawn`, `system` and
+`exec`.
 
 The fork server starts the new program, as it starts those of a node, so that it need not import its libraries
-again. The caller sends along what a real `exec` would keep: descriptors, ignored signals and the umask.
+again. The caller sends along what a real `exec` would keep: descriptors, ignored signals and the umask. For
+a program that is not in Python, it starts `native/stand_in.py`.
 """
 
 from __future__ import annotations
@@ -20,14 +22,16 @@ from types import ModuleType
 from typing import Any, NoReturn
 
 from stormcellar.harness.simulator.inside import children, program, replicas, semaphores, sockets
-from stormcellar.harness.simulator.inside.boundary import is_asking, refuse
+from stormcellar.harness.simulator.inside.boundary import by_caller, is_asking, refuse
 from stormcellar.harness.simulator.inside.kernel import error, kernel, real_exit
 from stormcellar.harness.simulator.inside.polling import FIRST_FD, Pollable, open_files
 from stormcellar.harness.simulator.protocol import actions
 from stormcellar.harness.simulator.protocol.order import Inheritance
 
 STANDARD = (0, 1, 2)
-_real_fork_exec, _real_spawn = _posixsubprocess.fork_exec, os.posix_spawn
+STAND_IN = ["-P", "-m", "stormcellar.harness.simulator.native.stand_in"]
+"""The first arguments for a program that is not in this Python."""
+_real_fork_exec, real_spawn = _posixsubprocess.fork_exec, os.posix_spawn
 _real_close, _real_dup2, _real_fcntl = os.close, os.dup2, fcntl.fcntl
 
 Descriptors = dict[int, int]
@@ -35,7 +39,7 @@ Descriptors = dict[int, int]
 
 
 def _arguments(path: Any, argv: Sequence[Any], env: Mapping[str, str], cwd: str) -> list[str]:
-    """The arguments of the interpreter. Raises the error of execve(2), and refuses other programs."""
+    """The arguments of the interpreter. Raises the error of execve(2)."""
     file = os.path.join(cwd, os.fsdecode(path))
     if any("\0" in os.fsdecode(text) for text in (file, *argv, *env, *env.values())):
         raise ValueError("embedded null byte")
@@ -45,12 +49,15 @@ def _arguments(path: Any, argv: Sequence[Any], env: Mapping[str, str], cwd: str)
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), os.fsdecode(path))
     if os.path.isdir(file) or not os.access(file, os.X_OK):
         raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), os.fsdecode(path))
-    if (found := program.split([file, *map(os.fsdecode, argv[1:])])) is None:
-        refuse("starts a program that is not in Python")
-    interpreter = shutil.which(found[0], path=env.get("PATH")) or found[0]
-    if _installation(interpreter) != _installation(sys.executable):
-        refuse(f"starts {interpreter}, another interpreter than its own")
-    return found[1]
+    words = [os.fsdecode(word) for word in argv]
+    if found := program.split([file, *words[1:]]):
+        interpreter = shutil.which(found[0], path=env.get("PATH")) or found[0]
+        if _installation(interpreter) == _installation(sys.executable):
+            return found[1]
+    with suppress(PermissionError), open(file, "rb") as content:
+        if not content.read(4).startswith((b"#!", b"\x7fELF")):
+            raise OSError(errno.ENOEXEC, os.strerror(errno.ENOEXEC), os.fsdecode(path))
+    return [*STAND_IN, by_caller(f"starts {os.path.basename(file)}"), file, *words]
 
 
 def _installation(interpreter: str) -> tuple[str, str]:
@@ -105,8 +112,10 @@ def _spawn(
     has_session: bool = False,
     group: int = -1,
     umask: int = -1,
+    passed: Iterable[int] = (),
 ) -> int:
-    """`group` is the process group: 0 for a new one, and -1 for the caller's."""
+    """`group` is the process group: 0 for a new one, and -1 for the caller's. `passed` are the descriptors
+    that the caller has named for the program, beside the standard ones."""
     if kernel.link is None:
         refuse("starts another program")
     folder = os.path.abspath(os.fsdecode(cwd or "."))
@@ -114,6 +123,8 @@ def _spawn(
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), os.fsdecode(cwd))
     variables = _decoded(env)
     arguments = _arguments(path, argv, variables, folder)
+    if arguments[: len(STAND_IN)] == STAND_IN and any(fd in open_files for fd in passed):
+        refuse(f"passes a further pipe or a socket to {os.path.basename(os.fsdecode(path))}")
     for fd in descriptors.values():
         os.fstat(fd)  # raises for a bad descriptor
     pid: int = kernel.call(actions.NewPid)[0]
@@ -159,6 +170,7 @@ def _fork_exec(*values: Any) -> int:
         has_session=has_session,
         group=group,
         umask=umask,
+        passed=[fd for fd in kept if fd != errors and fd not in STANDARD],
     )
 
 
@@ -174,7 +186,7 @@ def _posix_spawn(
     **more: Any,
 ) -> int:
     if is_asking():
-        children.real_children.add(pid := _real_spawn(path, argv, env, file_actions=file_actions, **more))  # type: ignore[arg-type]
+        children.real_children.add(pid := real_spawn(path, argv, env, file_actions=file_actions, **more))  # type: ignore[arg-type]
         return pid
     # `subprocess` restores the signals that Python ignores, and the new Python ignores them again.
     if set(more.pop("setsigdef", ())) - {signal.SIGPIPE, signal.SIGXFSZ} or any(more.values()):
@@ -200,6 +212,10 @@ def _posix_spawn(
 
 def _posix_spawnp(path: Any, *values: Any, **named: Any) -> int:
     return _posix_spawn(shutil.which(path) or path, *values, **named)
+
+
+def _system(command: Any) -> int:
+    return children.waitpid(_spawn("/bin/sh", ["sh", "-c", command], None, _inheritable()), 0)[1]
 
 
 def _execve(path: Any, argv: Sequence[Any], env: Mapping[Any, Any] | None = None) -> NoReturn:
@@ -254,6 +270,7 @@ def install() -> None:
     """Replaces the ways to start a program. Call it before `subprocess` is imported."""
     _posixsubprocess.fork_exec = _fork_exec
     os.posix_spawn, os.posix_spawnp = _posix_spawn, _posix_spawnp
+    os.system = _system
     os.execv = os.execve = _execve
     module = sys.modules["multiprocessing.popen_forkserver"] = ModuleType("multiprocessing.popen_forkserver")
     vars(module)["__getattr__"] = _as_spawn

@@ -2,24 +2,18 @@
 
 from __future__ import annotations
 
-import mmap
-import os
 import shutil
-import stat
-import struct
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.simulator.machine import SERVER_LIBRARY, preloading
+from stormcellar.harness.simulator.native.binaries import why_uncontrollable
 from stormcellar.harness.simulator.native.server import Server, refusal
 from stormcellar.harness.simulator.protocol.order import Order
 
 LIBRARY: Final = SERVER_LIBRARY
-ELF_64: Final = b"\x7fELF\x02\x01"
-PT_INTERP: Final = 3
-GO_MARK: Final = b"\xff Go buildinf:"
 
 
 class Launcher:
@@ -34,7 +28,7 @@ class Launcher:
         found = shutil.which(Path(cwd, program) if "/" in program else program, path=path)
         if found is None:
             raise ClusterError(f"cannot run {program}: there is no such program")
-        if act := _why_uncontrollable(Path(found)):
+        if act := why_uncontrollable(Path(found)):
             raise refusal(program, act)
         preloading(LIBRARY, self._scratch)
         self._scratch.chmod(0o711)  # the server may become another user
@@ -55,20 +49,3 @@ class Launcher:
 
     def load(self, modules: Sequence[str], env: Mapping[str, str]) -> None:
         """Only Python programs have modules to share."""
-
-
-def _why_uncontrollable(program: Path) -> str:
-    """Completes the sentence "The program ..." if the library would not see its system calls."""
-    with program.open("rb") as file:
-        if (head := file.read(len(ELF_64))) != ELF_64:
-            return "is built for another kind of processor" if head.startswith(ELF_64[:4]) else ""
-        status = program.stat()
-        if (status.st_mode & stat.S_ISUID and status.st_uid != os.getuid()) or (
-            status.st_mode & stat.S_ISGID and status.st_gid != os.getgid()
-        ):
-            return "runs with the rights of another user, and so ignores LD_PRELOAD"
-        with mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as data:
-            first, size, count = struct.unpack_from("<Q14xHH", data, 32)
-            if PT_INTERP not in [struct.unpack_from("<I", data, first + i * size)[0] for i in range(count)]:
-                return "is linked statically and calls the kernel directly"
-            return "is written in Go and calls the kernel directly" if data.find(GO_MARK) >= 0 else ""

@@ -35,8 +35,16 @@ def _checked(result: int) -> int:
     return result
 
 
-def memory_file() -> int:
-    return _checked(_libc().memfd_create(b"stormcellar", MFD_CLOEXEC))
+def memory_file(size: int) -> int:
+    file = _checked(_libc().memfd_create(b"stormcellar", MFD_CLOEXEC))
+    _checked(_libc().ftruncate(file, ctypes.c_long(size)))
+    return file
+
+
+def pipe() -> tuple[int, int]:
+    ends = (ctypes.c_int * 2)()
+    _checked(_libc().pipe2(ends, os.O_CLOEXEC))
+    return ends[0], ends[1]
 
 
 def kill(pid: int, number: int) -> None:

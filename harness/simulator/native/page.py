@@ -13,6 +13,10 @@ FILES: Final = 1
 THREADS_MAX: Final = 512
 PIDS_MAX: Final = 16_384
 PATH_MAX: Final = 4_096
+PAGE_FILE: Final = 250
+FIRST_PID: Final = 5_000_000
+"""Real process ids end at 4,194,304."""
+PIDS_APART: Final = 1_000
 
 Number = ctypes.c_int64
 Semaphore = Number * 8
@@ -30,6 +34,7 @@ class Request(IntEnum):
     REFUSE = 6
     ESCAPE = 7
     COPIED = 8
+    EXEC = 9
 
 
 def _numbers(names: str) -> list[tuple[str, type[Number]]]:
@@ -43,7 +48,7 @@ class Thread(ctypes.Structure):
 class Page(ctypes.Structure):
     _fields_ = [
         ("harness", Semaphore),
-        *_numbers("harness_pid now wall_offset boot seed disk_is_full writes"),
+        *_numbers("harness_pid now wall_offset boot seed is_child disk_is_full writes"),
         *_numbers("current used tickets has_begun first_pid forks helpers request"),
         ("values", Number * 3),
         ("due", Number * THREADS_MAX),

@@ -16,19 +16,16 @@ from tempfile import mkdtemp
 from typing import Any, Final
 
 from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.simulator.inside.boundary import ESCAPES, WAY_OUT
+from stormcellar.harness.simulator.inside.boundary import ESCAPES, UNCONTROLLED
 from stormcellar.harness.simulator.machine import fixed_addresses
 from stormcellar.harness.simulator.native import linux
 from stormcellar.harness.simulator.native.connections import Connections
 from stormcellar.harness.simulator.native.disk import Disk
-from stormcellar.harness.simulator.native.page import Page, Request
+from stormcellar.harness.simulator.native.page import FIRST_PID, PIDS_APART, Page, Request
 from stormcellar.harness.simulator.native.threads import Threads, Unsupported
 from stormcellar.harness.simulator.protocol import Message, ProtocolError, actions, events
 from stormcellar.harness.simulator.protocol.order import Order
 
-FIRST_PID: Final = 5_000_000
-"""Real process ids end at 4,194,304."""
-PIDS_APART: Final = 1_000
 DOOM_TURNS: Final = 8
 
 
@@ -40,8 +37,7 @@ class Server:
 
     def __init__(self, order: Order, preload: Mapping[str, str], scratch: Path) -> None:
         self._order = order
-        self._file = linux.memory_file()
-        os.ftruncate(self._file, ctypes.sizeof(Page))
+        self._file = linux.memory_file(ctypes.sizeof(Page))
         self._page = page = Page.from_buffer(mmap.mmap(self._file, 0))
         self._folder = Path(mkdtemp(prefix=f"{scratch.name}-", dir=scratch))
         self._folder.chmod(0o1733)  # the server may become another user
@@ -147,4 +143,4 @@ class Server:
 
 
 def refusal(program: str, act: str) -> ClusterError:
-    return ClusterError(f"{Path(program).name} {act}, which the simulation cannot control; {WAY_OUT}")
+    return ClusterError(f"{Path(program).name} {act}, {UNCONTROLLED}")

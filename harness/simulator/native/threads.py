@@ -6,6 +6,7 @@ import os
 import signal
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from io import FileIO
 from pathlib import Path
 from typing import Final
 
@@ -35,6 +36,8 @@ class Threads:
         self._handlers = handlers
         self.turns_left = NEVER
         """No thread runs once this is zero, because the server is about to be killed."""
+        self.has_orphans = False
+        """The first process has exited before some other one."""
         for semaphore in (page.harness, page.threads[0].turn):
             linux.new_semaphore(semaphore)
 
@@ -82,6 +85,10 @@ class Threads:
             linux.kill(pid, number)
         self.wake(*range(self._page.used))
 
+    def signal_process(self, pid: int, number: int) -> None:
+        linux.kill(pid, number)
+        self.wake(*self._of_process(pid))
+
     def kill_all(self) -> None:
         """Returns once all processes are dead, because a server does not start beside its old processes."""
         handles = []
@@ -110,8 +117,7 @@ class Threads:
             return False
         thread = page.threads[number := alarms.index(first)]
         page.alarms[number] = page.now + thread.interval if thread.interval else NEVER
-        linux.kill(thread.pid, signal.SIGALRM)
-        self.wake(*self._of_process(thread.pid))
+        self.signal_process(thread.pid, signal.SIGALRM)
         return True
 
     # One turn ----------------------------------------------------------------------------------------
@@ -155,6 +161,7 @@ class Threads:
             pids = page.pids[: page.forks]
             if pid in pids:
                 page.pids[pids.index(pid)] = -pid
+                self.has_orphans |= pid == pids[0] and bool(self._pids())
         for each in [number] if exits_alone else self._of_process(pid):
             page.threads[each].pid = page.threads[each].key = 0
             page.due[each] = page.alarms[each] = NEVER
@@ -164,7 +171,8 @@ class Threads:
 def _state(pid: int, tid: int) -> str:
     """The letter that `ps` shows for a thread, or X if it is gone."""
     try:
-        return Path(f"/proc/{pid}/task/{tid}/stat").read_text(errors="replace").rpartition(") ")[2][0]
+        with FileIO(f"/proc/{pid}/task/{tid}/stat") as file:  # a simulated `open` may take it for its own id
+            return chr(file.read().rpartition(b") ")[2][0])
     except (FileNotFoundError, ProcessLookupError):
         return "X"
 

@@ -393,6 +393,69 @@ def exec_keeps_the_process():
 # Known differences -----------------------------------------------------------------------------------
 
 
+def shell(line, **more):
+    done = subprocess.run(line, shell=True, capture_output=True, check=False, **more)
+    return done.returncode, done.stdout, done.stderr
+
+
+@same
+def other_programs():
+    show(
+        lambda: subprocess.check_output(["uname", "-s"]),
+        lambda: shell("echo out; echo err >&2; exit 3"),
+        lambda: shell("kill -TERM $$"),
+        lambda: shell("no-such-program")[0],
+        lambda: shell("echo $A; env -i B=2 sh -c 'echo $A$B'; pwd", env={"A": "1"}, cwd="/usr"),
+        lambda: subprocess.check_output("echo 1; echo 2 >&2; echo 3", shell=True, stderr=subprocess.STDOUT),
+        lambda: os.system("echo logged; exit 2"),
+        lambda: status(child(lambda: os.execvp("echo", ["echo", "replaced"]))),
+    )
+    with open("plain", "w") as file:
+        file.write("true")
+    os.chmod("plain", 0o755)
+    show(lambda: subprocess.run(["./plain"], check=False))
+
+
+@same
+def pipes_of_other_programs():
+    many = b"".join(b"%d\n" % number for number in range(50_000))
+    show(
+        lambda: shell("cat", input=many)[1] == many,
+        lambda: shell("sort -rn | sed s/9/x/ | head -2", input=many)[:2],
+        lambda: shell("true", input=many),
+        lambda: shell("yes | head -1; echo $(seq 3 | wc -l)"),
+    )
+    with subprocess.Popen(["sed", "-u", "s/^/got /"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as sed:
+        for line in (b"one\n", b"two\n"):
+            sed.stdin.write(line)
+            sed.stdin.flush()
+            show(sed.stdout.readline)
+    with subprocess.Popen(["yes"], stdout=subprocess.PIPE) as endless:
+        show(endless.stdout.readline)
+    show(lambda: (sed.returncode, endless.returncode))
+
+
+@same
+def signals_of_other_programs():
+    show(lambda: subprocess.run(["sleep", "60"], timeout=0.05, check=False))
+    line = "trap 'echo caught; exit 7' TERM; echo ready; while :; do sleep 0.01; done"
+    with subprocess.Popen(line, shell=True, stdout=subprocess.PIPE) as trapping:
+        show(trapping.stdout.readline, trapping.terminate, trapping.stdout.read, trapping.wait)
+
+    async def upper():
+        pipe = subprocess.PIPE
+        program = await asyncio.create_subprocess_exec("tr", "a-z", "A-Z", stdin=pipe, stdout=pipe)
+        return await program.communicate(b"abc"), program.returncode
+
+    show(lambda: asyncio.run(upper()), lambda: shell("timeout 0.05 sleep 60"))
+
+
+@same
+def manager_with_spawn():
+    with multiprocessing.get_context("spawn").Manager() as manager, manager.Lock():
+        show(lambda: manager.dict(a=1)["a"])
+
+
 @differs("copy of an epoll object")
 def epoll_after_fork():
     poller, (_, writer) = select.epoll(), os.pipe()

@@ -73,6 +73,8 @@ int timerfd_create(int clock, int flags)
 
 int timer_create(clockid_t clock, struct sigevent *restrict event, timer_t *restrict timer)
 {
+    takes_turns();
+    if (page->is_child) return fail(ENOSYS); /* `timeout` then uses `alarm` */
     refuse("creates a timer with timer_create");
 }
 

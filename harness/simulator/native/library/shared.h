@@ -34,7 +34,7 @@
 #define SYS_pidfd_open 434
 #endif
 
-enum request { PARK, EXIT, LISTEN, OPTION, SYNC, SYNCED, REFUSE, ESCAPE, COPIED };
+enum request { PARK, EXIT, LISTEN, OPTION, SYNC, SYNCED, REFUSE, ESCAPE, COPIED, EXEC };
 
 struct thread {
     union {
@@ -53,6 +53,7 @@ struct page {
         int64_t room[8];
     };
     int64_t harness_pid, now, wall_offset, boot, seed;
+    int64_t is_child; /* it is no server, but a program that a Python process has started */
     int64_t disk_is_full;
     int64_t writes; /* to connections, since the harness last read them */
     int64_t current, used, tickets;

@@ -245,11 +245,18 @@ int daemon(int keeps_directory, int keeps_output)
 REFUSED_SPAWN(posix_spawn)
 REFUSED_SPAWN(posix_spawnp)
 
-/* While there are helpers, the harness does not mind that their parent blocks. */
-FILE *popen(const char *command, const char *mode)
+/* While there are helpers, the harness does not mind that their parent blocks. Nobody can check which programs a
+ * helper starts, so only a server may have one. */
+static void add_helper(void)
 {
     takes_turns();
+    if (page->is_child) refuse("starts a program with `popen` or `system`");
     __sync_fetch_and_add(&page->helpers, 1);
+}
+
+FILE *popen(const char *command, const char *mode)
+{
+    add_helper();
     return REAL(popen)(command, mode);
 }
 
@@ -262,8 +269,7 @@ int pclose(FILE *pipe)
 
 int system(const char *command)
 {
-    takes_turns();
-    __sync_fetch_and_add(&page->helpers, 1);
+    add_helper();
     int status = REAL(system)(command);
     __sync_fetch_and_sub(&page->helpers, 1);
     return status;
