@@ -21,6 +21,7 @@ from stormcellar.harness.planning.plan import NODES_MAX, node_names
 from stormcellar.harness.service import arguments
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
 from stormcellar.harness.service.servers import Server
+from stormcellar.harness.state.saved import State
 from stormcellar.harness.systems.database import NotReady
 from stormcellar.harness.systems.node import Node
 
@@ -176,6 +177,12 @@ class Service(CommandLine):
 
     def queries(self, node: Node, log: Path) -> int | None:
         return self.servers[node.name].queries(node, log)
+
+    def states(self, nodes: Sequence[Node]) -> Mapping[str, State]:
+        found = {
+            node.name: self.servers[node.name].state(node) for node in nodes if node.name in self.servers
+        }
+        return {name: state for name, state in found.items() if state is not None}
 
     def disposable(self, node: Node) -> Sequence[str]:
         return [node.data] if node.name in self.servers else []

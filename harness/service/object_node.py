@@ -35,6 +35,7 @@ from stormcellar.harness.scenario.declarations import Scenario
 from stormcellar.harness.scenario.performer import Context, Performer
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE, receive, send
 from stormcellar.harness.systems.cancellation import CancelPoint, Order, cancelling
+from stormcellar.trace_context import traceparent
 
 FINISH_S: Final = 1.0
 POLL_S: Final = 0.01
@@ -93,7 +94,9 @@ class ObjectNode:
                 self._calling.discard(thread)
             if inspect.isawaitable(result):
                 order = None if point is None else Order(point, partial(_report_cancelled, stream))
-                task = self._variables.copy().run(
+                variables = self._variables.copy()
+                variables.run(traceparent.set, traceparent.get())  # so that its statements have an operation
+                task = variables.run(
                     asyncio.run_coroutine_threadsafe, self._awaited(result, order), self._loop
                 )
                 result = task.result()

@@ -15,6 +15,10 @@ from secrets import token_hex
 from typing import Final
 from urllib.parse import quote
 
+from stormcellar.harness.state.postgres import PostgresState
+from stormcellar.harness.state.postgres_client import Login
+from stormcellar.harness.state.redis import RedisState
+from stormcellar.harness.state.saved import State
 from stormcellar.harness.systems.node import Node
 
 Setting = str | int | float | bool
@@ -73,6 +77,10 @@ class Server(ABC):
 
     def queries(self, node: Node, log: Path) -> int | None:
         """As `Database.queries`."""
+        return None
+
+    def state(self, node: Node) -> State | None:
+        """What reads and restores its contents, or None if that is not possible."""
         return None
 
     def values(self, node: Node) -> dict[str, str]:
@@ -154,6 +162,9 @@ class Postgres(Server):
         login = f"user\0{self.user}\0database\0{self.database}\0\0".encode()
         return _first_byte(node, struct.pack("!IHH", 8 + len(login), 3, 0) + login) == b"R"
 
+    def state(self, node: Node) -> State:
+        return PostgresState(Login(node.host, node.port, self.user, self.password, self.database))
+
     def queries(self, node: Node, log: Path) -> int | None:
         """Counts logins, which `has_started` never completes."""
         if not POSTGRES_LOGGING.isdisjoint(self.settings):
@@ -200,6 +211,9 @@ class Redis(Server):
 
     def has_started(self, node: Node) -> bool:
         return _first_byte(node, b"PING\r\n") == b"+"
+
+    def state(self, node: Node) -> State:
+        return RedisState(node.host, node.port)
 
     def queries(self, node: Node, log: Path) -> int | None:
         """Counts all commands but the two that the harness sends."""

@@ -13,6 +13,7 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Any, ClassVar, NamedTuple
 
+from stormcellar.harness.state.saved import State
 from stormcellar.harness.systems.clients import Client
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.traits import Traits
@@ -152,6 +153,10 @@ class Database:
         """For a node in `queried`: a count that grows when a program other than the harness queries it, and
         that may begin again at 0 after a restart. None or an OSError means that it is unknown."""
         return None
+
+    def states(self, nodes: Sequence[Node]) -> Mapping[str, State]:
+        """The nodes whose contents can be read and restored while they run, by name."""
+        return {}
 
     def disposable(self, node: Node) -> Sequence[str]:
         """The directories of a node that are too large to keep in the run directory. The clusters `local` and

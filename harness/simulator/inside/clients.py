@@ -21,6 +21,7 @@ from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.simulator.inside.files import set_clients_working
 from stormcellar.harness.simulator.inside.sharing import inherited
+from stormcellar.harness.state.saved import Saved
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import RunningDatabase
@@ -93,7 +94,19 @@ class Clients:
     async def use(self, workload: Workload) -> None:
         """Returns when all set-up steps have finished. Raises `ClusterError`."""
         self._threads = ClientThreads(self, workload)  # type: ignore[arg-type]
+        self._workload = workload
         await self._threads.set_up()
+
+    async def save(self) -> None:
+        """Notes the contents of the databases, and what the set-up has left in the workload. Raises
+        `NotRestorable`."""
+        self._workload.save()
+        self._saved = await trio.to_thread.run_sync(Saved, self._running.database.states(self._running.nodes))
+
+    async def restore(self) -> None:
+        """Raises `NotRestorable`."""
+        self._workload.restore()
+        await trio.to_thread.run_sync(self._saved.restore)
 
     async def connect(self, node: str) -> Caller | Session:
         return await self._running.connect(self._by_name[node])
