@@ -74,6 +74,8 @@ class Fault(ABC):
     systems lose data then, so `harness fuzz` chooses these kinds only if the user asks for them."""
     changes_members: ClassVar[bool] = False
     """It needs a spare node, and a system with a membership that the harness can change."""
+    strikes_fakes: ClassVar[bool] = False
+    """Its targets include the fakes of outside services, which it gets among its `nodes`."""
     text_after_kind: ClassVar[str | None] = None
     """The name of a text that a user can give in place of an amount."""
 

@@ -71,7 +71,10 @@ AMOUNTS: Final[dict[str, Amount]] = {
 
 
 def make_faults(
-    specs: Iterable[FaultSpec], nodes: Sequence[str], max_skew_s: float = MAX_SKEW_S
+    specs: Iterable[FaultSpec],
+    nodes: Sequence[str],
+    max_skew_s: float = MAX_SKEW_S,
+    fakes: Sequence[str] = (),
 ) -> tuple[Fault, ...]:
     """In the order of their healing. Raises ValueError for a fault or a choice that does not exist."""
     faults: dict[str, dict[FaultSpec, Fault]] = {name: {} for name in FAULTS}
@@ -80,7 +83,8 @@ def make_faults(
             raise ValueError(f"the fault {spec.name!r} is unknown; there are {', '.join(FAULTS)}")
         if spec in faults[spec.name]:
             raise ValueError(f"the fault {spec} is asked for twice")
-        faults[spec.name][spec] = FAULTS[spec.name](nodes, spec)
+        kind = FAULTS[spec.name]
+        faults[spec.name][spec] = kind((*nodes, *fakes) if kind.strikes_fakes else nodes, spec)
     for same in faults.values():
         for spec, fault in same.items():
             fault.asked = str(spec) if len(same) > 1 else ""

@@ -7,12 +7,20 @@ from typing import ClassVar, Final
 import msgspec
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Cancellation, Disconnects, Evidence, Resets, Side, Slowness
+from stormcellar.harness.cluster.base import (
+    Cancellation,
+    Cluster,
+    Disconnects,
+    Evidence,
+    Resets,
+    Side,
+    Slowness,
+)
 from stormcellar.harness.generators.seeded import choice, fork, uniform_int
 from stormcellar.harness.interfaces.fault import Effect, HostNeed
 from stormcellar.nemesis.amounts import FRACTION, Amount, Measure, asked_or
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
-from stormcellar.nemesis.targets import Target
+from stormcellar.nemesis.targets import SIZES, Drawn, Target, draw_nodes, in_state
 
 FRACTIONS: Final = (0.1, 0.3, 0.5)
 DELAYS_MS: Final = (100, 300, 1200, 2500, 6000)
@@ -53,7 +61,19 @@ class _OfRequests(Fault):
         return nemesis_op(f, Struck(target.target, target.nodes, self._fraction(seed)))
 
 
-class ResetFault(_OfRequests):
+class _OfConnections(_OfRequests):
+    """Strikes the connections to nodes and to fakes alike."""
+
+    strikes_fakes = True
+
+    async def _choose(self, f: str, drawn: Drawn, cluster: Cluster) -> Op:
+        if drawn.target not in SIZES or not (fakes := getattr(cluster, "fakes", ())):
+            return await super()._choose(f, drawn, cluster)
+        chosen = draw_nodes(drawn.target, self._nodes, drawn.seed, [*in_state(cluster, "up"), *fakes])
+        return self.aim(f, Target(drawn.target, chosen), drawn.seed)
+
+
+class ResetFault(_OfConnections):
     name = "reset"
     summary = "reset connections before a request arrives, or after it was carried out; then stop"
     kinds: ClassVar = {
@@ -70,7 +90,7 @@ class ResetFault(_OfRequests):
         return await cluster.reset_connections(tuple(struck.nodes), _side(op), struck.fraction)
 
 
-class SlowFault(_OfRequests):
+class SlowFault(_OfConnections):
     name = "slow"
     summary = "delay some requests or responses for so long that timeouts expire; then stop"
     kinds: ClassVar = {

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from random import Random
 from typing import Final, Literal, NamedTuple
@@ -109,6 +109,9 @@ class Interference:
 class ConnectionFaults(ABC):
     """Implements `Resets`, `Slowness` and `Disconnects`. Their effect is known only when they are healed."""
 
+    fakes: Sequence[str] = ()
+    """The fakes of outside services, which resets and delays can strike as well as the nodes."""
+
     @property
     @abstractmethod
     def _interference(self) -> Interference: ...
@@ -123,15 +126,19 @@ class ConnectionFaults(ABC):
     @abstractmethod
     async def sleep(self, seconds: float) -> None: ...
 
+    def _with_fakes(self, names: tuple[str, ...]) -> list[str]:
+        nodes = self._checked([name for name in names if name not in self.fakes])
+        return [*nodes, *[name for name in names if name in self.fakes]]
+
     async def reset_connections(self, nodes: tuple[str, ...], side: Side, fraction: float) -> Evidence:
-        self._interference.begin("reset", self._checked(nodes), side, fraction)
+        self._interference.begin("reset", self._with_fakes(nodes), side, fraction)
         return Evidence(False, "")
 
     async def stop_resetting(self) -> Evidence:
         return self._interference.end("reset", "were replaced by a reset")
 
     async def slow_down(self, nodes: tuple[str, ...], side: Side, fraction: float, delay_ms: int) -> Evidence:
-        self._interference.begin("slow", self._checked(nodes), side, fraction, delay_ms / 1000)
+        self._interference.begin("slow", self._with_fakes(nodes), side, fraction, delay_ms / 1000)
         return Evidence(False, "")
 
     async def speed_up(self) -> Evidence:

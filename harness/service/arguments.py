@@ -5,9 +5,18 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
+
+from stormcellar.harness.systems.fakes.description import Fake
+
+TAKEN_NAMES: Final = (
+    *("name", "host", "port", "address", "data", "peers"),
+    *("node", "history", "client", "clients", "id", "random", "number"),
+    *("one", "minority", "majority", "all", "localhost"),
+)
+"""Placeholders, parameters of scenarios and targets of faults, which a fake would hide or be hidden by."""
 
 
 def list_of_names(option: str, given: Any) -> tuple[str, ...]:
@@ -50,6 +59,46 @@ def variables(given: Any) -> Mapping[str, Any]:
                 f"env: {name} is {value!r}; allowed: text, a number or a path, which all nodes get"
             )
     return given
+
+
+def fakes(given: Any, nodes: Collection[str]) -> dict[str, Fake]:
+    if not isinstance(given, Mapping):
+        raise ValueError(f"fakes is {given!r}; it is a dictionary, such as {{'payments': Fake(charge)}}")
+    owners: dict[str, str] = {}
+    for name, fake in given.items():
+        if not (isinstance(name, str) and re.fullmatch(r"[a-z][a-z0-9_]*", name)) or name in TAKEN_NAMES:
+            raise ValueError(
+                f"fakes has the name {name!r}; allowed: lowercase letters, digits and _, but none of "
+                f"{', '.join(TAKEN_NAMES)}"
+            )
+        if not isinstance(fake, Fake):
+            raise ValueError(f"fakes: {name} is {fake!r}; allowed: Fake(HANDLER) or FakeSmtp()")
+        for host in (name, *fake.hosts):
+            if host in nodes or owners.setdefault(host, name) != name:
+                raise ValueError(f"fakes: {host!r} is already the name of {owners.get(host, 'a node')}")
+    return dict(given)
+
+
+def templates(given: Any, cwd: Path) -> dict[str, str]:
+    """The text of each file, which is either given or read from a path."""
+    if not isinstance(given, Mapping):
+        raise ValueError(f"files is {given!r}; it is a dictionary, such as {{'app.ini': 'port = {{port}}'}}")
+    texts = {}
+    for name, source in given.items():
+        if (
+            not isinstance(name, str)
+            or not Path(name).name
+            or os.path.isabs(name)
+            or ".." in Path(name).parts
+        ):
+            raise ValueError(f"files has the name {name!r}; allowed: a relative path below {{data}}")
+        if not isinstance(source, str | os.PathLike):
+            raise ValueError(f"files: {name} is {source!r}; allowed: its text, or the Path of a template")
+        try:
+            texts[name] = source if isinstance(source, str) else (cwd / source).read_text(encoding="utf-8")
+        except (OSError, UnicodeError) as error:
+            raise ValueError(f"files: {source} cannot be read: {getattr(error, 'strerror', error)}") from None
+    return texts
 
 
 def _items(option: str, given: Any, what: str) -> tuple[Any, ...]:

@@ -6,23 +6,25 @@ import base64
 import http.client
 import inspect
 import os
+import re
 import shlex
 import sys
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from secrets import token_hex
 from typing import Any, Final
 
-import cloudpickle
-
 from stormcellar.duration import positive_seconds
 from stormcellar.harness.cluster.local.command_line import CommandLine, filled, words_of
-from stormcellar.harness.planning.plan import NODES_MAX, node_names
+from stormcellar.harness.planning.plan import NODES_MAX, SIMULATED, Plan, PlanError, node_names
 from stormcellar.harness.service import arguments
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
 from stormcellar.harness.service.servers import Server
 from stormcellar.harness.state.saved import State
+from stormcellar.harness.systems import copies
 from stormcellar.harness.systems.database import NotReady
+from stormcellar.harness.systems.fakes.description import Fake, RunningFake
 from stormcellar.harness.systems.node import Node
 
 Words = Sequence[str | os.PathLike[str]]
@@ -36,6 +38,7 @@ HEALTH_S: Final = 2.5
 OBJECT_NODE: Final = (sys.executable, "-P", "-m", "stormcellar.harness.service.object_node")
 SUPERVISOR: Final = (sys.executable, "-P", str(Path(__file__).with_name("supervisor.py")))
 OWN_PORT: Final = ("port", "address")
+USES_HTTP: Final = re.compile(r"\bnode\.url\b|https?://\{node\.")
 
 
 class Service(CommandLine):
@@ -60,7 +63,12 @@ class Service(CommandLine):
     as `ready="/health"`, the nodes that clients use must also answer a GET of it with a status below 400.
 
     `shared` lists the files and directories of yours that simulated programs may really use, relative to
-    `cwd`."""
+    `cwd`.
+
+    `fakes` has a `Fake` or a `FakeSmtp` for each outside service by name, with the placeholders `{NAME}`,
+    `{NAME_url}`, `{NAME_host}` and `{NAME_port}`. `files` has configuration files by their path below
+    `{data}`, each as its text or as the `Path` of a template. Each of your nodes gets them with its
+    placeholders filled in."""
 
     def __init__(
         self,
@@ -75,6 +83,8 @@ class Service(CommandLine):
         ready_s: float | str = READY_S,
         supervised: Sequence[str] = (),
         shared: Sequence[str | os.PathLike[str]] = (),
+        fakes: Mapping[str, Fake] = {},
+        files: Mapping[str, str | os.PathLike[str]] = {},
     ) -> None:
         """Raises ValueError."""
         clients = arguments.list_of_names("clients", clients)
@@ -91,6 +101,13 @@ class Service(CommandLine):
             each for each in by_node.values() if isinstance(each, type) and issubclass(each, Server)
         ]:
             raise ValueError(f"{forgotten[0].__name__} needs its parentheses: {forgotten[0].__name__}()")
+        if misplaced := [name for name, each in by_node.items() if isinstance(each, Fake)]:
+            raise ValueError(f"a fake is not a node, so move it to fakes={{{misplaced[0]!r}: ...}}")
+        self.fakes = arguments.fakes(fakes, names)
+        self.running_fakes = {
+            name: RunningFake(name, each.scheme, "", 0) for name, each in self.fakes.items()
+        }
+        self._templates = arguments.templates(files, self.cwd)
         self.classes = {name: program for name, program in by_node.items() if isinstance(program, type)}
         self.servers = {name: program for name, program in by_node.items() if isinstance(program, Server)}
         lines = {name: _words(program) for name, program in by_node.items()}
@@ -112,8 +129,11 @@ class Service(CommandLine):
                 )
         self._steps = {name: _commands(given) for name, given in steps.items()}
         self.nodes = names
-        with_port = [name for name in own if self.servers and _mentions(self._by_node[name], *OWN_PORT)]
-        self.clients = tuple(clients or self.classes or with_port or self.servers or names)
+        chosen = clients or self.classes or (self._with_port(own) if self.servers else names)
+        self.clients = tuple(chosen or self.servers)
+        self._lacking_port = () if chosen else own
+        """The nodes that may have been meant for the clients, if they use the databases for lack of
+        others."""
         self.queried = tuple(name for name in self.servers if name not in self.clients)
         if ready and (others := [name for name in self.clients if name in self.classes | self.servers]):
             raise ValueError(f"ready is for nodes that speak HTTP, and {others[0]} is a class or a database")
@@ -121,6 +141,47 @@ class Service(CommandLine):
             {} if self.clients == names else {"clients": ",".join(self.clients)}
         )
         self.check(names)
+
+    def _with_port(self, own: Sequence[str]) -> Sequence[str]:
+        """The nodes that are told their port. `env` and `files` only show that if there is a single node,
+        because a worker gets them, too."""
+        if told := [name for name in own if _mentions(self._by_node[name], *OWN_PORT)]:
+            return told
+        if len(own) == 1 and _mentions([*self._env.values(), *self._templates.values()], *OWN_PORT):
+            return own
+        return [name for name in own if any(_mentions(it, *OWN_PORT) for it in self._steps.get(name, ()))]
+
+    def check_clients(self, operations: Iterable[Any]) -> None:
+        """Raises ValueError if these classes or functions would send HTTP to a database. Clients may well use
+        a database directly, for example to give jobs to a worker, so only their source can show the
+        mistake."""
+        for each in operations if self._lacking_port else ():
+            with suppress(OSError, TypeError):  # it has no source
+                if USES_HTTP.search(inspect.getsource(each)):
+                    raise ValueError(
+                        f"the clients would send HTTP to the database {self.clients[0]}, because no command "
+                        f"line has {{port}} or {{address}}; give {self._lacking_port[0]} its port there, or "
+                        f"give it in env or files and add clients={[self._lacking_port[0]]}"
+                    )
+
+    def adapt(self, plan: Plan) -> None:
+        """Implements `Adapts`. Raises `PlanError` if real processes would reach a real outside service."""
+        for name, fake in self.fakes.items() if plan.cluster not in SIMULATED else ():
+            if fake.hosts and not self._is_used(*self.running_fakes[name].placeholders()):
+                raise PlanError(
+                    f"only the simulator can lead {fake.hosts[0]} to the fake {name}, so real processes "
+                    f"would reach the real service; use --chaos-sim, or give your programs {{{name}_url}}"
+                )
+
+    def _is_used(self, *placeholders: str, besides: str = "") -> bool:
+        """Whether a program gets one of these placeholders. `besides` is a node whose command line does not
+        count."""
+        texts = [word for name, words in self._by_node.items() if name != besides for word in words]
+        texts += [word for commands in self._steps.values() for words in commands for word in words]
+        texts += [
+            f"{{{name}}}" for kind in self.classes.values() for name in inspect.signature(kind).parameters
+        ]
+        return _mentions([*texts, *self._env.values(), *self._templates.values()], *placeholders)
 
     def __repr__(self) -> str:
         return f"<Service of {', '.join(self.nodes)}>"
@@ -137,6 +198,7 @@ class Service(CommandLine):
         for node in nodes:
             self.prepare(node, nodes)
             self._arguments(node, nodes)
+            self._filled_templates(node, nodes)
         if len({self.classes.get(name) for name in self.clients}) > 1:
             raise ValueError("the nodes that clients use must all hold the same class: name them in clients")
 
@@ -147,7 +209,13 @@ class Service(CommandLine):
             if other.name in self.servers
             for key, value in self.servers[other.name].values(other).items()
         }
-        return super().placeholders(node, nodes) | of_servers
+        of_fakes = {
+            key: text for fake in self.running_fakes.values() for key, text in fake.placeholders().items()
+        }
+        return super().placeholders(node, nodes) | of_servers | of_fakes
+
+    def scenario_values(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
+        return {**super().scenario_values(node, nodes), **self.running_fakes}
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Sequence[str]]:
         if node.name in self.servers:
@@ -182,7 +250,7 @@ class Service(CommandLine):
         found = {
             node.name: self.servers[node.name].state(node) for node in nodes if node.name in self.servers
         }
-        return {name: state for name, state in found.items() if state is not None}
+        return {**{name: state for name, state in found.items() if state is not None}, **self.running_fakes}
 
     def disposable(self, node: Node) -> Sequence[str]:
         return [node.data] if node.name in self.servers else []
@@ -190,10 +258,22 @@ class Service(CommandLine):
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         if node.name in self.servers:
             return self.servers[node.name].files(node)
+        own = self._filled_templates(node, nodes)
         if node.name not in self.classes:
-            return {}
-        order = cloudpickle.dumps((self.classes[node.name], self._arguments(node, nodes)))
-        return {OBJECT_FILE: base64.b64encode(order).decode(), SECRET_FILE: self.secret}
+            return own
+        order = copies.dumps((self.classes[node.name], self._arguments(node, nodes)))
+        return {OBJECT_FILE: base64.b64encode(order).decode(), SECRET_FILE: self.secret, **own}
+
+    def _filled_templates(self, node: Node, nodes: Sequence[Node]) -> dict[str, str]:
+        """By their paths below the node's directory. Raises ValueError."""
+        values = self.placeholders(node, nodes)
+        try:
+            return {
+                f"data/{name}": "".join(filled(line, values) for line in text.splitlines(keepends=True))
+                for name, text in self._templates.items()
+            }
+        except ValueError as error:
+            raise ValueError(f"files: the line {error}; double the braces that you want to keep") from None
 
     def _arguments(self, node: Node, nodes: Sequence[Node]) -> dict[str, str]:
         """The arguments for the constructor of the node's class. Raises ValueError."""
@@ -248,15 +328,10 @@ class Service(CommandLine):
         return backends if node.name in self._steps and node.name not in backends else ()
 
     def listens(self, node: Node) -> bool:
-        others = [word for name, words in self._by_node.items() if name != node.name for word in words]
-        others += [word for commands in self._steps.values() for words in commands for word in words]
-        others += [
-            f"{{{name}}}" for kind in self.classes.values() for name in inspect.signature(kind).parameters
-        ]
         return (
             node.name in (*self.clients, *self.servers)
             or _mentions(self._by_node[node.name], *OWN_PORT)
-            or _mentions([*others, *self._env.values()], node.name)
+            or self._is_used(node.name, besides=node.name)
         )
 
 

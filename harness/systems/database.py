@@ -15,6 +15,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from stormcellar.harness.state.saved import State
 from stormcellar.harness.systems.clients import Client
+from stormcellar.harness.systems.fakes.description import Fake, RunningFake
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.traits import Traits
 
@@ -97,6 +98,11 @@ class Database:
     queried: Collection[str] = ()
     """The nodes to which other nodes are expected to send queries. See `queries`."""
 
+    fakes: Mapping[str, Fake] = {}
+    """The stand-ins for outside services, by name. Only a `Service` has any."""
+    running_fakes: Mapping[str, RunningFake] = {}
+    """The same during a run, with the addresses that the cluster has chosen."""
+
     preparation: str = ""
     """Names the data that `prepare` makes. Simulated runs with the same name copy the data of the first one,
     instead of preparing them again."""
@@ -127,8 +133,8 @@ class Database:
 
     def scenario_values(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
         """Returns what the methods of a scenario can ask for by the names of their parameters. `node` is the
-        one that the client uses. By default these are the nodes, with `_` for each `-` in their names."""
-        return {other.name.replace("-", "_"): other for other in nodes}
+        one that the client uses. By default these are the nodes, under their `parameter_name`."""
+        return {parameter_name(other.name): other for other in nodes}
 
     def prepare(self, node: Node, nodes: Sequence[Node]) -> Sequence[str | Sequence[str]]:
         """Returns the commands that create a node's initial data, such as `initdb`. They run once, before the
@@ -190,3 +196,8 @@ class Database:
     def time(self, node: Node) -> float | None:
         """Returns the node's own wall clock in seconds since 1970, if the database can report it."""
         return None
+
+
+def parameter_name(name: str) -> str:
+    """The parameter with which a scenario asks for a node or a placeholder: `file_store` for `file-store`."""
+    return name.replace("-", "_").replace(".", "_")

@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from stormcellar.harness.service.servers import Postgres, Redis
     from stormcellar.harness.systems.clients import Client
     from stormcellar.harness.systems.database import Database
+    from stormcellar.harness.systems.fakes.description import Fake, FakeSmtp, RunningFake
+    from stormcellar.harness.systems.fakes.messages import Email, HttpRequest
     from stormcellar.harness.systems.node import Node
     from stormcellar.marks import always, sometimes
 
@@ -41,8 +43,12 @@ __all__ = [
     "Answer",
     "Client",
     "Database",
+    "Email",
     "Failed",
+    "Fake",
+    "FakeSmtp",
     "History",
+    "HttpRequest",
     "InvalidInput",
     "Model",
     "Node",
@@ -52,6 +58,7 @@ __all__ = [
     "Redis",
     "Refused",
     "Result",
+    "RunningFake",
     "Scenario",
     "Service",
     "Status",
@@ -72,7 +79,12 @@ _HOMES = {
     "Answer": "harness.interfaces.calls",
     "Client": "harness.systems.clients",
     "Database": "harness.systems.database",
+    "Email": "harness.systems.fakes.messages",
     "Failed": "errors",
+    "Fake": "harness.systems.fakes.description",
+    "FakeSmtp": "harness.systems.fakes.description",
+    "HttpRequest": "harness.systems.fakes.messages",
+    "RunningFake": "harness.systems.fakes.description",
     "History": "harness.scenario.history",
     "ILLEGAL": "checkers.models",
     "InvalidInput": "errors",

@@ -60,6 +60,8 @@ from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.records.janitor import Janitor
 from stormcellar.harness.stacks import sitecustomize as stacks
 from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.fakes.description import RunningFake
+from stormcellar.harness.systems.fakes.serving import FakeServers, failures_of
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_as, command_lines
 
@@ -102,6 +104,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         super().__init__(nodes, spare_names(nodes, spares), ready_s)
         self.client_nodes = clients or nodes
         self.database = database
+        self.fakes = tuple(database.fakes)
+        self._fake_servers: FakeServers | None = None
         self._running_database = RunningDatabase(database, ())
         self._user = database.user if os.geteuid() == 0 else "root"
         """The user that root becomes."""
@@ -129,15 +133,18 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         self._deaths = Deaths()
         try:
             self._logs.mkdir(parents=True, exist_ok=True)
-            self._places = {place.node.name: place for place in self._choose_places()}
+            places = {place.node.name: place for place in self._choose_places()}
+            self._places = {name: place for name, place in places.items() if name not in self.fakes}
             nodes = [place.node for place in self._places.values()]
             self._running_database = RunningDatabase(self.database, nodes)
             if disposable := self._running_database.disposable():
                 self._janitor = Janitor(*disposable)
             self.open_stress(self._logs)
             if self._is_relayed:
-                self._relay = Relay({name: place.routes for name, place in self._places.items()}, self._whose)
+                self._relay = Relay({name: place.routes for name, place in places.items()}, self._whose)
                 await self._relay.open()
+            if self.fakes:
+                await self._serve_fakes(places)
             await self._running_database.prepare_all(
                 lambda node: self._prepare(self._places[node.name].own), self._start, self.sleep
             )
@@ -152,6 +159,23 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         if isinstance(self.database, CommandLine):  # a service that warms up slowly does so at every start
             self._serve_limit_s = max(SERVE_LIMIT_S, 2 * (trio.current_time() - began))
         await self._running_database.once()
+
+    async def _serve_fakes(self, places: Mapping[str, Place]) -> None:
+        """Raises `ClusterError` and OSError."""
+        fakes, routes = self.database.fakes, {name: places[name].routes[0] for name in self.fakes}
+        running = {
+            name: RunningFake(name, fakes[name].scheme, *route.front) for name, route in routes.items()
+        }
+        self.database.running_fakes = running
+        listen = {name: route.behind for name, route in routes.items()}
+        self._fake_servers = FakeServers(fakes, running, listen, self._logs, is_simulated=False)
+        await trio.to_thread.run_sync(self._fake_servers.start)
+        for name in self.fakes:
+            if self._relay is not None:
+                self._relay.accept(name)
+
+    def unexpected_deaths(self) -> list[str]:
+        return [*super().unexpected_deaths(), *failures_of(self.fakes, self._logs)]
 
     async def connect(self, node: str) -> Caller | Session:
         return await self._running_database.connect(self.place(node).node)
@@ -168,6 +192,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             await self._stop_all()
             if self._relay is not None:
                 await self._relay.close()
+            servers, self._fake_servers = self._fake_servers, None
+            if servers is not None:
+                await trio.to_thread.run_sync(servers.stop)
         if self._janitor is not None:
             self._janitor.clean_up()
         while self._runtime:
@@ -250,7 +277,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         return _healed(self._links.between_nodes.heal(), SILENT_NODES)
 
     def talking(self) -> Collection[tuple[str, str]]:
-        return self._links.between_nodes.talking()
+        return [pair for pair in self._links.between_nodes.talking() if set(pair).isdisjoint(self.fakes)]
 
     async def cut_clients(self, nodes: tuple[str, ...]) -> Evidence:
         struck = self._checked(nodes)
@@ -313,7 +340,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
     # The nodes -------------------------------------------------------------------------------------
 
     def _choose_places(self) -> list[Place]:
-        names, homes = (*self.nodes, *self.spares), self._logs / "data"
+        names, homes = (*self.nodes, *self.spares, *self.fakes), self._logs / "data"
         if self.database.traits.keeps_files:
             homes.mkdir(exist_ok=True)
         else:  # a short path, as of a socket, which other users may reach

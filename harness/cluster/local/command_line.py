@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.database import Database, parameter_name
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.traits import Traits
 
@@ -47,7 +47,7 @@ class CommandLine(Database):
         return placeholders(node, nodes)
 
     def scenario_values(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
-        values = {name.replace("-", "_"): value for name, value in self.placeholders(node, nodes).items()}
+        values = {parameter_name(name): value for name, value in self.placeholders(node, nodes).items()}
         return {**values, **super().scenario_values(node, nodes)}
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Sequence[str]]:

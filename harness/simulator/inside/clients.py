@@ -10,6 +10,7 @@ import ssl
 import traceback
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
+from pathlib import Path
 from typing import Any, Final
 
 import trio
@@ -23,12 +24,15 @@ from stormcellar.harness.simulator.inside.files import set_clients_working
 from stormcellar.harness.simulator.inside.sharing import inherited
 from stormcellar.harness.state.saved import Saved
 from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.fakes.serving import FakeServers
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import RunningDatabase
 from stormcellar.harness.traces.recorder import traced_run
 from stormcellar.marks import declare
 
 PORT: Final = 1
+FIRST_FAKE_PORT: Final = 2
+"""The fakes listen at consecutive ports of this process."""
 HEAD_BYTES: Final = 4
 
 
@@ -90,6 +94,13 @@ class Clients:
         self._by_name = {node.name: node for node in nodes}
         self.nodes = client_nodes
         self._running = RunningDatabase(database, nodes)
+
+    async def serve_fakes(self, logs: Path) -> None:
+        """Raises `ClusterError`."""
+        database = self._running.database
+        listen = {name: ("0.0.0.0", port) for port, name in enumerate(database.fakes, FIRST_FAKE_PORT)}
+        servers = FakeServers(database.fakes, database.running_fakes, listen, logs, is_simulated=True)
+        await trio.to_thread.run_sync(servers.start)
 
     async def use(self, workload: Workload) -> None:
         """Returns when all set-up steps have finished. Raises `ClusterError`."""

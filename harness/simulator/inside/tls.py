@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from stormcellar.harness.simulator.inside.kernel import REAL_DATE_S
+from stormcellar.harness.simulator.inside.plain_tls import PlainTls, is_fake
 from stormcellar.harness.simulator.inside.sockets import Socket, piece
 from stormcellar.trace_context import traceparent
 
@@ -43,7 +44,13 @@ class SecureSocket(Socket):
 
     def _secure(self) -> None:
         settings = self._settings
-        ends = settings["server_side"], settings["server_hostname"], settings["session"]
+        peer = self._end.peer[0] if isinstance(self._end.peer, tuple) else None
+        host = (
+            peer
+            if is_fake(peer) and not is_fake(settings["server_hostname"])
+            else settings["server_hostname"]
+        )
+        ends = settings["server_side"], host, settings["session"]
         self._tls = self.context.wrap_bio(self._arrived, self._leaving, *ends)
         if settings["do_handshake_on_connect"]:
             try:
@@ -75,14 +82,19 @@ class SecureSocket(Socket):
     def _fill(self) -> bool:
         """Reads no further than to the end of a record, as OpenSSL does, so that `select` sees the next one.
         Returns False if a non-blocking socket has no data."""
+        is_plain = isinstance(self._tls, PlainTls)
         try:
-            data = super().recv(self._missing or HEADER_BYTES - len(self._header))
+            data = super().recv(
+                RECORD_BYTES if is_plain else self._missing or HEADER_BYTES - len(self._header)
+            )
         except BlockingIOError:
             return False
         if not data:
             self._arrived.write_eof()
             return True
         self._arrived.write(data)
+        if is_plain:
+            return True
         if self._missing:
             self._missing -= len(data)
         elif len(header := self._header + data) < HEADER_BYTES:
@@ -180,9 +192,18 @@ def _wrap_socket(
     )
 
 
-def _wrap_bio(self: ssl.SSLContext, *values: Any, **named: Any) -> ssl.SSLObject:
+def _wrap_bio(
+    self: ssl.SSLContext,
+    incoming: ssl.MemoryBIO,
+    outgoing: ssl.MemoryBIO,
+    server_side: bool = False,
+    server_hostname: str | bytes | None = None,
+    session: ssl.SSLSession | None = None,
+) -> Any:
+    if server_hostname and is_fake(server_hostname):
+        return PlainTls(self, incoming, outgoing, server_hostname)
     self.verify_flags |= NO_CHECK_TIME  # `_handshake` checks the dates
-    return _real_wrap_bio(self, *values, **named)
+    return _real_wrap_bio(self, incoming, outgoing, server_side, server_hostname, session)
 
 
 def _handshake(self: ssl.SSLObject) -> None:

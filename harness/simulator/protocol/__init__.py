@@ -20,6 +20,9 @@ Key = tuple[int, int]
 Route = tuple[str, Any]
 """A socket in the network's events: `connection` and a number, or `listener` or `receiver` and a port."""
 
+FAKES_NETWORK = "10.0.1."
+"""The beginning of the addresses of fakes."""
+
 
 class ProtocolError(Exception):
     """A message is unknown, or nothing handles it. This is a bug of the simulator, not of the program."""
