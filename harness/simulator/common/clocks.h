@@ -4,13 +4,14 @@
 #include <sys/time.h>
 #include <time.h>
 
-/* Stores the nanoseconds on the wall clock or on any other clock. Returns 0 if that clock is the machine's. */
-static int read_clock(int is_wall, int64_t *ns);
+/* Stores the nanoseconds on the wall clock or on any other clock. Returns 0 if that clock is the machine's.
+ * `caller` is the code that asks. */
+static int read_clock(int is_wall, int64_t *ns, void *caller);
 
 int clock_gettime(clockid_t clock, struct timespec *at)
 {
     int64_t ns;
-    if (!read_clock(clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE, &ns))
+    if (!read_clock(clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE, &ns, __builtin_return_address(0)))
         return REAL(clock_gettime)(clock, at);
     *at = (struct timespec){ns / SECOND, ns % SECOND};
     return 0;

@@ -2,7 +2,7 @@
  *
  * Their calls are passed on to the simulated sockets of Python (c_sockets.py).
  */
-#include "../common/replacing.h"
+#include "curl.h"
 #include <fcntl.h>
 #include <netdb.h>
 #include <poll.h>
@@ -13,7 +13,21 @@
 #define FIRST_FILE (1 << 20) /* as in polling.py */
 #define PYTHON(type, name) ((type)dlsym(RTLD_DEFAULT, name))
 
-enum call { SOCKET, CONNECT, SEND, RECV, POLL, CLOSE, SET_OPTION, GET_OPTION, OWN_NAME, PEER_NAME, FLAGS, RESOLVE };
+enum call {
+    SOCKET,
+    CONNECT,
+    SEND,
+    RECV,
+    POLL,
+    CLOSE,
+    SET_OPTION,
+    GET_OPTION,
+    OWN_NAME,
+    PEER_NAME,
+    FLAGS,
+    RESOLVE,
+    BIND
+};
 long (*volatile sim_on_socket)(int call, long file, const void *data, long size, long more);
 
 static int is_simulated(int file)
@@ -64,17 +78,44 @@ ssize_t recv(int file, void *data, size_t size, int flags)
     return is_simulated(file) ? pass_on(RECV, file, data, size, flags) : REAL(recv)(file, data, size, flags);
 }
 
+/* A datagram with its own address would otherwise fail with EBADF, and be lost in silence. */
+REPLACE(ssize_t, sendto, int file, const void *data, size_t size, int flags, const void *to, socklen_t to_size)
+{
+    if (is_simulated(file)) return pass_on(SEND, file, data, size, flags);
+    return REAL(sendto)(file, data, size, flags, (const struct sockaddr *)to, to_size);
+}
+
+ssize_t sendmsg(int file, const struct msghdr *message, int flags)
+{
+    if (!is_simulated(file)) return REAL(sendmsg)(file, message, flags);
+    size_t i = 0; /* a stream may take only the first part */
+    while (i + 1 < message->msg_iovlen && !message->msg_iov[i].iov_len) i++;
+    struct iovec part = message->msg_iovlen ? message->msg_iov[i] : (struct iovec){"", 0};
+    return pass_on(SEND, file, part.iov_base, part.iov_len, flags);
+}
+
+REPLACE(int, bind, int file, const void *own, socklen_t size)
+{
+    return is_simulated(file) ? pass_on(BIND, file, own, size, 0)
+                              : REAL(bind)(file, (const struct sockaddr *)own, size);
+}
+
+static int poll_for(void *caller, struct pollfd *files, nfds_t count, int ms)
+{
+    int is_passed_on = sim_on_socket && is_in_curl(caller);
+    for (nfds_t i = 0; i < count; i++) is_passed_on |= is_simulated(files[i].fd);
+    return is_passed_on ? pass_on(POLL, 0, files, count, ms) : REAL(poll)(files, count, ms);
+}
+
 /* Some headers claim that `poll` only writes to `files`. */
 REPLACE(int, poll, struct pollfd *files, nfds_t count, int ms)
 {
-    for (nfds_t i = 0; i < count; i++)
-        if (is_simulated(files[i].fd)) return pass_on(POLL, 0, files, count, ms);
-    return REAL(poll)(files, count, ms);
+    return poll_for(__builtin_return_address(0), files, count, ms);
 }
 
 int __poll_chk(struct pollfd *files, nfds_t count, int ms, size_t room)
 {
-    return poll(files, count, ms);
+    return poll_for(__builtin_return_address(0), files, count, ms);
 }
 
 int close(int file)

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from stormcellar.harness.simulator.inside.boundary import refuse
 from stormcellar.harness.simulator.inside.kernel import error, kernel
-from stormcellar.harness.simulator.inside.polling import ERR, HUP, Poll, open_files
+from stormcellar.harness.simulator.inside.polling import Poll
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 from stormcellar.harness.simulator.inside.sockets import Socket
 
@@ -42,18 +42,23 @@ def _give(data: bytes, buffer: int, size: int) -> int:
 
 
 def _open(family: int, _: int, kind: int, protocol: int) -> int:
-    if kind & 0xF != socket.SOCK_STREAM:
-        refuse("uses UDP in a library in C")
     made = Socket(family, kind, protocol)
     made.setblocking(not kind & socket.SOCK_NONBLOCK)  # Python's default timeout does not apply
     _sockets[made.fileno()] = made
     return made.fileno()
 
 
-def _connect(file: int, address: int, size: int, _: int) -> None:
-    own, packed = _socket(file), ctypes.string_at(address, size)
-    host = packed[4:8] if own.family == socket.AF_INET else packed[8:24]
-    own.connect((socket.inet_ntop(own.family, host), int.from_bytes(packed[2:4], "big")))
+def _stream(file: int) -> Socket:
+    """Opening a socket for UDP is allowed, because libcurl does that to learn whether the host has IPv6."""
+    if (own := _socket(file)).type != socket.SOCK_STREAM:
+        refuse("uses UDP in a library in C")
+    return own
+
+
+def _unpacked(file: int, address: int, size: int) -> tuple[str, int]:
+    family, packed = _socket(file).family, ctypes.string_at(address, size)
+    host = packed[4:8] if family == socket.AF_INET else packed[8:24]
+    return socket.inet_ntop(family, host), int.from_bytes(packed[2:4], "big")
 
 
 def _packed(family: int, address: Any) -> bytes:
@@ -74,12 +79,7 @@ def _poll(_: int, files: int, count: int, timeout_ms: int) -> int:
     if timeout_ms:
         ready = dict(poll.poll(timeout_ms))
     else:  # without a switch of threads, because the garbage collector may close a connection anywhere
-        masks = {
-            file: open_files[file].mask() & (events | ERR | HUP)
-            for file, events, _ in asked
-            if file in open_files
-        }
-        ready = {file: mask for file, mask in masks.items() if mask}
+        ready = dict(poll.ready_now())
     results = b"".join(POLLED.pack(file, events, ready.get(file, 0)) for file, events, _ in asked)
     _give(results, files, len(results))
     return len(ready)
@@ -112,8 +112,8 @@ def _resolve(_: int, name: int, size: int, __: int) -> int:
 
 CALLS: Final[tuple[Callable[[int, int, int, int], int | None], ...]] = (
     _open,
-    _connect,
-    lambda file, data, size, flags: _socket(file).send(ctypes.string_at(data, size), flags),
+    lambda file, address, size, _: _stream(file).connect(_unpacked(file, address, size)),
+    lambda file, data, size, flags: _stream(file).send(ctypes.string_at(data, size), flags),
     lambda file, data, size, flags: _give(_socket(file).recv(size, flags), data, size),
     _poll,
     _close,
@@ -127,6 +127,7 @@ CALLS: Final[tuple[Callable[[int, int, int, int], int | None], ...]] = (
     lambda file, data, size, _: _give(_packed(_socket(file).family, _socket(file).getpeername()), data, size),
     _control,
     _resolve,
+    lambda file, address, size, _: _stream(file).bind(_unpacked(file, address, size)),
 )
 """In the order of `enum call`."""
 

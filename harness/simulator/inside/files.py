@@ -16,6 +16,7 @@ from typing import Any
 
 from stormcellar.harness.simulator.inside import c_sockets, durable
 from stormcellar.harness.simulator.inside.boundary import refuse, refuse_escape
+from stormcellar.harness.simulator.inside.foreign_threads import ForeignThreads
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 from stormcellar.harness.simulator.protocol import events
@@ -118,6 +119,8 @@ def begin(order: Order) -> None:
         home = os.fsencode(os.path.realpath(disk.home))
         (ctypes.c_char * PATH_MAX).in_dll(library, "sim_home").value = home
     kernel.c_wall = ctypes.c_longlong.in_dll(library, "sim_wall_ns")
+    kernel.c_monotonic = ctypes.c_longlong.in_dll(library, "sim_monotonic_ns")
+    scheduler.foreign = ForeignThreads(library)
     _call(library, "sim_on_sync", ctypes.CFUNCTYPE(None, ctypes.c_char_p, ctypes.c_int)(disk.sync_in_c))
     _call(library, "sim_on_copy", ctypes.CFUNCTYPE(None, ctypes.c_char_p)(disk.count_as_synced))
     _call(library, "sim_on_escape", ctypes.CFUNCTYPE(None, ctypes.c_int, ctypes.c_char_p)(refuse_escape))

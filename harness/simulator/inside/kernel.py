@@ -49,6 +49,7 @@ class Kernel:
         self.link: Link | None = None
         self.c_wall: Any = None
         """The wall clock of libraries in C, a `ctypes.c_longlong`."""
+        self.c_monotonic: Any = None
         self._quiet_until = 0
         """No event arrives before this time."""
         self._actions: list[Message] = []
@@ -158,6 +159,7 @@ class Kernel:
         self.now = max(self.now, now)
         if self.c_wall is not None:
             self.c_wall.value = self.now + self.wall_offset
+            self.c_monotonic.value = self.now - self.boot
 
     def end(self, status: int, how: type[Exit | Killed] = Exit) -> None:
         """Sends the last actions, and the exit status, which is negative for a signal."""

@@ -112,13 +112,23 @@ class Watch:
         until = None if timeout is None or timeout < 0 else kernel.now + ceil(timeout * 1e9)
         if until == kernel.now:
             scheduler.iterate()
-            return self._ready_now()
-        while not (found := self._ready_now()) and (until is None or kernel.now < until):
+            return self.ready_now()
+        while not (found := self.ready_now()) and (until is None or kernel.now < until):
             self._waiting.append(scheduler.current)
-            scheduler.wait(until)
+            if self._real is not None:
+                _with_real[self] = None
+            try:
+                scheduler.wait(until)
+            finally:
+                _with_real.pop(self, None)
         return found
 
-    def _ready_now(self) -> list[tuple[int, int]]:
+    def look_at_real(self) -> None:
+        if self._real.poll(0):
+            while self._waiting:
+                scheduler.wake(self._waiting.pop())
+
+    def ready_now(self) -> list[tuple[int, int]]:
         found: list[tuple[int, int]] = []
         for fd in list(self._candidates):
             wanted = self._wanted[fd]
@@ -131,6 +141,16 @@ class Watch:
         if len(found) > 1:
             found.sort(key=lambda pair: (-priority_of(pair[0], kernel.now), pair[0]))
         return found
+
+
+_with_real: dict[Watch, None] = {}
+"""The watches that are waiting, and have real descriptors."""
+
+
+def look_at_real_descriptors() -> None:
+    """Wakes those for whom a thread of a library in C has written to a real descriptor."""
+    for watch in _with_real:
+        watch.look_at_real()
 
 
 class Poller(Watch):
@@ -224,14 +244,26 @@ class Poll:
     def poll(self, timeout: float | None = None) -> list[tuple[int, int]]:
         """The timeout is in milliseconds."""
         closed = [(fd, INVALID) for fd in self._wanted if fd >= FIRST_FD and fd not in open_files]
-        watch = Watch()
+        watch = self._watch()
         try:
-            for fd, mask in self._wanted.items():
-                if (fd, INVALID) not in closed:
-                    watch.want(fd, mask | HUP)
             return closed + watch.ready(0 if closed else None if timeout is None else timeout / 1000)
         finally:
             watch.drop_all()
+
+    def ready_now(self) -> list[tuple[int, int]]:
+        """Like `poll(0)`, but no other thread runs meanwhile."""
+        watch = self._watch()
+        try:
+            return watch.ready_now()
+        finally:
+            watch.drop_all()
+
+    def _watch(self) -> Watch:
+        watch = Watch()
+        for fd, mask in self._wanted.items():
+            if fd < FIRST_FD or fd in open_files:
+                watch.want(fd, mask | HUP)
+        return watch
 
 
 def poll_once(

@@ -7,6 +7,7 @@
 #include "../common/randomness.h"
 #include "../common/syncs.h"
 #include "../common/writes.h"
+#include "curl.h"
 #include <signal.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -14,7 +15,8 @@
 #define PAGE 4096
 
 volatile long long sim_wall_ns; /* 0: the machine's own clock */
-volatile uint64_t sim_seed;     /* 0: the machine's own randomness */
+volatile long long sim_monotonic_ns;
+volatile uint64_t sim_seed; /* 0: the machine's own randomness */
 volatile int sim_disk_is_full;
 volatile int sim_disk_has_a_rest; /* a full disk still takes a part of one write */
 volatile int sim_calls_left;      /* until the process ends; 0: it does not */
@@ -221,10 +223,11 @@ int rename(const char *from, const char *to)
 
 /* Clock and randomness ----------------------------------------------------------------------------------- */
 
-static int read_clock(int is_wall, int64_t *ns)
+/* Most code needs the machine's monotonic clock, because it gives the kernel deadlines on that clock. */
+static int read_clock(int is_wall, int64_t *ns, void *caller)
 {
-    *ns = sim_wall_ns;
-    return is_wall && *ns;
+    *ns = is_wall ? sim_wall_ns : sim_monotonic_ns;
+    return sim_wall_ns && (is_wall || is_in_curl(caller));
 }
 
 static volatile uint64_t *generator(void)

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from contextvars import Context
 from functools import partial
 from heapq import heappop, heappush
-from typing import Any
+from typing import Any, Protocol
 
 from stormcellar.harness.simulator.inside import garbage
 from stormcellar.harness.simulator.inside.kernel import kernel
@@ -74,6 +74,15 @@ class Ending:
 _first, _last = _thread._local(), _thread._local()
 
 
+class Foreign(Protocol):
+    """The threads of libraries in C (`foreign_threads.py`). `count.value` is their number."""
+
+    count: Any
+
+    def pass_time(self, really_pass: Callable[[], None]) -> None: ...
+    def check_alone(self) -> None: ...
+
+
 class Scheduler:
     def __init__(self) -> None:
         self.current = self.main = Strand(0)
@@ -90,6 +99,7 @@ class Scheduler:
         """A time, and the function that is called then: the timer of `signal.setitimer`."""
         self.interruptions: list[Callable[[], None]] = []
         """The signal handlers that the main thread runs when it continues."""
+        self.foreign: Foreign | None = None
         self.lag_ns = 0
         """The most by which the process wakes up late."""
         self._iterations = 0
@@ -113,6 +123,10 @@ class Scheduler:
             for act in strand.at_end:
                 act()
 
+    @property
+    def has_ready(self) -> bool:
+        return bool(self._ready)
+
     def wake(self, strand: Strand) -> None:
         if not strand.is_ready:
             strand.is_ready = True
@@ -120,6 +134,8 @@ class Scheduler:
 
     def wait(self, until: int | None = None) -> None:
         """Lets others run until this thread is woken, or until a time. It may return earlier."""
+        if self.foreign is not None and self.foreign.count.value:
+            self.foreign.check_alone()
         me = self.current
         if until is not None:
             self._count += 1
@@ -138,6 +154,8 @@ class Scheduler:
 
     def give_way(self) -> None:
         """Lets the other threads run if they are ready."""
+        if self.foreign is not None and self.foreign.count.value:
+            self.foreign.check_alone()
         self._ring()
         if self._ready:
             me = self.current
@@ -268,7 +286,10 @@ class Scheduler:
             until = timers[0][0]
         if self.alarm is not None and (until is None or self.alarm[0] < until):
             until = self.alarm[0]
-        kernel.pass_time(until)
+        if self.foreign is not None and self.foreign.count.value and not self._ready:
+            self.foreign.pass_time(partial(kernel.pass_time, until))
+        else:
+            kernel.pass_time(until)
         self._ring()
         while timers and timers[0][0] <= kernel.now:
             _, _, waits, strand = heappop(timers)

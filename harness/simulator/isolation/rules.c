@@ -111,6 +111,12 @@ void record(const char *kind, const char *text, size_t size)
     errno = saved;
 }
 
+/* Adds a note to the run's report. */
+void sim_report(const char *note)
+{
+    record("note", note, strlen(note));
+}
+
 int is_recorded(const char *kind, const char *text, size_t size)
 {
     char path[PATH_MAX];

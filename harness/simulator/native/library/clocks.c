@@ -26,7 +26,7 @@ int64_t deadline(const struct timespec *at)
     return ns < 0 ? 0 : ns;
 }
 
-static int read_clock(int is_wall, int64_t *ns)
+static int read_clock(int is_wall, int64_t *ns, void *caller)
 {
     if (takes_turns() && ++clock_readings > FREE_READINGS) page->now += READING_NS;
     *ns = page->now + (is_wall ? page->wall_offset : -page->boot);
