@@ -193,12 +193,16 @@ class Kernel:
             return "127.0.0.1"
         if name in ANY_HOSTS or is_loopback(name) or name in self.hosts.values():
             return name
-        if name not in self.hosts:
-            from socket import gaierror
+        if name in self.hosts:
+            return self.hosts[name]
+        labels = name.lower().removesuffix(".").split(".")
+        for pattern in (".".join(labels), *[".".join(["*", *labels[at:]]) for at in range(1, len(labels))]):
+            if pattern in self.hosts:
+                return self.hosts[pattern]
+        from socket import gaierror
 
-            known = ", ".join(self.hosts)
-            raise gaierror(-2, f"{name} is not in the simulation; its hosts are {known}")
-        return self.hosts[name]
+        known, remedy = ", ".join(self.hosts), "give an outside service a Fake with this name in hosts"
+        raise gaierror(-2, f"{name} is not in the simulation; its hosts are {known}; {remedy}")
 
 
 def is_loopback(address: str) -> bool:
