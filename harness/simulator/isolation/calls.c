@@ -214,6 +214,7 @@ REPLACE(int, chdir, const char *path)
 /* The working directory may exist only among the copies. */
 REPLACE(char *, getcwd, char *path, size_t size)
 {
+    note_path(READ, HERE, ".");
     const char *rest = (path = REAL(getcwd)(path, size)) && copies ? below(path, copies) : NULL;
     return rest && *rest ? memmove(path, rest, strlen(rest) + 1) : path;
 }

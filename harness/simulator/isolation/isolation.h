@@ -60,5 +60,12 @@ INTERNAL int make_folder(int folder, const char *path, mode_t mode);
 INTERNAL int remove_name(int folder, const char *path, int flags);
 INTERNAL int move(int from_folder, const char *from_path, int to_folder, const char *to_path, unsigned flags);
 
+/* journal.c */
+enum use { READ = 'r', LISTED = 'l', CHANGED = 'c', VARIABLE = 'v' }; /* as in protocol/journal.py */
+INTERNAL extern const char *journal;                                  /* its path; NULL: nothing is noted */
+void sim_note(int kind, const char *name);
+INTERNAL void note_path(int kind, int folder, const char *path);
+INTERNAL void note_program(void);
+
 /* listings.c */
 INTERNAL int is_empty(const char *path);

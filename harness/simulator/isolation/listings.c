@@ -28,6 +28,7 @@ static DIR *with_copies(DIR *stream, const struct place *at)
 static DIR *open_listing(const char *path)
 {
     struct place at;
+    note_path(LISTED, AT_FDCWD, path);
     return to_read(&at, AT_FDCWD, path, 1) ? NULL : with_copies(REAL(opendir)(at.real), &at);
 }
 
@@ -77,6 +78,7 @@ REPLACE(int, closedir, DIR *stream)
 REPLACE(DIR *, fdopendir, int file)
 {
     struct place at;
+    note_path(LISTED, file, ".");
     return to_read(&at, file, ".", 1) ? REAL(fdopendir)(file) : with_copies(REAL(fdopendir)(file), &at);
 }
 

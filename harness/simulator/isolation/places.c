@@ -78,7 +78,7 @@ static int unexamined(struct place *at, int folder, const char *path)
 }
 
 /* Resolves a path name by name, as the kernel would. The last name need not exist. */
-int find(struct place *at, int folder, const char *path, int follows)
+static int resolve(struct place *at, int folder, const char *path, int follows)
 {
     char rest[2 * PATH_MAX], target[PATH_MAX] = "";
     unexamined(at, folder, path);
@@ -126,12 +126,20 @@ int find(struct place *at, int folder, const char *path, int follows)
     return is_diverted ? as_given(at, AT_FDCWD, at->is_copied ? at->copy : at->path) : as_given(at, folder, path);
 }
 
+/* Resolves a path that the caller may change. */
+int find(struct place *at, int folder, const char *path, int follows)
+{
+    note_path(CHANGED, folder, path);
+    return resolve(at, folder, path, follows);
+}
+
 /* Most processes never change a file outside of their directory, so their reads need no search. */
 int to_read(struct place *at, int folder, const char *path, int follows)
 {
+    note_path(READ, folder, path);
     int is_prepared = prepared_in && path && strstr(path, prepared_in);
     if (!is_prepared && !has_copies() && !(sim_is_client && mode_at_node(""))) return unexamined(at, folder, path);
-    int failed = find(at, folder, path, follows);
+    int failed = resolve(at, folder, path, follows);
     if (failed && errno != ENOENT) return -1;
     if (sim_is_client && at->zone == PRIVATE && !at->is_copied && !S_ISDIR(at->mode) && mode_at_node(at->path))
         stop(FILE_OF_NODE, at->path);

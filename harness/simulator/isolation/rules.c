@@ -2,7 +2,7 @@
 #include "isolation.h"
 
 #define SEPARATOR "\x1f"
-enum { COPIES = 'c', NODES_COPIES = 'n', PREPARED_IN = 'f', HOMES = 'h', RECORDS = 'r' };
+enum { COPIES = 'c', NODES_COPIES = 'n', PREPARED_IN = 'f', HOMES = 'h', RECORDS = 'r', JOURNAL = 'j' };
 
 const char *copies, *prepared_in, *homes;
 volatile int sim_is_client;
@@ -12,11 +12,12 @@ static const char *rules[1024]; /* each is a letter and a path */
 
 #define EACH_RULE(rule) for (const char **next = rules, *rule; (rule = *next); next++)
 
-/* Returns -1 if there are too many rules. */
+/* Replaces the earlier rules. Returns -1 if there are too many. */
 int sim_isolate(const char *given)
 {
     size_t count = 0;
     if (strlen(given) >= sizeof text) return -1;
+    copies = prepared_in = homes = records = journal = NULL;
     for (char *rest = strcpy(text, given), *rule; (rule = strsep(&rest, SEPARATOR));) {
         if (count + 1 == sizeof rules / sizeof *rules) return -1;
         rules[count++] = rule;
@@ -24,7 +25,9 @@ int sim_isolate(const char *given)
         if (*rule == PREPARED_IN) prepared_in = rule + 1;
         if (*rule == HOMES) homes = rule + 1;
         if (*rule == RECORDS) records = rule + 1;
+        if (*rule == JOURNAL) journal = rule + 1;
     }
+    rules[count] = NULL;
     return 0;
 }
 
@@ -33,6 +36,7 @@ __attribute__((constructor)) static void begin(void)
 {
     const char *given = getenv("STORMCELLAR_ISOLATION");
     if (given && sim_isolate(given)) abort();
+    note_program();
 }
 
 /* The rest of a path that is `folder` or lies in it; otherwise NULL. */
