@@ -19,13 +19,15 @@ from stormcellar.harness.assembly.own_workload import check_operations, own_work
 from stormcellar.harness.cluster.base import Cancellation, Cluster
 from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
 from stormcellar.harness.cluster.local.command_line import CommandLine
-from stormcellar.harness.generators.recorded import read_invocations
+from stormcellar.harness.generators.recorded import decode_invocations
 from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec, HostNeed, RequestedFault
 from stormcellar.harness.interfaces.store_rules import store_rules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.runner.run import Pieces
-from stormcellar.harness.scenario.declarations import declarations, is_scenario, marked_methods
+from stormcellar.harness.runner.virtual import FollowsScripts
+from stormcellar.harness.scenario.declarations import class_of, declarations, is_scenario, marked_methods
+from stormcellar.harness.script.turns import Turn, split_turns
 from stormcellar.harness.service.description import Service
 from stormcellar.harness.simulator.python_programs import is_python
 from stormcellar.harness.simulator.world.conditions import parse_conditions
@@ -101,6 +103,10 @@ def _of_service(plan: Plan, service: Service, definition: Definition) -> Definit
         raise PlanError(
             f"--system {plan.system} has classes as nodes, so give it to stormcellar.run or pytest"
         )
+    try:
+        service.check_clients([class_of(definition.workload), *(definition.operations or {}).values()])
+    except ValueError as error:
+        raise PlanError(str(error)) from None
     return dataclasses.replace(definition, cwd=service.cwd, ready_s=service.ready_s)
 
 
@@ -135,11 +141,16 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
             f"--stop-on-violation: {plan.workload} at level {plan.level} is judged by its whole history; "
             "register and queue, kv at level linearizable, scenarios and models can be stopped"
         )
-    recorded = _recorded(plan, nemesis, workload) if plan.schedule else None
+    recorded, turns = _recorded(plan, nemesis, workload) if plan.schedule else (None, [])
+    if turns and not isinstance(cluster, FollowsScripts):
+        raise PlanError(
+            f"--schedule: {plan.schedule} orders single statements, which --cluster {plan.cluster} cannot "
+            "do; run it in the simulator"
+        )
     if not isinstance(system, Service):
-        return Pieces(workload, nemesis, cluster, recorded)
+        return Pieces(workload, nemesis, cluster, recorded, turns=turns)
     supervised = [name for name in system.supervised if name in plan.nodes]
-    return Pieces(workload, nemesis, cluster, recorded, supervised, _awaits_work(definition, system))
+    return Pieces(workload, nemesis, cluster, recorded, supervised, _awaits_work(definition, system), turns)
 
 
 def _refuse_ignored_marks(system: object, workload: Workload) -> None:
@@ -174,11 +185,12 @@ def _check_majority(plan: Plan, nemesis: Nemesis) -> None:
         raise PlanError("--repair majority needs members that stay; leave out the fault membership")
 
 
-def _recorded(plan: Plan, nemesis: Nemesis, workload: Workload) -> list[Op]:
+def _recorded(plan: Plan, nemesis: Nemesis, workload: Workload) -> tuple[list[Op], list[Turn]]:
     """Raises `PlanError` for a file without operations, or with an operation or a fault that the run does
     not have."""
     try:
-        operations = read_invocations(Path(plan.schedule), plan.concurrency)
+        lines, turns = split_turns(Path(plan.schedule).read_bytes())
+        operations = decode_invocations(lines, plan.concurrency)
     except (OSError, ValueError) as error:
         why = getattr(error, "strerror", None) or error
         raise PlanError(f"--schedule: {plan.schedule} cannot be read: {why}") from None
@@ -194,7 +206,11 @@ def _recorded(plan: Plan, nemesis: Nemesis, workload: Workload) -> list[Op]:
         is_operation = op.process != NEMESIS and op.key is not None
         if is_operation and workload.declared_operations and op.f not in workload.declared_operations:
             raise PlanError(f"--schedule: {plan.schedule} has the operation {op.f}, which the scenario lacks")
-    return operations
+    if unknown := {turn.operation for turn in turns} - {None, *(op.index for op in operations)}:
+        raise PlanError(
+            f"--schedule: {plan.schedule} has a turn of operation {unknown.pop()}, which it lacks"
+        )
+    return operations, turns
 
 
 def cluster_for(plan: Plan, definition: Definition = NAMES_ONLY, workload: Workload | None = None) -> Cluster:
@@ -257,9 +273,12 @@ def faults_for(
     cluster: Cluster | None = None,
     max_skew_s: float = MAX_SKEW_S,
 ) -> Nemesis:
-    """Raises `PlanError` for an unknown fault, or one that the cluster, if given, does not support."""
+    """Raises `PlanError` for an unknown fault, or one that the cluster, if given, does not support. A plan
+    does not list the fakes, so without a cluster any unknown target may be one."""
+    named = [name for spec in specs for name in (spec.target or "").split("+") if name and name not in nodes]
+    fakes = named if cluster is None else getattr(cluster, "fakes", ())
     try:
-        nemesis = Nemesis(make_faults(specs, nodes, max_skew_s))
+        nemesis = Nemesis(make_faults(specs, nodes, max_skew_s, fakes))
         if cluster is None:
             return nemesis
         for fault in nemesis.faults:
@@ -310,6 +329,8 @@ def _simulated(plan: Plan, system: Any, definition: Definition) -> Cluster:
 def _refuse_lag(plan: Plan) -> None:
     if parse_conditions(plan.world).lag:
         raise PlanError("--world lag is only for your own Python programs; use latency or jitter instead")
+    if parse_conditions(plan.world).preemption == "off":
+        raise PlanError("--world preemption is only for your own Python programs, so leave it out")
 
 
 def _local(plan: Plan, system: Database, definition: Definition) -> Cluster:

@@ -16,7 +16,7 @@ from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.settings import PlanError
 from stormcellar.harness.scenario.declarations import Scenario
-from stormcellar.harness.systems import lookup
+from stormcellar.harness.systems import copies, lookup
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.function_session import Function
 
@@ -57,9 +57,7 @@ class Definition:
 
     def __reduce__(self) -> tuple[Callable[..., Definition], tuple[bytes]]:
         """Lets the processes of a search get lambdas and local classes, too."""
-        import cloudpickle  # few runs need it
-
-        return _restore, (cloudpickle.dumps(vars(self)),)
+        return _restore, (copies.dumps(vars(self)),)
 
 
 def _restore(data: bytes) -> Definition:

@@ -32,7 +32,11 @@ class Recorded(Steady, frozen=True):
 
 def read_invocations(path: Path, concurrency: int) -> list[Op]:
     """As `invocations`, from a `history.jsonl`, or a file with only the first events of operations."""
-    return invocations(msgspec.json.Decoder(Op).decode_lines(path.read_bytes()), concurrency)
+    return decode_invocations(path.read_bytes(), concurrency)
+
+
+def decode_invocations(lines: bytes, concurrency: int) -> list[Op]:
+    return invocations(msgspec.json.Decoder(Op).decode_lines(lines), concurrency)
 
 
 def invocations(history: Iterable[Op], concurrency: int) -> list[Op]:

@@ -42,5 +42,5 @@ def run_plan(
         recorded = execute(plan, pieces, run_dir, observer, stop)
         observer.phase(CHECKING)
         summary = analyze(plan, pieces.workload, pieces.requested, recorded, run_dir, notes, observer)
-    unwritten = save(summary)
+    unwritten = save(summary, recorded.recording)
     return replace(summary, failures=[*summary.failures, unwritten]) if unwritten else summary

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import traceback
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -15,6 +16,7 @@ from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.analysis.evidence import Evidence, evidence_of
 from stormcellar.harness.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.analysis.tolerated import Tolerated, tolerated
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan, replay_command
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.run import Pieces, execute
@@ -54,10 +56,15 @@ class Trial(msgspec.Struct, frozen=True):
 def play(plan: Plan, pieces: Pieces) -> Trial:
     """Runs and analyzes a plan, and keeps only the result. An exception, such as that of a node's code, is a
     failure, too."""
+    return trial_of(plan, pieces.workload, partial(summarized, plan, pieces))
+
+
+def trial_of(plan: Plan, workload: Workload, make: Callable[[], RunSummary]) -> Trial:
+    """The result of the run that `make` carries out."""
     replay = replay_command(plan)
     with collected() as marks:
         try:
-            summary = summarized(plan, pieces)
+            summary = make()
         except Exception as error:
             at = traceback.extract_tb(error.__traceback__)[-1]
             crash = Cause(f"{type(error).__name__} in {at.name}, {Path(at.filename).name}")
@@ -76,7 +83,7 @@ def play(plan: Plan, pieces: Pieces) -> Trial:
         marks,
         cause,
         () if summary.status in FAILURES else tuple(tolerated(summary.verdict)),
-        evidence_of(summary, pieces.workload),
+        evidence_of(summary, workload),
     )
 
 

@@ -21,7 +21,8 @@ from stormcellar.harness.interfaces.store_rules import as_caller
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.operation import UNREACHABLE_PAUSE_S, perform
 from stormcellar.harness.runner.scheduler import Dispatch, Finished, Scheduler
-from stormcellar.harness.runner.virtual import HasClients, VirtualCluster
+from stormcellar.harness.runner.virtual import FollowsScripts, HasClients, VirtualCluster
+from stormcellar.harness.script.gate import Gate
 from stormcellar.harness.simulator.world.world import SECOND
 
 EVENTS_PER_CHECK: Final = 500
@@ -38,17 +39,22 @@ def simulate(
     should_stop: Callable[[], bool],
     early_end: Callable[[], Generator],
     on_progress: Callable[[int], None] | None = None,
+    gate: Gate | None = None,
 ) -> None:
     """Runs until the scheduler has finished, on a cluster that is set up.
 
     Once `should_stop` is true, `early_end()` replaces the generator. `on_progress` gets the time since the
-    start in ns.
+    start in ns. `gate` has the run's script.
     """
     world = cluster.world
     own_clients = world.complete(cluster.performer(workload)) if isinstance(cluster, HasClients) else None
     start = world.now
     connections: dict[Thread, _Connection] = {}
-    finished: list[tuple[Thread, Op]] = []
+    finished: list[tuple[Thread, Op] | None] = []
+    """None only wakes the loop."""
+    if gate is not None and isinstance(cluster, FollowsScripts):
+        gate.on_cue = lambda: finished.append(None)
+        cluster.follow(gate)
     stopping = False
     check_at = 0
 
@@ -71,7 +77,7 @@ def simulate(
         return thread, completion
 
     while True:
-        for thread, op in finished:
+        for thread, op in filter(None, finished):
             scheduler.complete(thread, op, world.now - start)
         finished.clear()
         if world.events >= check_at:

@@ -56,7 +56,10 @@ from stormcellar.harness.runner.scheduler import Scheduler
 from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.runner.stalls import Stall, StallDetector
 from stormcellar.harness.runner.virtual import HasClients, HoldsUp, VirtualCluster
+from stormcellar.harness.script.gate import Gate
+from stormcellar.harness.script.turns import Turn, describe_missed
 from stormcellar.harness.traces.recorder import SIMULATED_EPOCH_NS, Traceable, TraceRecorder, traced_run
+from stormcellar.harness.traces.recording import Recording, RecordsSteps
 
 FAULT_TIMEOUT_S: Final = 90.0
 """The timeout of a nemesis operation on a real cluster."""
@@ -70,7 +73,7 @@ STOP_POLL_S: Final = 0.1
 class Pieces(NamedTuple):
     """The objects that a plan names. `recorded`: operations and faults to play in place of drawn ones.
     `supervised`: the nodes whose programs are restarted when they exit. `awaits_work`: whether the workload
-    has an `eventually` rule."""
+    has an `eventually` rule. `turns`: the script for `recorded`."""
 
     workload: Workload
     nemesis: Faults
@@ -78,6 +81,7 @@ class Pieces(NamedTuple):
     recorded: Sequence[Op] | None = None
     supervised: Sequence[str] = ()
     awaits_work: bool = False
+    turns: Sequence[Turn] = ()
 
     @property
     def requested(self) -> tuple[RequestedFault, ...]:
@@ -103,6 +107,9 @@ class RecordedRun:
     shortages: list[Shortage] = field(default_factory=list)
     quiet: list[Op] = field(default_factory=list)
     """The events of the quiet phase."""
+    recording: Recording = field(default_factory=Recording)
+    gate: Gate = field(default_factory=Gate)
+    """It knows which turns of the script took place."""
 
 
 def execute(
@@ -116,7 +123,7 @@ def execute(
     events until then are in the file."""
     stop = stop or StopRequest()
     recorder = Recorder(run_dir.history)
-    recorded = RecordedRun(recorder.history)
+    recorded = RecordedRun(recorder.history, gate=Gate(pieces.turns))
     stream = pieces.workload.stream() if plan.stop_on_violation else None
 
     holding = pieces.cluster if isinstance(pieces.cluster, HoldsUp) else None
@@ -141,7 +148,8 @@ def execute(
         of_programs = isinstance(pieces.cluster, HasClients)
         generator = schedule(plan, pieces.workload, pieces.nemesis, recorder.history, of_programs)
     else:
-        generator = replayed(plan, pieces.recorded, pieces.workload, pieces.nemesis, recorder.history)
+        gate = recorded.gate if pieces.turns else None
+        generator = replayed(plan, pieces.recorded, pieces.workload, pieces.nemesis, recorder.history, gate)
     scheduler = Scheduler(generator, plan.concurrency, on_event, client_nodes(pieces.cluster))
     traces = _traces(plan, pieces.cluster, run_dir) if plan.traces else None
     run = _Run(plan, pieces, run_dir, observer, stop, recorder, scheduler, recorded, traces)
@@ -228,10 +236,14 @@ class _Run:
                 ),
                 early_end=self._early_end,
                 on_progress=on_progress,
+                gate=self.recorded.gate if self.pieces.turns else None,
             )
+            self.recorded.gate.end()
             world.complete(self._look_inside(cluster))
             world.complete(self._check_service(cluster, 0.0))
         finally:
+            if isinstance(cluster, RecordsSteps):
+                self.recorded.recording = cluster.recording(start)
             self._conclude(cluster)
             world.complete(cluster.teardown())
 
@@ -363,6 +375,7 @@ class _Run:
     def _conclude(self, cluster: Cluster) -> None:
         """Records what the cluster knows at the end."""
         self.recorded.failures += cluster.unexpected_deaths()
+        self.recorded.notes += describe_missed(self.recorded.gate.missed())
         if isinstance(cluster, Noting):
             self.recorded.notes += cluster.notes()
         if isinstance(cluster, Restarted):
@@ -370,6 +383,7 @@ class _Run:
 
     def _early_end(self) -> Generator:
         """With final operations only if the user stops the run, not after a violation or a node's death."""
+        self.recorded.gate.end()
         final = self.stop.requested and not self.plan.stop_on_violation
         return early_end(self.pieces.workload, self.pieces.nemesis, self.recorded.history, final)
 

@@ -42,6 +42,8 @@ from stormcellar.harness.runner.quiet_phase import (
     owed_after,
     served_by,
 )
+from stormcellar.harness.script.cued import Cued
+from stormcellar.harness.script.gate import Gate
 
 RUSH_S: Final = 0.02
 """The time before each fault in which clients send as fast as they can (`harness/generators/rush.py`)."""
@@ -112,9 +114,14 @@ def schedule(
 
 
 def replayed(
-    plan: Plan, operations: Sequence[Op], workload: Workload, faults: Faults, history: Sequence[Op]
+    plan: Plan,
+    operations: Sequence[Op],
+    workload: Workload,
+    faults: Faults,
+    history: Sequence[Op],
+    gate: Gate | None = None,
 ) -> Generator:
-    """A run that plays recorded operations and faults, and then undoes the faults."""
+    """A run that plays recorded operations and faults, and then undoes the faults. `gate` has its script."""
     played, final = operations, sequence()
     if not workload.repeats_final:
         played = [op for op in operations if not op.final]
@@ -122,7 +129,10 @@ def replayed(
     bookmark = Bookmark(_operations(plan, workload, fork(plan.seed, "quiet")))
     quiet = _quiet(plan, workload, faults, history, bookmark)
     return phases(
-        Recorded(played), nemesis(faults.healing()), _drained(plan, workload, history, final), quiet
+        Recorded(played) if gate is None else Cued(played, gate),
+        nemesis(faults.healing()),
+        _drained(plan, workload, history, final),
+        quiet,
     )
 
 

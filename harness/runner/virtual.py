@@ -8,6 +8,7 @@ from typing import Any, Protocol, runtime_checkable
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Cluster
 from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.script.gate import Gate
 from stormcellar.harness.simulator.world.world import World
 
 
@@ -40,3 +41,11 @@ class HasClients(Protocol):
 
     async def performer(self, workload: Workload) -> Callable[[int, Op, float], Awaitable[Op]]:
         """The function that carries out an operation of a client thread within a timeout."""
+
+
+@runtime_checkable
+class FollowsScripts(Protocol):
+    """A cluster that can hold single steps."""
+
+    def follow(self, gate: Gate) -> None:
+        """Begins the script, and asks the gate about each step from now on."""

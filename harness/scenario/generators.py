@@ -2,6 +2,9 @@
 
 An operation is `Op(f=NAME, key=ID)`. Its value, if it has one, maps parameters to the ids of the earlier
 operations whose results they get. A retry is the same `Op` again, and a rule is an `Op` without a key.
+
+The aimed search adds two entries to the value, whose names no parameter can have: `CHOICES_OF` and
+`CLIENT_OF`.
 """
 
 from __future__ import annotations
@@ -21,6 +24,9 @@ from stormcellar.harness.generators.seeded import choice, fork, mix64
 from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX
 from stormcellar.harness.scenario.declarations import Declared
 
+CHOICES_OF: Final = "choices of"
+CLIENT_OF: Final = "client of"
+"""See `Request.choices` and `Request.client_of`."""
 RETRY_NS: Final = 100_000_000
 RETRY_MAX_NS: Final = 800_000_000
 """The pause before a retry doubles with each attempt, up to this, as a real client's does."""
@@ -31,6 +37,11 @@ INVARIANTS_SHARE: Final = 0.15
 """The weight of all invariants together, relative to that of all operations."""
 RESULTS_MAX: Final = 20
 """The number of earlier results that a client remembers for each parameter."""
+
+
+def earlier_of(op: Op) -> dict[str, str]:
+    """For an invocation, the ids of the operations whose results it gets, by parameter."""
+    return {name: id for name, id in (op.value or {}).items() if name not in (CHOICES_OF, CLIENT_OF)}
 
 
 def is_unanswered(event: Op) -> bool:

@@ -18,12 +18,16 @@ from stormcellar.harness.scenario.assertions import Explained, explain_helpers, 
 from stormcellar.harness.scenario.declarations import Scenario, declarations
 from stormcellar.harness.scenario.history import History, Operation
 from stormcellar.harness.scenario.http_statuses import SERVER_ERROR, on_server_error, watch_clients
+from stormcellar.harness.scenario.snapshots import Snapshot, is_http_client
 from stormcellar.harness.scenario.tracebacks import explain_exception, failed_assertion
 from stormcellar.harness.scenario.unawaited import on_unawaited, watch_coroutines
 from stormcellar.harness.systems.node import Node
 
 CHOICES: Final = ("choice", "choices", "sample", "randint", "randrange", "random", "uniform")
 """The methods of `random` whose results are recorded."""
+FEW: Final = 1000
+PLAIN: Final = (str, bytes, int, float, dict, tuple, type(None))
+"""What a namespace may hold beside HTTP clients, if two threads are to share it."""
 NAMED_MAX: Final = 12
 WITHOUT_ASSERTIONS: Final = (
     f"{MISTAKE_PREFIX}cannot check anything, because Python leaves out all assertions with -O or "
@@ -40,6 +44,10 @@ class Request(NamedTuple):
     client: int
     given: Mapping[str, Any]
     is_final: bool = False
+    choices: str = ""
+    """Operations with the same `choices` get the same results from `random`, as far as chance allows that."""
+    client_of: int | None = None
+    """The client whose namespace it gets instead of its own, if two threads can use that at once."""
 
 
 class Context(NamedTuple):
@@ -52,19 +60,40 @@ class Context(NamedTuple):
 
 
 class _RecordingRandom(Random):
-    def __init__(self, seed: str, chosen: Callable[[Any], None]) -> None:
-        super().__init__(seed)
-        source = Random(f"choices of {seed}")  # a second one, because its methods call each other
+    """With `shared`, choices among a few values follow that seed. The others never do, because a scenario may
+    rely on a large random number being unique."""
 
-        def recording(choose: Callable[..., Any]) -> Callable[..., Any]:
+    def __init__(self, seed: str, chosen: Callable[[Any], None], shared: str = "") -> None:
+        super().__init__(seed)
+        own = Random(f"choices of {seed}")  # a second one, because its methods call each other
+        common = Random(f"shared choices {shared}")
+
+        def recording(name: str) -> Callable[..., Any]:
             def record(*arguments: Any, **keywords: Any) -> Any:
-                chosen(value := choose(*arguments, **keywords))
+                source = common if shared and _is_among_few(name, arguments, keywords) else own
+                chosen(value := getattr(source, name)(*arguments, **keywords))
                 return value
 
             return record
 
         for name in CHOICES:
-            setattr(self, name, recording(getattr(source, name)))
+            setattr(self, name, recording(name))
+
+
+def _is_among_few(method: str, arguments: tuple[Any, ...], keywords: Mapping[str, Any]) -> bool:
+    """Whether two operations of a long search could make this choice alike by chance."""
+    try:
+        match method, arguments:
+            case "choice", (options,):
+                return len(options) <= FEW
+            case "sample" | "choices", (options, *rest):
+                count = keywords.get("k", rest[0] if rest and method == "sample" else 1)
+                return bool(len(options) ** count <= FEW)
+            case "randint" | "randrange", _:
+                return len(range(*arguments)) <= FEW
+    except (TypeError, ValueError, OverflowError):  # the method itself will say what is wrong
+        pass
+    return False
 
 
 class Performer:
@@ -78,6 +107,14 @@ class Performer:
         explain_helpers(type(scenario), self._declared)
         self._clients = defaultdict[int, SimpleNamespace](SimpleNamespace)
 
+    def snapshot(self) -> Snapshot:
+        return Snapshot([getattr(self._scenario, "__dict__", {}), self._clients])
+
+    def _namespace(self, request: Request) -> SimpleNamespace:
+        other = self._clients[request.client if request.client_of is None else request.client_of]
+        is_safe = all(isinstance(it, PLAIN) or is_http_client(it) for it in vars(other).values())
+        return other if is_safe else self._clients[request.client]
+
     def call(self, request: Request, node: Node, context: Context) -> Any:
         """Returns the method's result, or an awaitable of it for an `async` method. Raises its exceptions,
         and `Undecided` for a failed assertion or a mistake in the test."""
@@ -87,7 +124,7 @@ class Performer:
         offered = {
             "node": node,
             "id": request.id,
-            "client": self._clients[request.client],
+            "client": self._namespace(request),
             "history": History(context.operations, names),
             "number": request.client,
             **request.given,
@@ -95,7 +132,9 @@ class Performer:
         declared = self._declared[request.name]
         parameters = (*declared.parameters, *declared.of_service)
         if "random" in parameters:
-            offered.setdefault("random", _RecordingRandom(f"{request.name} {request.id}", context.chosen))
+            offered.setdefault(
+                "random", _RecordingRandom(f"{request.name} {request.id}", context.chosen, request.choices)
+            )
         method = self._methods[request.name]
         with _watched(request, context):
             result = method(self._scenario, **{name: offered[name] for name in parameters})

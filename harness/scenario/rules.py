@@ -16,7 +16,7 @@ from stormcellar.escape import brief
 from stormcellar.harness.generators.final import SILENCE_NS
 from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX
 from stormcellar.harness.scenario.declarations import Declared
-from stormcellar.harness.scenario.generators import is_unanswered
+from stormcellar.harness.scenario.generators import earlier_of, is_unanswered
 
 ATTEMPTS_SHOWN: Final = 2
 SITUATIONS_MAX: Final = 3
@@ -120,7 +120,7 @@ class Rules:
         before = [each for each in operations if each.key is not None and each.start <= (failed.end or 0)]
         ids = {*incident.named, failed.key}
         for each in reversed(before):  # with the operations whose results they used
-            ids.update((each.invoke.value or {}).values() if each.key in ids else ())
+            ids.update(earlier_of(each.invoke).values() if each.key in ids else ())
         shown = [each for each in before if each.key in ids and each is not failed]
         said = incident.message.removeprefix(f"{found.kind.rpartition(' ')[2]}: ")  # the exception's name
         summary = f"{what}: {brief(said)}{place}"
@@ -217,7 +217,7 @@ def _title(operation: OpPair) -> str:
 def _details(operation: OpPair, faults: FaultTimeline) -> dict[str, Any]:
     value = (operation.completion.value if operation.completion else None) or {}
     label = _title(operation)
-    label += "".join(f" of {id}" for id in (operation.invoke.value or {}).values())
+    label += "".join(f" of {id}" for id in earlier_of(operation.invoke).values())
     if random := value.get("random"):
         label += f" with {', '.join(map(repr, random)) if isinstance(random, list) else random}"
     if operation.assertion:

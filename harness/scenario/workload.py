@@ -23,16 +23,25 @@ from stormcellar.harness.interfaces.workload import OnClient, Target, Watcher, W
 from stormcellar.harness.scenario.abbreviations import abbreviated
 from stormcellar.harness.scenario.declarations import (
     STEPS,
+    Declared,
     Scenario,
     check_parameters,
     class_of,
     declarations,
 )
-from stormcellar.harness.scenario.generators import Operations, UntilTrue, is_unanswered
+from stormcellar.harness.scenario.generators import (
+    CHOICES_OF,
+    CLIENT_OF,
+    Operations,
+    UntilTrue,
+    earlier_of,
+    is_unanswered,
+)
 from stormcellar.harness.scenario.history import Journal
 from stormcellar.harness.scenario.performer import Context, Performer, Request
 from stormcellar.harness.scenario.rules import FirstBroken, Rules
 from stormcellar.harness.scenario.set_up import run_step
+from stormcellar.harness.scenario.snapshots import Snapshot
 from stormcellar.harness.systems.function_session import service_values
 from stormcellar.harness.systems.node import Node
 
@@ -76,7 +85,9 @@ class ScenarioWorkload(Workload):
             )
         self._concurrency = concurrency
         self._nodes = tuple(nodes)
-        self._perform = remote
+        self._remote = remote
+        self._own: Performer | None = None
+        self._saved = Snapshot(())
         self._journal = Journal()
         self._incidents: dict[int | str, list[Incident]] = {}
         """Those of each process' current operation."""
@@ -85,6 +96,11 @@ class ScenarioWorkload(Workload):
         )
         waits_s = [each.within_s + 2 * each.holds_for_s for each in self._declared.values() if each.within_s]
         self.final_s = 4 * SILENCE_NS / 1e9 + sum(waits_s)
+
+    @property
+    def declared(self) -> Mapping[str, Declared]:
+        """The operations and the rules."""
+        return self._declared
 
     def check_names(self, of_service: Collection[str]) -> None:
         check_parameters(self._methods, of_service)
@@ -170,12 +186,13 @@ class ScenarioWorkload(Workload):
         if op.key is not None:
             journal.begin(op.f, op.key, client, op.node or "")
         earlier = {}
-        for parameter, id in (op.value or {}).items():
+        for parameter, id in earlier_of(op).items():
             if id not in journal.operations or journal.operations[id].outcome != "ok":  # in a shrunk run
                 raise Refused(f"{DECLINED_PREFIX}not sent, because operation {id} has no result")
             earlier[parameter] = journal.operations[id].result
         incidents = self._incidents[op.process] = []
-        request = Request(op.f, op.key or "", client, earlier, op.final is True)
+        alike = (op.value or {}).get(CHOICES_OF, ""), (op.value or {}).get(CLIENT_OF)
+        request = Request(op.f, op.key or "", client, earlier, op.final is True, *alike)
         try:
             return await node.run(partial(self._call_method, request, incidents))
         except Refused as refusal:
@@ -208,15 +225,24 @@ class ScenarioWorkload(Workload):
         if asked := self._methods[request.name].of_service:
             values = service_values.get()()
             request = request._replace(given={**request.given, **{name: values[name] for name in asked}})
-        return self._performer()(request, node, context)
+        return (self._remote or self._performer().call)(request, node, context)
 
-    def _performer(self) -> Perform:
+    def _performer(self) -> Performer:
         """Creates the instance on first use, so that it may hold what cannot be pickled."""
         with _creating:
-            if self._perform is None:
-                instance = self._scenario() if isinstance(self._scenario, type) else self._scenario
-                self._perform = Performer(instance).call
-            return self._perform
+            if self._own is None:
+                self._own = Performer(
+                    self._scenario() if isinstance(self._scenario, type) else self._scenario
+                )
+            return self._own
+
+    def save(self) -> None:
+        if self._remote is None:
+            self._saved = self._performer().snapshot()
+
+    def restore(self) -> None:
+        self._saved.restore()
+        self._journal, self._incidents = Journal(), {}
 
     def completed(self, op: Op) -> Op:
         """Adds the incidents, the number of the attempt and the random choices to the completion."""

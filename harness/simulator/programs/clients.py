@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pickle import PicklingError
 from typing import Any, Final
 
@@ -14,6 +15,7 @@ from stormcellar.harness.simulator.programs.host import Program, ProgramHost, la
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.protocol import actions, events
 from stormcellar.harness.simulator.world.world import SECOND, Future, World
+from stormcellar.harness.systems import copies
 
 CONNECTION: Final = -1
 READY_S: Final = 60.0
@@ -40,7 +42,8 @@ class ClientsHost(ProgramHost):
         self._asked += 1
         number = self._asked
         answer: Future[Any] = Future(self._world)
-        data = framed(_pickled((number, method, _pickled(arguments))))
+        dumps = copies.dumps if number == 1 else cloudpickle.dumps  # the first tells how to import the test
+        data = framed(cloudpickle.dumps((number, method, _pickled(arguments, dumps))))
         self._waiting[number] = answer
         if self._early is None:
             self._clients.post(events.Data(CONNECTION, data, ""))
@@ -82,10 +85,10 @@ class ClientsHost(ProgramHost):
             future.fail(ClusterError(f"the process of the clients has exited: {last_line(process.log)}"))
 
 
-def _pickled(request: object) -> bytes:
+def _pickled(request: object, dumps: Callable[[object], bytes]) -> bytes:
     """Whatever is defined in a script or inside a function is copied with all that it refers to."""
     try:
-        return bytes(cloudpickle.dumps(request, 5))
+        return dumps(request)
     except (TypeError, PicklingError) as error:
         raise ClusterError(
             f"the test cannot be copied to the process of the simulated clients ({error}); define the "

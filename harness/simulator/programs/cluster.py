@@ -28,7 +28,10 @@ from stormcellar.harness.cluster.workers import starts_workers
 from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.records.janitor import Janitor
+from stormcellar.harness.script.gate import Gate
+from stormcellar.harness.script.turns import Turn
 from stormcellar.harness.simulator.programs.clients import READY_S, ClientsHost, NoAnswer
+from stormcellar.harness.simulator.programs.fakes import place_fakes, stations_of
 from stormcellar.harness.simulator.programs.host import ProgramHost
 from stormcellar.harness.simulator.programs.one_core import on_one_core
 from stormcellar.harness.simulator.programs.preparation import copy_prepared, prepare_node
@@ -43,12 +46,14 @@ from stormcellar.harness.simulator.world.network import Network, NetworkOptions,
 from stormcellar.harness.simulator.world.network_faults import NetworkFaults
 from stormcellar.harness.simulator.world.world import MS, SECOND, ShuffledWorld, World
 from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.fakes.serving import failures_of
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_lines
 from stormcellar.harness.traces.messages import MessageTraces
-from stormcellar.harness.traces.recorder import TraceRecorder
+from stormcellar.harness.traces.recorder import TraceRecorder, operation_id
 from stormcellar.harness.traces.recording import Recording, ThreadStop
 from stormcellar.harness.traces.steps import Steps
+from stormcellar.trace_context import TraceContext
 
 CLIENTS: Final = "clients"
 PORT: Final = 8000
@@ -95,6 +100,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         self._conditions = conditions
         self.database = database
         self.nodes = nodes
+        self.fakes = tuple(database.fakes)
         self._ready_s = ready_s
         self._cwd = cwd
         self.begin(seed)
@@ -162,6 +168,8 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
     async def _begin_clients(self) -> None:
         self._clients.open(self._starts.begin())
         await self._clients.ask("begin", self.database, self._running_database.nodes, self.client_nodes)
+        if self.fakes:
+            await self._clients.ask("serve_fakes", self._logs, timeout_s=ALL_SET_UP_S)
 
     async def _prepare(self, node: Node) -> None:
         await prepare_node(self.world, self._starts, self._hosts[node.name], node)
@@ -202,9 +210,11 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
 
     def _make_hosts(self, nodes: Sequence[Node], addresses: Mapping[str, str]) -> None:
         stations = {name: Station(name, address, name == CLIENTS) for name, address in addresses.items()}
+        addresses = {**addresses, **place_fakes(self.database)}
+        stations |= stations_of(self.database.running_fakes, stations[CLIENTS])
         delays = self._conditions.network(DELAYS)
         self._network = Network(
-            self.world, delays, dict.fromkeys(self.nodes, _arrive), lambda packet: packet.size
+            self.world, delays, dict.fromkeys(self.nodes + self.fakes, _arrive), lambda packet: packet.size
         )
         wires = Wires(
             self.world, self._network, {s.address: s for s in stations.values()}, self._traces, self.steps
@@ -216,6 +226,8 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             programs = partial(self._starts.programs, node)
             self._hosts[node.name] = ProgramHost(*common, stations[node.name], programs, node.home, kept)
             self._hosts[node.name].lag_ms = self._conditions.lag
+            if self.is_calm:
+                self._hosts[node.name].calm_down()
         self._clients = ClientsHost(*common, stations[CLIENTS], lambda: (), os.getcwd())
 
     async def connect(self, node: str) -> Caller | Session:
@@ -239,6 +251,28 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
                 op, type="info", error=f"indeterminate: no answer within {timeout_s + GRACE_S:g} s"
             )
 
+    @property
+    def is_calm(self) -> bool:
+        """Whether threads only stop where a script says so."""
+        return self._conditions.preemption == "off"
+
+    def follow(self, gate: Gate) -> None:
+        self._wires.gate, gate.on_start = gate, self._order_stops
+        gate.begin(self.world)
+        self._order_stops(None, [stop for stop in gate.stops if stop.operation is None])
+
+    def _order_stops(self, position: int | None, stops: Sequence[Turn]) -> None:
+        """`position` is that of the invocation whose thread is to stop, or None for any thread."""
+        context = (
+            ""
+            if position is None
+            else str(TraceContext(self.steps.run + operation_id(position), operation_id(position)))
+        )
+        for stop in stops:
+            if (place := stop.place) is not None and place.node in self._hosts:
+                order = events.Stop(context, place.file, place.line, place.call, stop.pause_ns / SECOND)
+                self._hosts[place.node].stop_at(order)
+
     def recording(self, start_ns: int) -> Recording:
         stops = [
             ThreadStop(name, self.steps.operation_of(context), at, int(seconds * SECOND), file, line, call)
@@ -246,13 +280,15 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             for at, (context, file, line, call, seconds) in host.stops
             if at >= start_ns
         ]
-        return Recording([step for step in self.steps.recorded if step.sent_ns >= start_ns], stops, start_ns)
+        steps = [step for step in self.steps.recorded if (step.answered_ns or step.sent_ns) >= start_ns]
+        return Recording(steps, stops, start_ns)
 
     def held_up_s(self) -> float:
         return max(host.held_up_s for host in self._hosts.values())
 
     def unexpected_deaths(self) -> list[str]:
-        return self._deaths.unexpected()
+        of_fakes = failures_of(self.fakes, self._logs) if self._hosts else []
+        return [*self._deaths.unexpected(), *of_fakes]
 
     async def unused_servers(self) -> list[str]:
         return [name for name in self.database.queried if not self._hosts[name].station.is_queried]

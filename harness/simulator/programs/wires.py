@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple, TypeVarTuple
 
 from stormcellar.harness.cluster.base import Side
 from stormcellar.harness.cluster.interference import CLIENTS, Conversation, Interference
+from stormcellar.harness.script.gate import Gate
 from stormcellar.harness.simulator.inside.endpoints import TIME_WAIT_NS
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.protocol import actions, events
@@ -107,6 +108,9 @@ class End:
     """Its host knows nothing of it any more, after a power failure or a timeout."""
     patience: Patience = field(default_factory=Patience)
     heard_at: int = 0
+    held: list[Callable[[int], None]] | None = None
+    """While a script holds one of its writes, that write and whatever the process has done with the
+    connection since. Each takes the time."""
 
 
 @dataclass(eq=False, slots=True)
@@ -142,6 +146,7 @@ class Wires:
     ) -> None:
         """`stations` are the hosts by their address."""
         self.steps = steps or Steps()
+        self.gate: Gate | None = None
         self._traces = traces
         self._world = world
         self._network = network
@@ -175,7 +180,34 @@ class Wires:
         """Sends data from a process. The last arguments are those of `actions.Send`."""
         if (end := self._ends.get((process, number))) is None:
             return
-        steps = self._record(end, at, data, cause, origin)
+        write = partial(self._offer, end, data, cause, self._record(end, at, data, cause, origin))
+        self._in_order(end, at, write)
+
+    def _in_order(self, end: End, at: int, act: Callable[[int], None]) -> None:
+        if end.held is None:
+            act(at)
+        else:
+            end.held.append(act)
+
+    def _offer(self, end: End, data: bytes, cause: str, steps: Sequence[Step], at: int) -> None:
+        """Lets a write pass, unless the script holds it."""
+        if self.gate is None or not steps:
+            self._pass(end, data, cause, steps, at)
+            return
+        end.held = [partial(self._pass, end, data, cause, steps)]
+        holds = self.gate.holds_response if end.is_server else self.gate.holds_request
+        if not holds(steps, partial(self._release, end, at, is_step=True)):
+            self._release(end, at)
+
+    def _release(self, end: End, at: int, is_step: bool = False) -> None:
+        """A fault of connections may strike a step that was held, even if a part of it has passed."""
+        waiting, end.held = end.held or [], None
+        if is_step:
+            end.talk.last = "request" if end.is_server else "response"
+        for act in waiting:
+            self._in_order(end, max(at, self._world.now), act)
+
+    def _pass(self, end: End, data: bytes, cause: str, steps: Sequence[Step], at: int) -> None:
         if end.is_server and end.talk.is_leaving:
             self._leave(end.other)
         if not (end.is_server or end.station.is_client or end.other.station is end.station):
@@ -254,7 +286,7 @@ class Wires:
 
     def shut(self, process: Process, at: int, number: int) -> None:
         if end := self._ends.get((process, number)):
-            self._finish(end, at)
+            self._in_order(end, at, partial(self._finish, end))
 
     def close(self, process: Process, at: int, number: int, resets: bool = False) -> None:
         if end := self._ends.pop((process, number), None):
@@ -264,7 +296,7 @@ class Wires:
             elif resets:
                 self._send(end, at, events.Reset)
             else:
-                self._finish(end, at)
+                self._in_order(end, at, partial(self._finish, end))
 
     def _finish(self, end: End, at: int) -> None:
         if end.port:

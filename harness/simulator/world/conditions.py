@@ -19,6 +19,7 @@ ALLOWED: Final = {
     "order": "scheduled or drawn: the order of simultaneous events",
     "unsynced": "lost or torn: what a crash does to writes without a sync",
     "lag": "the most by which a program wakes up late, from 0 to 1000 ms",
+    "preemption": "on or off: whether a program's threads are stopped at random lines",
 }
 Delay = Annotated[float, msgspec.Meta(ge=0, le=1000)]
 
@@ -33,6 +34,7 @@ class Conditions(msgspec.Struct, frozen=True):
     order: Literal["scheduled", "drawn"] = "scheduled"
     unsynced: Literal["lost", "torn"] | None = None
     lag: Delay = 0
+    preemption: Literal["on", "off"] = "on"
 
     def network(self, usual: NetworkOptions) -> NetworkOptions:
         """Returns the network options `usual`, changed by these conditions."""
