@@ -25,6 +25,8 @@ _parent = INIT
 _children: dict[int, int | None] = {}
 """The exit status by id, which is negative for a signal and None while the child runs."""
 _waiting: list[Strand] = []
+exit_hooks: list[Callable[[], None]] = []
+"""Called whenever a child has exited."""
 
 
 def begin(parent: int, children: dict[int, int | None] | None = None) -> None:
@@ -41,12 +43,19 @@ def add(pid: int) -> None:
     _children[pid] = None
 
 
+def exited() -> list[int]:
+    """The children that nobody has waited for yet."""
+    return [pid for pid, status in _children.items() if status is not None]
+
+
 def _has_ended(pid: int, status: int) -> None:
     _children[pid] = status
-    if signal.getsignal(signal.SIGCHLD) == signal.SIG_IGN:
+    if signals.handler_of(signal.SIGCHLD) == signal.SIG_IGN:
         _reap(pid)
     while _waiting:
         scheduler.wake(_waiting.pop())
+    for hook in exit_hooks:
+        hook()
     signals.arrived(signal.SIGCHLD)
 
 

@@ -19,6 +19,8 @@ from stormcellar.harness.simulator.protocol import actions, events
 _wakeup_fd = -1
 _interval_ns = 0
 _raise_signal = signal.raise_signal
+handler_of = signal.getsignal
+"""Python's own function, saved before gevent can replace it."""
 HARMLESS = (signal.SIGCHLD, signal.SIGCONT, signal.SIGURG, signal.SIGWINCH)
 """The signals whose default action does not end the process."""
 STOPPING = (signal.SIGSTOP, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
@@ -107,7 +109,7 @@ def _ring() -> None:
 
 def arrived(number: int) -> None:
     """Python writes the number to the socket of an event loop, and runs the handler in the main thread."""
-    if not callable(handler := signal.getsignal(number)):
+    if not callable(handler := handler_of(number)):
         is_blocked = number in signal.pthread_sigmask(signal.SIG_BLOCK, ())
         if handler != signal.SIG_IGN and number not in HARMLESS and not is_blocked:
             if number in STOPPING:

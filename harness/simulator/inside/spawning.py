@@ -36,6 +36,8 @@ _real_close, _real_dup2, _real_fcntl = os.close, os.dup2, fcntl.fcntl
 
 Descriptors = dict[int, int]
 """Maps each descriptor of the new program to the descriptor of this process that it copies."""
+redirected: Descriptors = {}
+"""The standard descriptors that the next `exec` replaces."""
 
 
 def _arguments(path: Any, argv: Sequence[Any], env: Mapping[str, str], cwd: str) -> list[str]:
@@ -225,12 +227,16 @@ def _execve(path: Any, argv: Sequence[Any], env: Mapping[Any, Any] | None = None
     if not argv:
         raise error(errno.EINVAL)
     variables = _decoded(env)
-    arguments, descriptors = _arguments(path, argv, variables, os.getcwd()), _inheritable()
+    if is_asking():  # through gevent's `subprocess`, which has forked for it
+        status = children.real_waitpid(real_spawn(path, list(argv), variables), 0)[1]
+        os._exit(os.waitstatus_to_exitcode(status))
+    arguments, descriptors = _arguments(path, argv, variables, os.getcwd()), _inheritable() | redirected
     kernel.is_inside = kernel.has_relatives = True
+    kept = [open_files.get(own) for own in descriptors.values()]
     for file in replicas.inheritance():
-        if file.fd not in descriptors and not isinstance(file, semaphores.Semaphore):
+        if file not in kept and not isinstance(file, semaphores.Semaphore):
             file.references = 1
-            os.close(file.fd)
+            sockets.Socket(fileno=file.fd).close()  # gevent's `os.close` would put it off
     order, fds = _order(kernel.pid, arguments, variables, os.getcwd(), descriptors)
     kernel.publish()
     kernel.act(actions.Exec, *order)
