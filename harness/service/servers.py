@@ -10,6 +10,9 @@ import struct
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cache, cached_property
+from locale import LC_COLLATE, setlocale
+from locale import Error as LocaleError
 from pathlib import Path
 from secrets import token_hex
 from typing import Final
@@ -24,6 +27,7 @@ from stormcellar.harness.systems.node import Node
 Setting = str | int | float | bool
 
 PROBE_S: Final = 1.0
+SIMULATED_PASSWORD: Final = "only-in-the-simulator"
 NOBODY: Final = "65534"
 AS_NOBODY: Final = (
     *("setpriv", "--reuid", NOBODY, "--regid", NOBODY, "--clear-groups", "--pdeathsig", "KILL"),
@@ -44,6 +48,7 @@ POSTGRES_DEFAULTS: Final[Mapping[str, Setting]] = {
     "tcp_keepalives_count": 5,
     **({"recovery_init_sync_method": "syncfs"} if sys.platform == "linux" else {}),
 }
+USUAL_LOCALE: Final = "en_US.UTF-8"
 POSTGRES_LOGGING: Final = frozenset(
     {"log_connections", "log_destination", "logging_collector", "log_min_messages", "lc_messages"}
 )
@@ -100,8 +105,9 @@ class Postgres(Server):
 
     `driver` goes into the URL as SQLAlchemy expects it: `postgresql+asyncpg://...`. `programs` is the
     directory of `initdb` and `postgres`, if you want others than the ones on `PATH` or else the newest
-    installed ones. The password is random unless you give one. Any other keyword is a setting of the server,
-    for example `Postgres(synchronous_commit="off")`.
+    installed ones. The password is random unless you give one. `locale` is that of `initdb`, such as `C` or
+    `de_DE.UTF-8`. By default text is sorted and compared as in American English, like in the official image.
+    Any other keyword is a setting of the server, for example `Postgres(synchronous_commit="off")`.
 
     Raises ValueError, for example if PostgreSQL is not installed."""
 
@@ -113,6 +119,7 @@ class Postgres(Server):
         user: str = "postgres",
         password: str = "",
         programs: str | os.PathLike[str] | None = None,
+        locale: str | None = None,
         **settings: Setting,
     ) -> None:
         super().__init__(settings, ("port", "listen_addresses", "data_directory", "unix_socket_directories"))
@@ -124,23 +131,45 @@ class Postgres(Server):
         if not password.isprintable():
             raise ValueError("Postgres: the password must be one line of printable characters")
         self.driver, self.database, self.user = driver, database, user
-        self.password = password or token_hex(16)
+        if password:
+            self.password = password
         self._folder = _postgres_folder(programs)
+        if locale is not None and not (isinstance(locale, str) and locale and _has_locale(locale)):
+            raise ValueError(f"Postgres: locale is {locale!r}; allowed: one of those that `locale -a` lists")
+        self._locale = (f"--locale={locale}",) if locale else _usual_locale(self._folder)
+
+    @cached_property
+    def password(self) -> str:
+        """The password that you gave, or else a random one."""
+        is_in_simulation = "stormcellar.harness.simulator.inside.start" in sys.modules
+        return SIMULATED_PASSWORD if is_in_simulation else token_hex(16)
+
+    def _password_at(self, node: Node) -> str:
+        """A simulated server opens no port of the machine, and its prepared data can be kept only if the
+        password stays the same. But once the test has read the random password, that one has to work."""
+        return SIMULATED_PASSWORD if node.is_simulated and "password" not in vars(self) else self.password
 
     def url(self, node: Node) -> str:
         scheme = f"postgresql+{self.driver}" if self.driver else "postgresql"
-        return f"{scheme}://{self.user}:{quote(self.password, safe='')}@{node.address}/{self.database}"
+        return (
+            f"{scheme}://{self.user}:{quote(self._password_at(node), safe='')}@{node.address}/{self.database}"
+        )
 
     def values(self, node: Node) -> dict[str, str]:
-        return super().values(node) | {"user": self.user, "password": self.password, "name": self.database}
+        return super().values(node) | {
+            "user": self.user,
+            "password": self._password_at(node),
+            "name": self.database,
+        }
 
     def files(self, node: Node) -> Mapping[str, str]:
-        return {"password": self.password}
+        return {"password": self._password_at(node)}
 
     def prepare(self, node: Node) -> Sequence[Sequence[str]]:
         """Small log segments make the data cheap to copy, and md5 is the cheapest login that every driver
-        has."""
-        options = ("--no-sync", "--wal-segsize=1", "--encoding=UTF8", "--locale=C", "--auth=md5")
+        has. The messages stay in English, because the harness reads the log."""
+        language = (*self._locale, "--lc-messages=C")
+        options = ("--no-sync", "--wal-segsize=1", "--encoding=UTF8", *language, "--auth=md5")
         login = (f"--username={self.user}", f"--pwfile={node.home}/password")
         steps = [self._run("initdb", "-D", node.data, *options, *login)]
         if os.geteuid() == 0:
@@ -163,7 +192,7 @@ class Postgres(Server):
         return _first_byte(node, struct.pack("!IHH", 8 + len(login), 3, 0) + login) == b"R"
 
     def state(self, node: Node) -> State:
-        return PostgresState(Login(node.host, node.port, self.user, self.password, self.database))
+        return PostgresState(Login(node.host, node.port, self.user, self._password_at(node), self.database))
 
     def queries(self, node: Node, log: Path) -> int | None:
         """Counts logins, which `has_started` never completes."""
@@ -255,6 +284,28 @@ def _postgres_folder(given: str | os.PathLike[str] | None) -> Path:
         if (folder / "initdb").exists() and (folder / "postgres").exists():
             return folder
     raise ValueError(_missing("Postgres", f"{given}/initdb" if given else "initdb", "postgresql", "programs"))
+
+
+@cache
+def _usual_locale(folder: Path) -> tuple[str, ...]:
+    """The options of `initdb` for `USUAL_LOCALE`. Small images lack it, but ICU has nearly the same rules."""
+    if _has_locale(USUAL_LOCALE):
+        return (f"--locale={USUAL_LOCALE}",)
+    has_icu = (
+        b"libicu" in (folder / "postgres").read_bytes() and b"icu-locale" in (folder / "initdb").read_bytes()
+    )
+    plain = "C.UTF-8" if _has_locale("C.UTF-8") else "C"
+    return (f"--locale={plain}", *(("--locale-provider=icu", "--icu-locale=en-US") if has_icu else ()))
+
+
+def _has_locale(name: str) -> bool:
+    before = setlocale(LC_COLLATE)
+    try:
+        setlocale(LC_COLLATE, name)
+    except (LocaleError, ValueError):
+        return False
+    setlocale(LC_COLLATE, before)
+    return True
 
 
 def _missing(kind: str, program: str, package: str, option: str) -> str:

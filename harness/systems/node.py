@@ -26,6 +26,7 @@ class Node(NamedTuple):
     shift: int = 0
     python: Sequence[str] = (sys.executable, "-P")
     published: Sequence[tuple[int, int]] = ()
+    is_simulated: bool = False
 
     @property
     def data(self) -> str:
