@@ -2,6 +2,7 @@
 
 fixtures            `chaos_cluster` and `chaos_run`
 clusters            the arguments of `chaos_cluster`, as those of `run`
+coverage            the lines that ran in nodes, for pytest-cov
 terminal_summary    a line for each run at the end of pytest's output
 plan_files          the plans of failed runs as tests
 """

@@ -22,6 +22,7 @@ from stormcellar.harness.api.result import Result, is_ignored, reason_of, with_n
 from stormcellar.harness.api.run import run
 from stormcellar.harness.planning.plan_file import read_plan_file
 from stormcellar.harness.plugin.clusters import MakeCluster as MakeCluster
+from stormcellar.harness.plugin.coverage import counting_lines
 from stormcellar.harness.plugin.terminal_summary import RUNS, WIDTH
 from stormcellar.harness.records import run_dir
 from stormcellar.harness.runner.recorder import RecorderError
@@ -129,7 +130,8 @@ def chaos_cluster(request: pytest.FixtureRequest) -> MakeCluster:
 def chaos_run(request: pytest.FixtureRequest) -> Yields[MakeRun]:
     make = MakeRun(request.node)
     request.node.stash[RUNS] = make.runs
-    yield make
+    with counting_lines(request.config):
+        yield make
     paths = [each.path for result in make.runs for each in (result, result.smallest) if each is not None]
     # These include the runs that the test has shrunk itself.
     shrunk = [path for path in make.caller.directories if (path / PAGE_FILE).exists()]

@@ -1,4 +1,4 @@
-"""Makes a Python program write its stacks to standard error when it gets `SIGNAL`.
+"""Makes a Python program write its stacks when it gets `SIGNAL`, and note its lines for pytest-cov.
 
 It runs in the node's own interpreter, so it uses only the standard library, in a form that older versions
 accept. It then removes itself from `sys.path`, and runs the `sitecustomize` that it has hidden, if there is
@@ -61,6 +61,8 @@ def _install() -> None:
 
     if sys.platform == "linux":
         _signal.signal(SIGNAL, write_stacks)
+    if "STORMCELLAR_COVERAGE" in os.environ:
+        __import__("covered_lines").begin()
     here = os.path.dirname(os.path.abspath(__file__))
     sys.path[:] = [folder for folder in sys.path if folder != here]
     this = sys.modules.pop(__name__)
