@@ -20,7 +20,7 @@ from stormcellar.harness.cluster.local.command_line import CommandLine, filled, 
 from stormcellar.harness.planning.plan import NODES_MAX, SIMULATED, Plan, PlanError, node_names
 from stormcellar.harness.service import arguments
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
-from stormcellar.harness.service.servers import Server
+from stormcellar.harness.service.servers import Postgres, Server
 from stormcellar.harness.state.saved import State
 from stormcellar.harness.systems import copies
 from stormcellar.harness.systems.database import NotReady
@@ -113,6 +113,8 @@ class Service(CommandLine):
         lines = {name: _words(program) for name, program in by_node.items()}
         super().__init__(lines, arguments.variables(env))
         own = tuple(name for name in names if name not in self.servers)
+        has_postgres = any(isinstance(server, Postgres) for server in self.servers.values())
+        self.guards_orms = has_postgres or _mentions(self._env.values(), "data")
         if self.servers:
             self.preparation = token_hex(8)
             self.name = shlex.join(self._by_node[(own or names)[0]])  # type: ignore[misc]
@@ -302,17 +304,16 @@ class Service(CommandLine):
         return env
 
     def client_environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
-        """The variables that lead to the run's databases, so that a scenario's ORM reaches those, too."""
-        of_servers = [
-            name
-            for name in self.placeholders(node, nodes)
-            if name.startswith(tuple(f"{it}_" for it in self.servers))
-        ]
-        values = super().environment(node, nodes)
+        """Beside a database, the clients get the application's variables, so that a scenario's ORM has the
+        same settings. They get none with `{data}`, because a power failure would undo what they write there,
+        and no proxy, because their requests would take it."""
+        if not self.servers:
+            return {}
+        values = super().environment(next((it for it in nodes if it.name in self.clients), node), nodes)
         return {
             name: values[name]
             for name, text in self._env.items()
-            if _mentions([text], *self.servers, *of_servers)
+            if not (_mentions([text], "data") or name.lower().endswith("_proxy"))
         }
 
     def prepare(self, node: Node, nodes: Sequence[Node]) -> Sequence[Sequence[str]]:

@@ -23,6 +23,7 @@ from stormcellar.harness.systems.late_calls import LateCalls, gave_up
 from stormcellar.trace_context import traceparent
 
 CLOSE_S: Final = 1.0
+THREAD_NAME: Final = "stormcellar client"
 
 
 class _Job(NamedTuple):
@@ -40,7 +41,7 @@ class ClientThread:
         self._late = late or LateCalls()
         self._jobs: SimpleQueue[_Job | None] = SimpleQueue()
         # No `ThreadPoolExecutor`, as Python would not exit before a client that hangs.
-        threading.Thread(target=self._work, args=(enter,), daemon=True).start()
+        threading.Thread(target=self._work, args=(enter,), name=THREAD_NAME, daemon=True).start()
 
     async def run(self, limit_s: float, function: Callable[..., Any], *arguments: Any) -> Any:
         """Raises the function's exceptions, and `trio.TooSlowError` at the timeout. The function then goes

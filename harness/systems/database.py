@@ -98,6 +98,9 @@ class Database:
     queried: Collection[str] = ()
     """The nodes to which other nodes are expected to send queries. See `queries`."""
 
+    guards_orms: bool = False
+    """Whether the project's SQL database is part of the run, so that clients must not use another one."""
+
     fakes: Mapping[str, Fake] = {}
     """The stand-ins for outside services, by name. Only a `Service` has any."""
     running_fakes: Mapping[str, RunningFake] = {}
@@ -127,8 +130,8 @@ class Database:
         return {}
 
     def client_environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
-        """Returns the environment variables for the process of simulated clients. `node` is the first
-        node."""
+        """Returns the environment variables for the process of simulated clients, with which the project's
+        settings lead to the run's databases. `node` is the first node."""
         return {}
 
     def scenario_values(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:

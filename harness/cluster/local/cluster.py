@@ -63,6 +63,7 @@ from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.fakes.description import RunningFake
 from stormcellar.harness.systems.fakes.serving import FakeServers, failures_of
 from stormcellar.harness.systems.node import Node
+from stormcellar.harness.systems.orms import OrmGuard
 from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_as, command_lines
 
 READY_S: Final = 60.0
@@ -105,6 +106,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         self.client_nodes = clients or nodes
         self.database = database
         self.fakes = tuple(database.fakes)
+        self._orms: OrmGuard | None = None
         self._fake_servers: FakeServers | None = None
         self._running_database = RunningDatabase(database, ())
         self._user = database.user if os.geteuid() == 0 else "root"
@@ -158,6 +160,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             raise self._running_database.late(waiting, self._ready_s)
         if isinstance(self.database, CommandLine):  # a service that warms up slowly does so at every start
             self._serve_limit_s = max(SERVE_LIMIT_S, 2 * (trio.current_time() - began))
+        if self.database.guards_orms:
+            env = self._running_database.describe(self.database.client_environment, nodes[0])
+            self._orms = OrmGuard(nodes, env, self._cwd)
         await self._running_database.once()
 
     async def _serve_fakes(self, places: Mapping[str, Place]) -> None:
@@ -175,7 +180,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
                 self._relay.accept(name)
 
     def unexpected_deaths(self) -> list[str]:
-        return [*super().unexpected_deaths(), *failures_of(self.fakes, self._logs)]
+        refusals = self._orms.refusals if self._orms else []
+        return [*super().unexpected_deaths(), *failures_of(self.fakes, self._logs), *refusals]
 
     async def connect(self, node: str) -> Caller | Session:
         return await self._running_database.connect(self.place(node).node)
@@ -195,6 +201,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             servers, self._fake_servers = self._fake_servers, None
             if servers is not None:
                 await trio.to_thread.run_sync(servers.stop)
+        orms, self._orms = self._orms, None
+        if orms is not None:
+            orms.close()
         if self._janitor is not None:
             self._janitor.clean_up()
         while self._runtime:
