@@ -21,6 +21,7 @@ from typing import Any
 from stormcellar import marks
 from stormcellar.harness.simulator.inside import (
     boundary,
+    coverage,
     files,
     forking,
     garbage,
@@ -137,6 +138,7 @@ def _take_over(order: Order, fds: list[int]) -> None:
     kernel.on(events.Calm, lambda: preemption.choose_from(0))
     kernel.on(events.Stop, preemption.order_stop)
     scheduler.lag_ns = round(order.lag_ms * 1e6)
+    coverage.begin()
     files.begin(order)
     boundary.install()
     kernel.check_handlers()

@@ -25,6 +25,7 @@ LAYERS = (
     "randomness",
     "killing",
     "tls",
+    "green_threads",
 )
 """Each replaces a part of the standard library, which the later ones import."""
 

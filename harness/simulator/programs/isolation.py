@@ -76,10 +76,10 @@ class Isolation:
 
     def notes(self, has_power_failures: bool) -> list[str]:
         """Names the files that may not be what the user takes them for: a copy that several were meant to
-        share, and data that no power failure has reached."""
+        share, and data that no power failure has reached. The processes' own notes come first."""
         changed = {name: self._changed(folder) for name, folder in self._copies.items()}
         changed["the clients"] = self._changed(self._clients_copies)
-        notes = []
+        notes = sorted(str(record.readlink()) for record in self._records.glob("note-*"))
         if changers := [name for name, paths in changed.items() if paths]:
             paths = _some({path for paths in changed.values() for path in paths})
             notes.append(

@@ -12,18 +12,19 @@ from typing import Final, Protocol
 
 from stormcellar import marks
 from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.simulator.inside.boundary import STUCK_SIGNAL, WAY_OUT
+from stormcellar.harness.simulator import WAY_OUT
+from stormcellar.harness.simulator.inside.boundary import STUCK_SIGNAL
 from stormcellar.harness.simulator.inside.link import Link
 from stormcellar.harness.simulator.programs import fork_server
 from stormcellar.harness.simulator.programs.fork_server import Starter
 from stormcellar.harness.simulator.protocol import Key
 from stormcellar.harness.simulator.protocol.actions import Action, Exit, Killed, decoded
 from stormcellar.harness.simulator.protocol.events import Accepted, Ended, Event, encoded
-from stormcellar.harness.simulator.protocol.order import Order
+from stormcellar.harness.simulator.protocol.order import STAND_IN, Order
 from stormcellar.harness.simulator.world.world import MS, US, World
 
 START_NS: Final = 200 * MS
-"""The time that a program takes to load."""
+"""The time that a Python program takes to load. Others, such as `git`, take a millisecond."""
 PATIENT: Final = frozenset({Accepted, Ended})
 """Events that may wait up to `PATIENCE_NS` for another event, because turns are the main cost of a run."""
 PATIENCE_NS: Final = MS
@@ -73,7 +74,7 @@ class Member:
     def load(self, at: int, fds: Sequence[int] = ()) -> None:
         """Lets the fork server start the program of `order`, which begins to load at the time `at`."""
         self._fds, self._next, self.watched = fds, None, frozenset()
-        self.wake_at(at + START_NS)
+        self.wake_at(at + (MS if self.order.argv[: len(STAND_IN)] == STAND_IN else START_NS))
 
     def attach(self, fd: int) -> None:
         """Takes over a process that has been forked, by the descriptor of its link."""

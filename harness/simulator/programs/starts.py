@@ -114,7 +114,7 @@ class Starts:
         """The notes for the report, including the features that this machine does not allow."""
         lacks = []
         if not all(server.has_fixed_addresses for server in self._servers.used.values()):
-            lacks.append("personality(2) is forbidden here, so the order of objects in sets may differ")
+            lacks.append("personality(2) is forbidden here, so an order that depends on `id()` may differ")
         return [*lacks, *(self._isolation.notes(has_power_failures) if self._isolation else [])]
 
     def close(self) -> None:

@@ -4,6 +4,8 @@ from typing import Any, NamedTuple
 
 CLIENTS = "clients"
 """Stands in place of a command line, and means the process that runs all clients."""
+STAND_IN = ["-P", "-m", "stormcellar.harness.simulator.native.stand_in"]
+"""The first arguments of a process that stands in for a child that is not in Python."""
 
 
 class Order(NamedTuple):
