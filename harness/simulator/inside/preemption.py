@@ -20,9 +20,9 @@ from typing import Any
 
 from stormcellar import marks
 from stormcellar.harness.simulator.inside.kernel import kernel
+from stormcellar.harness.simulator.inside.known_libraries import KNOWN_LIBRARIES
 from stormcellar.harness.simulator.inside.priority import SPAN_NS, priorities, priority_of
 from stormcellar.harness.simulator.inside.scheduler import Strand, scheduler
-from stormcellar.harness.simulator.inside.sharing import STATELESS
 from stormcellar.harness.simulator.protocol import events
 from stormcellar.trace_context import parse, traceparent
 
@@ -66,7 +66,7 @@ _PER_REQUEST = (
 """Modules that run thousands of lines for each request, on objects of that request alone. A stop inside them
 is no different from a stop in their caller, and tracing them would double the cost of a run."""
 _BY_LINES = ("django.", "gunicorn.", "celery.", "kombu.")
-"""Further libraries that stop only between lines, as those in `STATELESS` do."""
+"""Further libraries that stop only between lines, as those in `KNOWN_LIBRARIES` do."""
 _STANDARD = (sysconfig.get_path("stdlib"), sysconfig.get_path("platstdlib"), "<")
 _LIBRARIES = (sysconfig.get_path("purelib"), sysconfig.get_path("platlib"))
 
@@ -129,7 +129,7 @@ def _tracer_of(frame: FrameType) -> Callable[..., Any] | None:
     module = f"{frame.f_globals.get('__name__')}."
     if module.startswith(_PER_REQUEST):
         return None
-    if module.partition(".")[0] in STATELESS or module.startswith(_BY_LINES):
+    if module.partition(".")[0] in KNOWN_LIBRARIES or module.startswith(_BY_LINES):
         return _trace_lines
     calls = _calls(frame.f_code)
     return _tracer(calls) if calls else _trace_lines
