@@ -65,6 +65,7 @@ nav:
       - concepts/glossary.md
   - How-to:
       - how-to/scenarios.md
+      - how-to/fakes.md
       - how-to/pytest.md
       - how-to/databases.md
       - how-to/containers.md

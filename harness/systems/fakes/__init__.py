@@ -1,4 +1,4 @@
-"""Fakes of outside services, such as a payment provider. See docs/how-to/scenarios.md.
+"""Fakes of outside services, such as a payment provider. See docs/how-to/fakes.md.
 
 A fake is not a node. It is served from the process of the clients, where the test's code lives, so no fault
 can kill it, and rules can read what it has received. It has an address of its own all the same, so that the

@@ -8,7 +8,7 @@ import io
 import json
 import sys
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeGuard
 from urllib.parse import unquote
 
 from stormcellar.harness.systems.fakes.description import Fake, RunningFake
@@ -160,5 +160,5 @@ def _response_of(result: Any) -> Response:
     return Response(status, list(own.items()), body.encode() if isinstance(body, str) else body or b"")
 
 
-def _is_status(value: object) -> bool:
+def _is_status(value: object) -> TypeGuard[int]:
     return isinstance(value, int) and 200 <= value <= 599

@@ -1,8 +1,10 @@
 """`Postgres` and `Redis` in a `Service`, without starting them."""
 
+from pathlib import Path
+
 import pytest
 
-from stormcellar import Node, Postgres, Redis, Service
+from stormcellar import Fake, InvalidInput, Node, Postgres, Redis, Scenario, Service, operation, run
 
 NODES = [
     Node(name, f"10.0.0.{number}", 8000, f"/{name}") for number, name in enumerate(("app", "worker", "db"), 1)
@@ -41,8 +43,63 @@ def test_other_nodes_get_the_url(postgres):
         (lambda: Postgres(database='a"; DROP'), "allowed: up to 63 letters"),
         (lambda: Redis(save=[1, 2]), "allowed: text, a number"),
         (lambda: Service({"db": Redis}), "needs its parentheses"),
+        (lambda: Service({"pay": Fake()}), "move it to fakes"),
+        (lambda: Service(["app"], fakes={"pay": print}), "allowed: Fake"),
+        (lambda: Service(["app"], fakes={"data": Fake()}), "but none of"),
+        (lambda: Service(["app"], fakes={"n1": Fake()}), "already the name of a node"),
+        (lambda: Fake(hosts=["https://pay.example"]), "without a scheme"),
+        (lambda: Fake(lambda: None), "a function of one request"),
+        (lambda: Service(["app"], files={"../app.ini": ""}), "a relative path below"),
+        (lambda: Service(["app"], files={"app.ini": Path("/nowhere")}), "cannot be read"),
+        (lambda: Service(["app"], files={"app.ini": "{message}"}), "double the braces"),
     ],
 )
 def test_mistakes_name_the_remedy(make, reason):
     with pytest.raises(ValueError, match=reason):
         make()
+
+
+@pytest.mark.parametrize(
+    "told",
+    [
+        {"env": {"PORT": "{port}"}},
+        {"files": {"app.ini": "bind = {address}"}},
+        {"prepare": ["configure", "{port}"]},
+    ],
+)
+def test_port_outside_the_command_line(postgres, told):
+    assert Service({"app": ["app"], "db": postgres()}, **told).clients == ("app",)
+
+
+def test_http_to_a_database_is_refused(postgres):
+    class Visits(Scenario):
+        @operation
+        def visit(self, node):
+            return node.url
+
+    service = Service({"app": ["app"], "worker": ["work"], "db": postgres()}, env={"PORT": "{port}"})
+    with pytest.raises(InvalidInput, match=r"HTTP to the database db.*clients=\['app'\]"):
+        run(service, Visits)
+    service.check_clients([lambda node, key: node.port])
+
+
+def test_placeholders_are_filled_into_files(postgres, tmp_path):
+    (tmp_path / "app.json").write_text('{"db": "{db_host}", "format": "{{message}}"}\n')
+    files = {"etc/app.json": Path("app.json"), "port": "{port}"}
+    service = Service({"app": ["app"], "db": postgres()}, files=files, cwd=tmp_path)
+    assert service.files(NODES[0], NODES) == {
+        "data/etc/app.json": '{"db": "10.0.0.3", "format": "{message}"}\n',
+        "data/port": "8000",
+    }
+
+
+def test_locale_can_be_chosen(postgres):
+    assert "--locale=C" in postgres(locale="C").prepare(NODES[2])[-1]
+    with pytest.raises(ValueError, match="locale -a"):
+        postgres(locale="xx_XX")
+
+
+def test_clients_get_the_settings(postgres):
+    env = {"ENGINE": "postgres", "HOST": "{db_host}", "MEDIA": "{data}/media", "HTTPS_PROXY": "{db}"}
+    service = Service({"db": postgres(), "app": ["app", "{port}"]}, env=env)
+    assert service.client_environment(NODES[2], NODES) == {"ENGINE": "postgres", "HOST": "10.0.0.3"}
