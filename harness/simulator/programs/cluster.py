@@ -158,7 +158,8 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         addresses = {name: f"10.0.0.{number}" for number, name in enumerate((*self.nodes, CLIENTS), 1)}
         port = self.database.port or PORT
         described = [
-            Node(name, addresses[name], port, str(homes / name), addresses[name]) for name in self.nodes
+            Node(name, addresses[name], port, str(homes / name), addresses[name], is_simulated=True)
+            for name in self.nodes
         ]
         self._running_database = RunningDatabase(self.database, described)
         places = homes, logs, self._scratch, self._cwd

@@ -70,6 +70,8 @@ class Station:
     """Whether another node has ever sent it a request."""
     lingering: dict[int, int] = field(default_factory=dict)
     """The time until which each port is in the state TIME_WAIT."""
+    only_port: int = 0
+    """For a fake: the port that gets all its connections, whichever port they were made to."""
 
     def has_no_room(self, port: Any) -> bool:
         """Whether a new connection has to wait. Linux queues one more than the backlog."""
@@ -166,7 +168,7 @@ class Wires:
         end = self._ends[process, number] = End(station, process, number, talk, Dialogue())
         end.other = End(server, None, 0, talk, end.dialogue, is_server=True)
         end.other.other = end
-        self._send(end, at, actions.Connect, address, port, own)
+        self._send(end, at, actions.Connect, address, server.only_port or port, own)
 
     def data(
         self,
