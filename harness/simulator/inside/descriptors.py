@@ -88,7 +88,7 @@ class RawFile(io.RawIOBase):
 def _open(file: Any, *values: Any, **named: Any) -> Any:
     """Replaces `open`, which `os.fdopen` calls too. Libraries such as psutil look for their own process in
     /proc."""
-    if isinstance(file, str) and file.startswith(own := f"/proc/{kernel.pid}/"):
+    if isinstance(file, str) and file.startswith("/proc/") and file.startswith(own := f"/proc/{kernel.pid}/"):
         file = f"/proc/self/{file.removeprefix(own)}"
     if isinstance(file, int) and file in open_files:
         return _open_simulated(file, *values, **named)
@@ -117,7 +117,8 @@ def _open_simulated(
 def _status(fd: int) -> os.stat_result:
     with _socket(fd) as sock:
         mode = stat.S_IFIFO | 0o600 if sock._end.is_pipe else stat.S_IFSOCK | 0o777
-    return os.stat_result((mode, fd, 0, 1, os.getuid(), os.getgid(), 0, 0, 0, 0))
+    fields = mode, fd, 0, 1, os.getuid(), os.getgid(), 0, 0, 0, 0
+    return os.stat_result(fields, {"st_blksize": 4_096, "st_blocks": 0, "st_rdev": 0})
 
 
 def _ioctl(fd: int, request: int, value: Any = 0, mutate: bool = True) -> Any:

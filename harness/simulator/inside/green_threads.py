@@ -19,6 +19,7 @@ from typing import Any
 from stormcellar.harness.simulator import WAY_OUT
 from stormcellar.harness.simulator.inside import sockets, spawning
 from stormcellar.harness.simulator.inside.boundary import refuse
+from stormcellar.harness.simulator.inside.descriptors import RawFile
 from stormcellar.harness.simulator.inside.gevent_loop import Loop
 from stormcellar.harness.simulator.inside.polling import open_files
 from stormcellar.harness.simulator.inside.tls import SecureSocket
@@ -125,6 +126,11 @@ def _replace_tls(module: Any) -> None:
     module.SSLContext._wrap_socket = lambda *values, **named: Tls(*values, **named)
 
 
+def _replace_files(module: Any) -> None:
+    real = module.FileIO
+    module.FileIO = lambda fd, *values: (RawFile if fd in open_files else real)(fd, *values)
+
+
 def _refuse_eventlet(hubs: Any) -> None:
     """Importing eventlet does no harm, and many libraries do it to see whether it is installed."""
     why = f"which the simulation cannot control; use gevent or threads instead; {WAY_OUT}"
@@ -139,6 +145,7 @@ AFTER_IMPORT: dict[str, Callable[[Any], None]] = {
     "gevent._config": _replace_sockets,  # the first module that gevent imports
     "gevent.hub": _replace_loop,
     "gevent.ssl": _replace_tls,
+    "gevent._fileobjectposix": _replace_files,
     "gevent.subprocess": lambda module: vars(module).update(os=OsBeforeExec()),
     "eventlet.hubs": _refuse_eventlet,
     "eventlet.patcher": _refuse_patching,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _signal  # type: ignore[import-not-found]
 import errno
 import os
 import signal
@@ -27,7 +28,7 @@ STOPPING = (signal.SIGSTOP, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 
 
 def install() -> None:
-    signal.set_wakeup_fd = _set_wakeup_fd
+    signal.set_wakeup_fd = _signal.set_wakeup_fd = _set_wakeup_fd
     signal.pause = scheduler.wait
     signal.setitimer, signal.getitimer, signal.alarm = _set_timer, _get_timer, _alarm
     signal.raise_signal = _raise

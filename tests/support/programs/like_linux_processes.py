@@ -3,6 +3,8 @@
 They follow the rules of `like_linux.py`. Each file stands alone, because it runs as a script.
 """
 
+# ruff: noqa: S602, S605 -- the shell is among the things compared
+
 import asyncio
 import errno
 import multiprocessing

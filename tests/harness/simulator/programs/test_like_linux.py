@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.programs import like_linux, like_linux_processes
+from tests.support.programs import like_linux, like_linux_gevent, like_linux_processes
 from tests.support.programs.snippets import Machine
 
 pytestmark = [pytest.mark.real, pytest.mark.skipif(sys.platform != "linux", reason="compares with Linux")]
 
-MODULES = (like_linux, like_linux_processes)
+MODULES = (like_linux, like_linux_gevent, like_linux_processes)
 FILES = {name: Path(module.__file__) for module in MODULES for name in module.SAME | module.DIFFERENT}
 DIFFERENT = like_linux.DIFFERENT | like_linux_processes.DIFFERENT
 MANUAL = Path(__file__).parents[4] / "docs/reference/simulation.md"
@@ -36,6 +36,13 @@ def outputs(name, machine, folder):
 def test_same_output(name, machine, tmp_path):
     real, simulated = outputs(name, machine, tmp_path)
     assert simulated.splitlines() == real.splitlines() != []
+
+
+def test_tls_under_gevent(machine, tmp_path):
+    code = f"""from gevent import monkey; monkey.patch_all()
+import runpy, sys; sys.argv[1:] = ["tls"]; runpy.run_path({like_linux.__file__!r}, run_name="__main__")"""
+    real = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True)
+    assert machine.run(code) == real.stdout != ""
 
 
 @pytest.mark.parametrize("name", DIFFERENT)
