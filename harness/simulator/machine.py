@@ -25,9 +25,7 @@ SERVER_LIBRARY: Final = Path(__file__).with_name("native") / "library"
 ISOLATION_LIBRARY: Final = Path(__file__).with_name("isolation")
 COMMON: Final = Path(__file__).with_name("common")
 """The headers with the code that the libraries share."""
-INSTALL: Final = (
-    f"install a compiler and the headers of the GNU C library (`apt install gcc libc6-dev`); {WAY_OUT}"
-)
+INSTALL: Final = f"install a compiler and the headers of the GNU C library (`apt install gcc libc6-dev`). Meanwhile, {WAY_OUT}"
 ERRORS_SHOWN: Final = 3
 ADDR_NO_RANDOMIZE: Final = 0x0040000
 OPTIONS: Final = ("-O1", "-shared", "-fPIC", "-fno-delete-null-pointer-checks")
@@ -108,7 +106,7 @@ def preloading(library: Path, directory: Path) -> dict[str, str]:
 def not_loaded(why: str) -> ClusterError:
     return ClusterError(
         f"the simulator's C library cannot be loaded ({why}); it is in the temporary directory, so set "
-        f"TMPDIR to a directory with a plain name from which programs may run; {WAY_OUT}"
+        f"TMPDIR to a directory with a plain name from which programs may run. Meanwhile, {WAY_OUT}"
     )
 
 

@@ -106,7 +106,7 @@ class Server:
                 self._handlers[kind](*values)
             self._connections.settle()
         except Unsupported as act:
-            raise refusal(self._order.argv[0], str(act)) from None
+            raise refusal(self._name_of(self._page.current), str(act)) from None
         if self._threads.turns_left <= 0:
             self._act(actions.Killed(None))
         elif self._page.pids[0] <= 0:
@@ -131,11 +131,14 @@ class Server:
 
     def _stop_escape(self, thread: int, path: str, kind: int, *_: int) -> None:
         act, remedy = ESCAPES[kind]
-        try:  # the first word of its command line may be a wrapper, such as setpriv
-            name = Path(f"/proc/{self._page.threads[thread].pid}/comm").read_text().strip()
+        raise ClusterError(f"{self._name_of(thread)} {act.format(path)}, {remedy.format(path)}")
+
+    def _name_of(self, thread: int) -> str:
+        """The first word of the command line may be a wrapper, such as setpriv."""
+        try:
+            return Path(f"/proc/{self._page.threads[thread].pid}/comm").read_text().strip()
         except OSError:
-            name = Path(self._order.argv[0]).name
-        raise ClusterError(f"{name} {act.format(path)}, {remedy.format(path)}")
+            return Path(self._order.argv[0]).name
 
     def _doom(self, lines: int, calls: int) -> None:
         """Kills the server after a few more turns of its threads, for example in the middle of a commit."""

@@ -159,7 +159,7 @@ class Child:
         copies = [(os.POSIX_SPAWN_DUP2, own, fd) for fd, own in {**theirs, PAGE_FILE: self._file}.items()]
         restored = signal.SIGPIPE, signal.SIGXFSZ
         try:
-            pid = real_spawn(_as_seen(path), words, env, file_actions=copies, setsid=True, setsigdef=restored)
+            pid = real_spawn(_as_seen(path), words, env, file_actions=copies, setsigdef=restored)
         except OSError as error:
             self._refuse(f"cannot be run ({error.strerror})")
         for own in set(theirs.values()):
@@ -217,7 +217,10 @@ def _as_seen(path: str) -> str:
 
 
 def main(start: str, path: str, *words: str) -> NoReturn:
-    status = Child(start).run(path, list(words))
+    try:
+        status = Child(start).run(path, list(words))
+    except Exception as error:  # an exit status of 1 would pass for the program's own
+        boundary.stop(f"{start}, which the simulator cannot run ({error!r}); {WAY_OUT}")
     if status < 0:
         if status != -signal.SIGKILL:
             signal.signal(-status, signal.SIG_DFL)

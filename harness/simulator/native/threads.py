@@ -21,6 +21,9 @@ BLOCKED_LOOKS: Final = 150
 replace."""
 STUCK_S: Final = 60.0
 KILL_S: Final = 10.0
+SPINNING_S: Final = 1.5
+"""A server with I/O threads counts as spinning once a turn has lasted this long, and has then used as much
+processor time again."""
 
 
 class Unsupported(Exception):
@@ -140,7 +143,7 @@ class Threads:
 
     def _has_request(self, number: int, look_s: float) -> bool:
         """Waits for the thread. Returns False if it has exited."""
-        page, asleep, waited_s = self._page, 0, 0.0
+        page, asleep, waited_s, began_s = self._page, 0, 0.0, 0.0
         while not linux.take(page.harness, look_s):
             pid, tid = page.threads[number].pid, page.threads[number].tid
             if tid and (state := _state(pid, tid)) in "ZX":
@@ -149,8 +152,12 @@ class Threads:
             waited_s += look_s
             if asleep * look_s > BLOCKED_LOOKS * LOOK_S:
                 raise Unsupported(_why_blocked(pid, tid))
+            if waited_s > SPINNING_S and tid and _has_io_threads(pid):
+                began_s = began_s or _processor_s(pid)
+                if _processor_s(pid) - began_s > SPINNING_S:
+                    raise Unsupported("waits for its I/O threads in a busy loop (set `io_threads=1`)")
             if waited_s > STUCK_S:
-                raise Unsupported(f"has computed for {STUCK_S:g} s without waiting")
+                raise Unsupported(f"has computed for {STUCK_S:g} s without waiting{_remedy(pid)}")
         return True
 
     def _bury(self, number: int, exits_alone: bool) -> None:
@@ -175,6 +182,30 @@ def _state(pid: int, tid: int) -> str:
             return chr(file.read().rpartition(b") ")[2][0])
     except (FileNotFoundError, ProcessLookupError):
         return "X"
+
+
+def _processor_s(pid: int) -> float:
+    with suppress(OSError):
+        fields = Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(") ")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    return 0.0
+
+
+def _has_io_threads(pid: int) -> bool:
+    """Redis and Valkey name theirs `io_thd_1` and so on."""
+    with suppress(OSError):
+        return any(
+            name.read_bytes().startswith(b"io_thd") for name in Path(f"/proc/{pid}/task").glob("*/comm")
+        )
+    return False
+
+
+def _remedy(pid: int) -> str:
+    """PostgreSQL waits in a busy loop until the workers of a parallel index build have begun."""
+    with suppress(OSError):
+        if Path(f"/proc/{pid}/comm").read_text().strip() in ("postgres", "postmaster"):
+            return " (if it builds an index, set `max_parallel_maintenance_workers=0`)"
+    return ""
 
 
 def _wait_until_dead(pid: int) -> None:

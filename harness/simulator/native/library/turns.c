@@ -66,6 +66,7 @@ __attribute__((constructor)) void attach(void)
     if (!page->has_begun) { /* the first process waits until the harness has noted its id */
         while (REAL(sem_wait)(&current->turn)) continue;
         page->has_begun = 1;
+        if (page->is_child) setsid(); /* away from the user's terminal; not every Python can ask for that */
     }
     int is_helper = current->pid != pid;
     if (!is_helper) (mine = current)->tid = pid;

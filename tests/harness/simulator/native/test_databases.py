@@ -149,3 +149,15 @@ def test_power_failure_repeats_elsewhere(tmp_path, monkeypatch):
         monkeypatch.chdir(tmp_path / name)
         digests.add(run(service, **SHORT | {"time_limit": 0.5}, faults=["power:db"]).digest)
     assert len(digests) == 1
+
+
+def test_spinning_io_threads_are_named():
+    """Redis hands the responses to its I/O threads once enough clients wait for one."""
+    code = """import redis, time
+pool = redis.Redis.from_url("{db_url}").connection_pool
+clients = [pool.get_connection() for _ in range(20)]
+for client in clients: client.send_command("BLPOP", "nothing", "0.01")
+time.sleep(99)"""
+    nodes = {"app": ledgers.RedisPy, "crowd": [sys.executable, "-c", code], "db": Redis(io_threads=4)}
+    result = run(Service(nodes, env={"URL": "{db_url}"}), **SHORT, faults=[])
+    assert "set `io_threads=1`" in result.failures[0]
