@@ -60,8 +60,7 @@ class RetriedRqJobs(RqJobs):
 def test_job_of_dead_worker(command, scenario, reject, status):
     env = {"REDIS_URL": "{queue_url}", "REJECT": reject, "PYTHONPATH": str(PROGRAMS), "C_FORCE_ROOT": "1"}
     service = Service({"worker": command, "queue": Redis()}, env=env)
-    # Two runs of Celery sometimes differ in their memory addresses, and in which worker gets a job.
-    options = {"seed": 1, "time_limit": 3, "rate": 5, "shrink": False, "check_determinism": command is RQ}
+    options = {"seed": 1, "time_limit": 3, "rate": 5, "shrink": False, "check_determinism": True}
     result = run(service, scenario, cluster="sim", faults=["worker"], **options)
     assert result.status == status, result
     assert "worker took effect" in str(result) or status == "invalid"
