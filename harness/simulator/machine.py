@@ -25,7 +25,10 @@ SERVER_LIBRARY: Final = Path(__file__).with_name("native") / "library"
 ISOLATION_LIBRARY: Final = Path(__file__).with_name("isolation")
 COMMON: Final = Path(__file__).with_name("common")
 """The headers with the code that the libraries share."""
-INSTALL: Final = f"install a compiler and the headers of the GNU C library (`apt install gcc libc6-dev`). Meanwhile, {WAY_OUT}"
+INSTALL: Final = (
+    "install a compiler and the headers of the GNU C library (`apt install gcc libc6-dev`). "
+    f"Meanwhile, {WAY_OUT}"
+)
 ERRORS_SHOWN: Final = 3
 ADDR_NO_RANDOMIZE: Final = 0x0040000
 OPTIONS: Final = ("-O1", "-shared", "-fPIC", "-fno-delete-null-pointer-checks")
