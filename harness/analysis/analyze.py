@@ -17,6 +17,7 @@ from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.stats import Stats
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis import liveness
+from stormcellar.harness.analysis.acceptance import accepted_in, accepting
 from stormcellar.harness.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.analysis.expected_availability import should_serve
 from stormcellar.harness.analysis.http_errors import http_errors
@@ -101,10 +102,12 @@ def analyze(
     errors = client_errors(history, entries, advice, plan.forbid_errors)
     if (raised := errors.violation) is not None:
         checkers.append(FunctionChecker(raised.checker, lambda _: raised))
+    checkers = accepting(plan.accept, checkers)
     if observer is not None:
         checkers = observer.watched(checkers)
     verdict = check_all(checkers, history, "run")
     notes = [*_demo_note(plan), *notes, *recorded.notes, *errors.notes, *describe_stalls(recorded.stalls)]
+    notes += accepted_in(verdict)
     notes += [*in_logs.notes, *remarks, *filter(None, [unused])]
     if any(part.details.get("stuck") for part in verdict.parts):
         notes += waiting_places(plan, run_dir)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterator
+import sys
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -12,6 +13,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from stormcellar.harness.assembly.definition import as_name
+from stormcellar.harness.interfaces.progress import Progress
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.records.run_dir import ROOT, RunDir, create_run_dir, point_latest
 
@@ -29,6 +31,17 @@ class Caller:
     width: int = field(default_factory=lambda: shutil.get_terminal_size((110, 0)).columns)
     calls: int = 0
     directories: list[Path] = field(default_factory=list)
+    write: Callable[[str], object] | None = None
+    """Writes to the user's terminal or log, even if a test runner captures the output."""
+    is_terminal: bool = False
+
+    def progress(self) -> Progress:
+        """Outside of pytest, it uses stderr if that is a terminal or the log of a CI job."""
+        if self.write is not None:
+            return Progress(self.write, self.is_terminal, self.width)
+        is_terminal = sys.stderr.isatty()
+        is_read = is_terminal or bool(os.environ.get("CI"))
+        return Progress(_to_stderr if is_read else lambda _: None, is_terminal, self.width)
 
     def name_for(self, plan: Plan) -> str:
         """The name of the test, or else of the workload, for a directory."""
@@ -44,6 +57,10 @@ class Caller:
             point_latest(self.root, run)
         self.directories.append(run.path)
         return run
+
+
+def _to_stderr(text: str) -> None:
+    print(text, end="", file=sys.stderr, flush=True)
 
 
 _of_fixture: ContextVar[Caller | None] = ContextVar("caller", default=None)

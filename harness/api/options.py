@@ -10,6 +10,7 @@ from typing import Any, TypedDict
 from stormcellar.checkers.models import Model, model_named
 from stormcellar.checkers.verdict import Checker
 from stormcellar.duration import positive_seconds
+from stormcellar.harness.aim.attempts import PARTS
 from stormcellar.harness.assembly.catalog import FAULTS
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.generators.generator import Generator
@@ -58,6 +59,8 @@ class RunOptions(_OldOptions, total=False):
     jobs: int | None
     dask: str | None
     shrink: bool | Time | None
+    keep_going: bool | None
+    skip_aims: Names
     # The options of `harness run`.
     plan: File
     check_determinism: bool
@@ -76,6 +79,7 @@ class RunOptions(_OldOptions, total=False):
     recovery_limit: Time
     allow_errors: Names | Sequence[str | int]
     forbid_errors: Names
+    accept: str | Sequence[str]
     analysis_limit: Time
     min_ok: float
     schedule: File
@@ -159,6 +163,7 @@ def read_arguments(
         generator=rest.pop("generator", None),
         reads=_listed("reads", rest.pop("reads", ())),
         skip_faults=_skipped(rest.pop("skip_faults", ()), "faults" in rest),
+        skip_aims=_among("skip_aims", rest.pop("skip_aims", ()), PARTS),
     )
     recorded = read_plan_file(os.fspath(rest.pop("plan"))) if "plan" in rest else None
     if recorded is not None and recorded.is_test and not definition.given:
@@ -220,12 +225,16 @@ def _model(model: object) -> Model | None:
 
 
 def _skipped(given: Any, has_faults: bool) -> tuple[str, ...]:
-    names = _listed("skip_faults", given.replace(",", " ").split() if isinstance(given, str) else given)
-    if names and has_faults:
+    if given and has_faults:
         raise PlanError("faults already names all faults of the run, so leave out skip_faults")
+    return _among("skip_faults", given, tuple(FAULTS))
+
+
+def _among(option: str, given: Any, allowed: Sequence[str]) -> tuple[str, ...]:
+    names = _listed(option, given.replace(",", " ").split() if isinstance(given, str) else given)
     for name in names:
-        if name not in tuple(FAULTS):
-            raise PlanError(f"skip_faults has {name!r}; allowed: {', '.join(FAULTS)}")
+        if name not in allowed:
+            raise PlanError(f"{option} has {name!r}; allowed: {', '.join(allowed)}")
     return names
 
 

@@ -17,6 +17,7 @@ import trio
 
 from stormcellar.harness.analysis.evidence import evidence_of
 from stormcellar.harness.api import handover
+from stormcellar.harness.api.aimed import searched_near
 from stormcellar.harness.api.caller import Caller, current_caller
 from stormcellar.harness.api.options import Operations, Options, System, read_arguments, seconds_of
 from stormcellar.harness.api.result import SHRINK_S, Result, with_notes
@@ -24,6 +25,7 @@ from stormcellar.harness.api.search import DEFAULT_RUNS, DEFAULT_S, RecordedSear
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.fuzz.search import Limits
+from stormcellar.harness.interfaces.progress import showing
 from stormcellar.harness.one_run.repetition import first_difference
 from stormcellar.harness.one_run.run_plan import prepare, run_plan
 from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
@@ -31,7 +33,7 @@ from stormcellar.harness.planning.plan_file import SCHEDULE
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 
-OF_SEARCH: Final = ("runs", "search_time", "jobs", "dask")
+OF_SEARCH: Final = ("runs", "search_time", "jobs", "dask", "keep_going")
 CLOCK_FAULTS: Final = ("clock", "strobe", "drift")
 
 
@@ -75,12 +77,20 @@ def _run(system: System | None, operations: Operations | None, options: dict[str
     else:
         shrink_s = seconds_of("shrink", shrink)
     record = partial(_record, definition, caller)
-    with warm_starts():
+    with warm_starts(), showing(caller.progress()):
         if limits is None:
-            result = shrunk(record(plan, True), shrink_s)
+            result = record(plan, True)
+            result = shrunk(searched_near(result, given, definition, caller), shrink_s)
             result = with_notes(result, *_never_chosen(result))
         else:
-            search = RecordedSearch({**given, "cluster": plan.cluster}, definition, caller, limits, record)
+            search = RecordedSearch(
+                {**given, "cluster": plan.cluster},
+                definition,
+                caller,
+                limits,
+                record,
+                bool(of_search.get("keep_going")),
+            )
             result = search.run(plan, shrink_s)
     result = _compared(result, record(result.plan, False)) if repeats else result
     return with_notes(result, *_on_clocks(result))

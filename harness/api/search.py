@@ -1,18 +1,16 @@
-"""Turns the search of a test into a `Result`: records the run that decides it, shrinks a failure, and
-remembers it.
-
-A failure is kept in `runs/failures/`, and tried first the next time, as Hypothesis does with its examples. It
-is forgotten as soon as it no longer fails.
-"""
+"""The search of a test: the failure of an earlier search, then the aimed tries, and then random runs. It
+records the run that decides the search, shrinks a failure, and remembers it."""
 
 from __future__ import annotations
 
-import hashlib
-import shutil
+import math
 import sys
+import time
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Generator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
+from itertools import chain
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -21,22 +19,32 @@ import msgspec
 
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status, Verdict, worst
-from stormcellar.errors import Failed, InvalidInput
+from stormcellar.errors import Failed
+from stormcellar.harness.aim.search import Budget
+from stormcellar.harness.analysis.acceptance import needless
 from stormcellar.harness.analysis.tolerated import notes_of_search
+from stormcellar.harness.api.aimed import Aiming
 from stormcellar.harness.api.caller import Caller
+from stormcellar.harness.api.memory import Memory
 from stormcellar.harness.api.result import Result, with_notes
 from stormcellar.harness.assembly.definition import Definition
-from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.search import Limits, Search
+from stormcellar.harness.interfaces import progress
+from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import FAILURES, Trial
 from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.planning.plan_file import SCHEDULE, read_plan_file
+from stormcellar.harness.shrink.smallest import Interrupted, has_crashed
 
 DEFAULT_RUNS: Final = 50
 DEFAULT_S: Final = 20.0
 """The limits of a test's search, unless it has its own. The seconds are processor time, because a search on a
 busy machine would otherwise pass after a few runs."""
+AIMED_S: Final = 30.0
+VARYING_S: Final = 10.0
+"""The processor time for the plan of aimed tries, and the time within which variations follow it."""
+FAILURES_MAX: Final = 10
+"""The most failures that a search looks for if it keeps going."""
 RUNS_ALONE: Final = 5
 """The first runs are made in this process, because many bugs are found before a worker would have started."""
 FORBIDDING: Final = 'forbid_errors=["{}"]'
@@ -47,38 +55,105 @@ START_METHOD: Final = "fork" if sys.platform == "linux" else "spawn"
 @dataclass(frozen=True)
 class RecordedSearch:
     """`given` has the settings that are not varied. `record` makes a run with a directory; its second
-    argument says whether the test's seed alone would repeat it."""
+    argument says whether the test's seed alone would repeat it. With `keeps_going`, the search continues
+    after a failure."""
 
     given: Mapping[str, Any]
     definition: Definition
     caller: Caller
     limits: Limits
     record: Callable[[Plan, bool], Result]
+    keeps_going: bool = False
 
     def run(self, own: Plan, shrink_s: float | None) -> Result:
-        """The runs begin short and grow. If none of them fails, the last one is `own`, which has the test's
-        settings as they are."""
-        remembered = self._memory(own)
-        if "seed" not in self.given and (again := self._try_again(remembered)) is not None:
-            return again
+        """Returns the first failure, or the verdict on the whole search. Raises KeyboardInterrupt, after it
+        has shown what was covered and kept the smallest failure."""
+        memory = Memory.of(self.caller, own, self.given)
+        aiming = Aiming(own, self.given, self.definition, self.caller, memory.done() if self._is_new else ())
+        made: list[Search] = []
+        try:
+            found = self._results(own, shrink_s, memory, aiming, made)
+            with closing(found):
+                first, *others = found if self.keeps_going else [next(found)]
+        except KeyboardInterrupt as interrupt:
+            progress.conclude(_so_far(aiming, made, memory, interrupt))
+            memory.keep_done(aiming.search, has_passed=not memory.has_failure)
+            raise
+        memory.keep_done(aiming.search, has_passed=first.status not in FAILURES and self._is_new)
+        if first.status == "invalid":
+            memory.keep((first.smallest or first).path)
+        failures = tuple([other for other in others if other.status in FAILURES])
+        return (
+            with_notes(replace(first, others=failures), *memory.notes) if failures or memory.notes else first
+        )
+
+    @property
+    def _is_new(self) -> bool:
+        """A search with a seed of its own must be the same each time, so it uses nothing of earlier ones."""
+        return "seed" not in self.given
+
+    def _results(
+        self, own: Plan, shrink_s: float | None, memory: Memory, aiming: Aiming, made: list[Search]
+    ) -> Generator[Result, None, None]:
+        """Yields each different failure, and last the verdict on the rest. Once a failure has been yielded,
+        the remaining tries and runs accept it."""
+        known = own.accept
+
+        def shrink(result: Result) -> Result:
+            if result.status == "invalid" and known == own.accept:
+                memory.keep(result.path)  # in case the shrinking is interrupted
+            return shrunk(result, shrink_s)
+
+        again = memory.try_again(self.definition, self.record, aiming.search) if self._is_new else None
+        with closing(aiming.failures(self._budget(), shrink_s, shrink)) as aimed:
+            for result in chain([again] if again is not None else [], aimed):
+                yield result
+                if result.cause is None or len(known) >= len(own.accept) + FAILURES_MAX:
+                    return
+                known = aiming.accept(*known, str(result.cause))
+        limits = replace(self.limits, seconds=self.limits.seconds - aiming.seconds)
+        for _ in range(FAILURES_MAX):
+            began_s = time.monotonic()
+            result = self._explored(msgspec.structs.replace(own, accept=known), limits, made)
+            if result.status not in FAILURES:
+                remarks = [
+                    *aiming.notes(),
+                    *(it for trial in made[-1].trials for it in trial.evidence.remarks),
+                ]
+                yield with_notes(result, *aiming.notes(), *needless(own.accept, [*remarks, *result.notes]))
+                return
+            yield shrink(result)
+            if result.cause is None:
+                return
+            known += (str(result.cause),)
+            limits = replace(limits, seconds=limits.seconds - (time.monotonic() - began_s))
+
+    def _budget(self) -> Budget:
+        """The aimed tries get as much as the random runs, and leave them the time that they do not need."""
+        limits = self.limits
+        if math.isfinite(limits.processor_s):
+            return Budget(processor_s=AIMED_S, varying_s=VARYING_S)
+        runs = math.inf if limits.runs is None else limits.runs - 1
+        varying_s = limits.seconds / 4 if math.isfinite(limits.seconds) else VARYING_S
+        return Budget(runs, limits.seconds / 2, varying_s=varying_s)
+
+    def _explored(self, own: Plan, limits: Limits, made: list[Search]) -> Result:
+        """The random runs begin short and grow. If none of them fails, the last one is `own`, which has the
+        test's settings as they are."""
+        given = {**self.given, "seed": own.seed + 1} | ({"accept": own.accept} if own.accept else {})
         with TemporaryDirectory(prefix="stormcellar-") as folder:
-            campaign = Campaign(Path(folder), {**self.given, "seed": own.seed + 1}, self.definition)
-            limits = self.limits
             search = Search(
-                campaign,
+                Campaign(Path(folder), given, self.definition),
                 replace(limits, runs=limits.runs and limits.runs - 1),
                 alone=sys.maxsize if limits.jobs == 1 else RUNS_ALONE,
                 start_method=START_METHOD,
             )
-            for _ in search.play():
-                pass
+            made.append(search)
+            for number, _ in enumerate(search.play(), 1):
+                progress.show(f"{counted(number, 'random run')} so far")
             if search.was_interrupted:
                 raise KeyboardInterrupt
-            result = self._concluded(search, own)
-        result = shrunk(result, shrink_s)
-        if result.status == "invalid":
-            _remember(result.smallest or result, remembered)
-        return result
+            return self._concluded(search, own)
 
     def _concluded(self, search: Search, own: Plan) -> Result:
         """Makes the last runs, and returns the one that decides the search, with the verdict on all of
@@ -122,29 +197,19 @@ class RecordedSearch:
         )
         return replace(result, failures=(*result.failures, differs))
 
-    def _memory(self, plan: Plan) -> Path:
-        """The directory for this search's failure. A test with other settings is another search."""
-        settings = sorted((name, value) for name, value in self.given.items() if name != "seed")
-        whose = self.caller.test or (
-            sys.argv[0],
-            plan.system,
-        )  # a test's command lines may have temporary paths
-        identity = msgspec.json.encode((whose, plan.workload, plan.nodes, settings))
-        name = f"{self.caller.name_for(plan)}-{hashlib.sha256(identity).hexdigest()[:12]}"
-        return self.caller.root / "failures" / name
 
-    def _try_again(self, remembered: Path) -> Result | None:
-        if not remembered.is_dir():
-            return None
-        try:
-            plan = complete(read_plan_file(str(remembered)).settings, (), self.definition)
-            if (result := self.record(plan, False)).status == "invalid":
-                note = "this is the failure of an earlier search, which was tried first"
-                return with_notes(result, note)
-        except InvalidInput:  # it no longer fits the test
-            pass
-        shutil.rmtree(remembered, ignore_errors=True)
-        return None
+def _so_far(aiming: Aiming, made: Sequence[Search], memory: Memory, interrupt: KeyboardInterrupt) -> str:
+    """What an interrupted search has done. It keeps the failure that it was shrinking."""
+    lines = ["stormcellar: the search was interrupted", *aiming.notes()]
+    if runs := Counter(trial.status for search in made for trial in search.trials):
+        statuses = ", ".join(f"{count:,} {status}" for status, count in runs.most_common())
+        lines.append(f"{counted(runs.total(), 'random run')} ({statuses})")
+    if isinstance(interrupt, Interrupted):
+        memory.keep(interrupt.smallest.run_dir)
+        lines += [f"invalid: {interrupt.smallest.reason}", f"kept in {interrupt.smallest.run_dir}"]
+    if memory.has_failure:
+        lines.append("the next command tries the failure first")
+    return "\n  ".join(lines)
 
 
 def _joined(of_search: Verdict, of_run: Verdict) -> Verdict:
@@ -156,17 +221,13 @@ def _joined(of_search: Verdict, of_run: Verdict) -> Verdict:
 
 
 def shrunk(result: Result, limit_s: float | None) -> Result:
-    """Adds the smallest run to an invalid result, unless `limit_s` is None."""
-    if limit_s is None or result.status != "invalid":
+    """Adds the smallest run to a violation or to the crash of a node, unless `limit_s` is None."""
+    is_crash = has_crashed(result.failures) and bool(result.history)
+    if limit_s is None or not (result.status == "invalid" or is_crash):
         return result
+    began_s = processor_time_s()
     try:
         return replace(result, smallest=replace(result.shrink(limit_s), _is_smallest=True))
     except Failed:
-        return with_notes(result, f"no smaller run failed within {limit_s:g} s")
-
-
-def _remember(result: Result, directory: Path) -> None:
-    directory.mkdir(parents=True, exist_ok=True)
-    for name in ("plan.json", SCHEDULE):
-        if (result.path / name).exists():
-            shutil.copy(result.path / name, directory)
+        took_s = min(limit_s, processor_time_s() - began_s)
+        return with_notes(result, f"no smaller run failed within {max(1, took_s):.0f} s")

@@ -37,12 +37,13 @@ class Definition:
     ready_s: float | None = None
     containers: Mapping[str, str] = field(default_factory=dict)
     skip_faults: Sequence[str] = ()
+    skip_aims: Sequence[str] = ()
 
     @property
     def given(self) -> tuple[str, ...]:
-        """The names of the fields that have a value. `skip_faults` is left out, because the plan's faults
-        already reflect it, so a plan needs no Python objects for it."""
-        values = {each.name: getattr(self, each.name) for each in fields(self) if each.name != "skip_faults"}
+        """The names of the fields that have a value. Those that only tell a search what to skip are left
+        out, because a plan needs no Python objects for them."""
+        values = {each.name: getattr(self, each.name) for each in fields(self) if "skip" not in each.name}
         return tuple([name for name, value in values.items() if value not in (None, (), {})])
 
     def create_system(self, name: str, settings: Sequence[str]) -> Any:

@@ -27,6 +27,7 @@ keep_attributes(__name__)
 
 
 FAILURES: Final = (Status.INVALID.value, FAILED)
+NOT_COMPLETED: Final = Cause("run not completed")
 
 
 class Trial(msgspec.Struct, frozen=True):
@@ -98,7 +99,7 @@ def summarized(plan: Plan, pieces: Pieces) -> RunSummary:
 
 def cause_of(summary: RunSummary) -> Cause | None:
     """Why the run has failed or is invalid; None if it is neither."""
-    return Cause("run not completed") if summary.failures else summary.verdict.cause
+    return NOT_COMPLETED if summary.failures else summary.verdict.cause
 
 
 def violation(verdict: Verdict) -> str:

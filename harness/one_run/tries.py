@@ -54,6 +54,12 @@ class Tries:
         self._kept: KeptCluster | None = None
         self._kind: object = None
         self._played: list[Case] = []
+        self._has_kept = False
+
+    @property
+    def is_restoring(self) -> bool:
+        """Whether tries share simulations. That is only known after the first try."""
+        return self.restores and self._has_kept
 
     def __enter__(self) -> Self:
         return self
@@ -96,7 +102,7 @@ class Tries:
                 file.unlink()
         else:
             self._begin()
-            self._kept, self._kind = KeptCluster(fresh), kind
+            self._kept, self._kind, self._has_kept = KeptCluster(fresh), kind, True
             self._open.callback(self._kept.close)
         return pieces._replace(cluster=self._kept)
 

@@ -353,6 +353,17 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             lambda kinds: ",".join(kinds) or "none",
         ),
     ] = ()
+    accept: Annotated[
+        tuple[str, ...],
+        Setting(
+            "do not count a known violation whose reason contains this text; can be repeated",
+            "TEXT",
+            lambda text: () if text == "none" else (text,),
+            ",".join,
+            default="none",
+            repeated=True,
+        ),
+    ] = ()
     analysis_limit_s: Annotated[
         float, number("how long a checker may search before it gives up", "seconds", DAY_S)
     ] = 60.0
@@ -434,6 +445,13 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             demand(bool(fits), "--system", repr(self.system), "a name in harness list, or MODULE:CLASS")
         if bool(self.bin) != ("program" in self.offers):
             raise PlanError("--system maelstrom and --bin FILE, the program of a node, must be used together")
+        for text in self.accept:
+            demand(
+                len(text.strip()) > 2,
+                "--accept",
+                repr(text),
+                "a part of a violation's reason, such as a rule",
+            )
         for text in self.set:
             demand(bool(_SET.fullmatch(text)), "--set", repr(text), "NAME=VALUE")
 

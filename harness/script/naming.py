@@ -40,7 +40,7 @@ class Names:
         if step in self.of_requests or is_foreign or step.is_chatter:
             return None
         shape = step.shape
-        if step.protocol == "sql" and shape.upper().startswith(BEGINNINGS):
+        if _is_frame(step):
             return None
         if shape.upper() == "COMMIT":  # all commits look alike, and a worker's polls have them, too
             shape = f"COMMIT after {self._latest.pop(step.connection, 'nothing')}"
@@ -52,7 +52,7 @@ class Names:
     def response(self, step: Step) -> list[Named]:
         """Returns all names of a step that has just been answered."""
         is_find = step.operation is None and not (step.is_chatter or step.has_failed or step.is_empty)
-        if is_find and step not in self.of_finds:
+        if is_find and step not in self.of_finds and not _is_frame(step) and step.shape.upper() != "COMMIT":
             self.of_finds[step] = self._counted(step, step.shape, finds=True)
         return [names[step] for names in (self.of_requests, self.of_finds) if step in names]
 
@@ -61,3 +61,7 @@ class Names:
         alike = operation, step.sender, step.receiver, shape, finds
         self._counts[alike] += 1
         return Named(operation, StepName(step.sender, step.receiver, shape, self._counts[alike], finds))
+
+
+def _is_frame(step: Step) -> bool:
+    return step.protocol == "sql" and step.shape.upper().startswith(BEGINNINGS)

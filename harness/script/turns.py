@@ -13,6 +13,7 @@ from stormcellar.checkers.history import Op
 from stormcellar.escape import brief
 
 WAIT_NS: Final = 2_000_000_000
+LEFT_SCRIPT: Final = "the run could not follow its schedule"
 
 Moment = Literal["start", "end", "sent", "request", "answered", "response", "pause", "stop"]
 """The `start` and the `end` of an operation or a fault, or one of the four moments of a step. Its request is
@@ -101,8 +102,7 @@ def in_sequence(operations: Iterable[Op], wait_ns: int, pause_ns: int = 0) -> li
 def describe_missed(missed: Sequence[Turn]) -> list[str]:
     """The note for a run that has left its script, if it has."""
     return [
-        f"the run could not follow its schedule, because {step.sender} never sent {brief(step.shape)} to "
-        f"{step.receiver}"
+        f"{LEFT_SCRIPT}, because {step.sender} never sent {brief(step.shape)} to {step.receiver}"
         for step in [turn.step for turn in missed[:1]]
         if step is not None
     ]

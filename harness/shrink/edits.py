@@ -3,22 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.history import NEMESIS
 from stormcellar.harness.assembly import catalog
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.one_run.case import Case as Case
 
 PAUSES_NS: Final = (5_000_000, 50_000_000, 500_000_000)
-
-
-class Case(NamedTuple):
-    """A plan, and the operations and faults to play (`harness/generators/recorded.py`)."""
-
-    plan: Plan
-    operations: Sequence[Op]
 
 
 def with_nodes(case: Case, nodes: Sequence[str], one_client: bool = False) -> Case:
@@ -61,7 +54,7 @@ def with_needed_faults(case: Case) -> Case:
         for fault in catalog.faults_for([spec], case.plan.nodes).requested
         if occurring & fault.operations
     ]
-    return Case(replace(case.plan, faults=tuple(needed)), case.operations)
+    return case._replace(plan=replace(case.plan, faults=tuple(needed)))
 
 
 def sooner(case: Case) -> Iterator[Case]:

@@ -3,7 +3,6 @@ Isolating Failure-Inducing Input, 2002)."""
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import count
@@ -16,11 +15,12 @@ from stormcellar.checkers.transactions.accesses import is_transaction
 from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.interfaces import progress
+from stormcellar.harness.one_run.processor_time import processor_time_s as processor_time_s
 from stormcellar.harness.one_run.trial import play
 from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.report.counterexample import Counterexample, Step, counterexamples
 from stormcellar.harness.shrink.edits import Case, sooner, with_needed_faults, with_nodes
-from stormcellar.harness.simulator.programs.warm_starts import kept_processor_time_s
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -36,11 +36,6 @@ BEGINNING_S: Final = 5.0
 SMALLER_S: Final = 0.1
 """For each smaller run. The shorter it is, the more often it is repeated, as fewer operations make a rare
 order of events rarer."""
-
-
-def processor_time_s() -> float:
-    """The processor time of this process and of its descendants, except for programs that are running."""
-    return sum(os.times()[:4]) + kept_processor_time_s()
 
 
 def is_same(cause: str, found: str) -> bool:
@@ -62,7 +57,7 @@ def counterexample_of(verdict: Verdict) -> Counterexample | None:
 class Shrinker:
     """`cause`: that of the failure. `tries`: how often a smaller run is repeated until it fails; in the
     simulator each time with another seed. `on_smaller` is called after each round of the search. `clock`:
-    measures `limit_s`."""
+    measures `limit_s`. The search also ends when `is_stopped` says so."""
 
     def __init__(
         self,
@@ -72,11 +67,13 @@ class Shrinker:
         on_smaller: Callable[[Case], None] = lambda _: None,
         clock: Callable[[], float] = time.monotonic,
         definition: Definition = NAMES_ONLY,
+        is_stopped: Callable[[], bool] = lambda: False,
     ) -> None:
         self._cause = _parsed(cause) if isinstance(cause, str) else cause
         self._definition = definition
         self._beginning_s = min(BEGINNING_S, limit_s / 24)
         self._tries = tries
+        self._is_stopped = is_stopped
         self._clock = clock
         self._end_s = clock() + limit_s
         self._on_smaller = on_smaller
@@ -160,7 +157,12 @@ class Shrinker:
         least_end_s = self._clock() + least_s
         for number in count():
             now_s = self._clock()
-            if now_s > self._end_s or (number >= (tries or self._tries) and now_s >= least_end_s):
+            progress.show(f"shrinking: trying {len(case.operations):,} operations and faults")
+            if (
+                now_s > self._end_s
+                or self._is_stopped()
+                or (number >= (tries or self._tries) and now_s >= least_end_s)
+            ):
                 break
             tried = Case(replace(case.plan, seed=(case.plan.seed + number) % 2**63), case.operations)
             try:

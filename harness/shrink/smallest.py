@@ -4,30 +4,40 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
+import msgspec
 from msgspec.structs import replace
 
-from stormcellar.checkers.formats.jsonl import encode_line
-from stormcellar.checkers.history import NEMESIS
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.recovery import Recovery
-from stormcellar.checkers.verdict import Cause
-from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.checkers.verdict import Cause, Verdict
+from stormcellar.harness.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.generators.recorded import read_invocations
+from stormcellar.harness.interfaces import progress
+from stormcellar.harness.one_run.case import SCRIPTED_WORLD
 from stormcellar.harness.one_run.run_plan import run_plan
-from stormcellar.harness.one_run.trial import cause_of
+from stormcellar.harness.one_run.trial import NOT_COMPLETED, Trial, cause_of
+from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.planning.plan_file import SCHEDULE
 from stormcellar.harness.records.atomic_write import write_atomically
-from stormcellar.harness.records.run_dir import RunDir
+from stormcellar.harness.records.run_dir import RunDir, read_lines
+from stormcellar.harness.report.counterexample import Step
 from stormcellar.harness.report.messages import Window, account, messages
+from stormcellar.harness.runner.signals import StopRequest
+from stormcellar.harness.runner.virtual import FollowsScripts
+from stormcellar.harness.script.turns import schedule_text
 from stormcellar.harness.shrink.edits import Case
+from stormcellar.harness.shrink.pinning import pinned, related
 from stormcellar.harness.shrink.pytest_file import pytest_file
+from stormcellar.harness.shrink.scripts import ScriptShrinker
 from stormcellar.harness.shrink.search import Shrinker, counterexample_of, processor_time_s
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
+from stormcellar.harness.traces.recording import read_recording
 
 TEST_FILE: Final = "test_reproduction.py"
 PAGE_FILE: Final = "reproduction.txt"
@@ -47,26 +57,165 @@ class Shrinking(NamedTuple):
     on_smaller: Callable[[Case], None] = lambda _: None
 
 
+class Reason(NamedTuple):
+    """Why a run has failed. Runs that were not completed all have the same cause, so `beginning` has the
+    first words of their reason, such as `worker ended with status`."""
+
+    cause: Cause
+    beginning: str = ""
+
+    @classmethod
+    def of(cls, trial: Trial) -> Reason:
+        assert trial.reason is not None
+        return cls(trial.reason, _first_words(trial.summary) if trial.status == FAILED else "")
+
+    def is_of(self, cause: Cause | None, sentence: str) -> bool:
+        return self.cause.covers(cause) and sentence.startswith(self.beginning)
+
+
+class Interrupted(KeyboardInterrupt):
+    """Ctrl-C has ended the shrinking. `smallest` is the smallest failure until then, which has been
+    recorded."""
+
+    def __init__(self, smallest: RunSummary) -> None:
+        super().__init__()
+        self.smallest = smallest
+
+
+class _Failures(msgspec.Struct):
+    failures: list[str] = []
+
+
 @warm_starts()
 def shrink(run: RunDir, how: Shrinking) -> RunSummary | None:
     """Returns the smallest run that fails for the same reason, or None if the run did not fail again. Raises
-    `PlanError` if it has no violation."""
-    verdict = run.read_verdict()
-    if verdict is None or (cause := verdict.cause) is None:
-        raise PlanError(f"{run.path} has no violation to shrink")
-    plan = replace(run.read_plan(), traces=False, stop_on_violation=False, schedule="")
-    if cause.checker != Recovery.name:  # the quiet phase would only cost time
-        plan = replace(plan, recovery_limit_s=0.0)
-    elif plan.is_test:
+    `PlanError` if it has no violation, and KeyboardInterrupt."""
+    verdict, reason = _failure_of(run)
+    plan = replace(run.read_plan(), traces=False, stop_on_violation=False)
+    if plan.is_test:
         plan = replace(plan, rate=min(plan.rate, QUIET_RATE))
+    found = counterexample_of(verdict)
+    clock = processor_time_s if plan.cluster in SIMULATED else time.monotonic  # so that load changes nothing
+    end_s, steps = clock() + how.limit_s, found.steps if found else ()
+    with StopRequest() as stop:
+        attempts = (
+            attempt(run, each, reason, steps, how._replace(limit_s=end_s - clock()), lambda: stop.requested)
+            for attempt in (_by_script, _by_times)
+            for each in _with_and_without_quiet_phase(run, plan, reason)
+            if not stop.requested and clock() < end_s
+        )
+        summary = next(filter(None, attempts), None)
+    if stop.requested:
+        raise KeyboardInterrupt if summary is None else Interrupted(summary)
+    return summary
+
+
+def _failure_of(run: RunDir) -> tuple[Verdict, Reason]:
+    """A node that exits by itself is a failure, too. Raises `PlanError`."""
+    verdict, results = run.read_verdict(), run.read_results(_Failures)
+    if verdict is not None and verdict.cause is not None:
+        return verdict, Reason(verdict.cause)
+    if verdict is not None and results is not None and has_crashed(results.failures):
+        return verdict, Reason(NOT_COMPLETED, _first_words(results.failures[0]))
+    raise PlanError(f"{run.path} has no violation to shrink")
+
+
+def has_crashed(failures: Sequence[str]) -> bool:
+    """Whether the first reason why a run was not completed is that a program exited."""
+    return bool(failures) and " ended with status " in failures[0]
+
+
+def _first_words(sentence: str) -> str:
+    return " ".join(sentence.split()[:3])
+
+
+def _with_and_without_quiet_phase(run: RunDir, plan: Plan, reason: Reason) -> list[Plan]:
+    """The quiet phase usually only costs time, but a failure may have shown nowhere else."""
+    if reason.cause.checker == Recovery.name:
+        return [plan]
+    return [replace(plan, recovery_limit_s=0.0), *[plan] * (plan.is_test and run.quiet.exists())]
+
+
+def _by_script(
+    run: RunDir,
+    plan: Plan,
+    reason: Reason,
+    steps: Sequence[Step],
+    how: Shrinking,
+    is_stopped: Callable[[], bool],
+) -> RunSummary | None:
+    """For the scenario of a simulated service. Tries share a simulation, unless their result then does not
+    repeat from a fresh start."""
+    pieces = catalog.assemble(replace(plan, schedule=""), how.definition)
+    if pieces.workload.repeats_final or not isinstance(pieces.cluster, FollowsScripts):
+        return None
+    end_s = processor_time_s() + how.limit_s
+    cases, suspects = _scripts_of(run, plan, how.definition, {step.start for step in steps})
+    for restores in (True, False):
+        with Tries(how.definition, restores) as tries:
+            shrinker = _script_shrinker(reason, tries, end_s, is_stopped)
+            found = next(filter(None, (shrinker.first_failing(case, suspects) for case in cases)), None)
+            case = found and shrinker.smallest(found)
+        if case is None:
+            return None
+        how.on_smaller(case)
+        if (summary := record_case(case, reason, how)) is not None or not tries.is_restoring:
+            return summary
+    return None
+
+
+def _scripts_of(
+    run: RunDir, plan: Plan, definition: Definition, named: set[int]
+) -> tuple[list[Case], list[set[int]]]:
+    """The run as scripts that may repeat it, and the groups of operations that its failure most likely
+    depends on. `named` are those of the counterexample."""
+    if plan.schedule and (run.path / SCHEDULE).is_file() and set(SCRIPTED_WORLD) <= set(plan.world):
+        own = catalog.assemble(replace(plan, schedule=str(run.path / SCHEDULE)), definition)
+        if own.recorded and own.turns:
+            return [Case(replace(plan, schedule=""), own.recorded, own.turns)], []
+    history, recording = read_lines(run.history, Op), read_recording(run.steps)
+    if not (history and recording.steps):
+        return [], []
+    ways = (False, True) if recording.stops else (False,)
+    cases = [pinned(replace(plan, schedule=""), history, recording, with_stops) for with_stops in ways]
+    return cases, [named, related(recording, named)] if named else []
+
+
+def smallest_script(
+    case: Case, reason: Reason, tries: Tries, how: Shrinking, is_stopped: Callable[[], bool]
+) -> Case:
+    """Shrinks a case that has just failed in `tries`."""
+    return _script_shrinker(reason, tries, processor_time_s() + how.limit_s, is_stopped).smallest(case)
+
+
+def _script_shrinker(
+    reason: Reason, tries: Tries, end_s: float, is_stopped: Callable[[], bool]
+) -> ScriptShrinker:
+    return ScriptShrinker(
+        tries,
+        lambda trial: reason.is_of(trial.reason, trial.summary),
+        lambda: is_stopped() or processor_time_s() > end_s,
+        lambda case: progress.show(f"shrinking, now at {size_of(case)}"),
+    )
+
+
+def _by_times(
+    run: RunDir,
+    plan: Plan,
+    reason: Reason,
+    steps: Sequence[Step],
+    how: Shrinking,
+    is_stopped: Callable[[], bool],
+) -> RunSummary | None:
+    """Each smaller run keeps the times of its operations, and gets several chances to fail."""
+    plan = replace(plan, schedule="")
     operations = read_invocations(run.history, plan.concurrency)
     if not catalog.asked_for(plan, how.definition)[0].repeats_final:
         operations = [op for op in operations if not op.final]
-    found = counterexample_of(verdict)
-    clock = processor_time_s if plan.cluster in SIMULATED else time.monotonic  # so that load changes nothing
-    search = Shrinker(cause, how.tries, how.limit_s, how.on_smaller, clock, how.definition)
-    case = search.smallest(Case(plan, operations), found.steps if found else ())
-    recorded = (_record(case, cause, how) for _ in range(how.tries) if case is not None)
+    clock = processor_time_s if plan.cluster in SIMULATED else time.monotonic
+    search = Shrinker(reason.cause, how.tries, how.limit_s, how.on_smaller, clock, how.definition, is_stopped)
+    case = search.smallest(Case(plan, operations), steps)
+    recorded = (record_case(case, reason, how) for _ in range(how.tries) if case is not None)
     return next(filter(None, recorded), None)
 
 
@@ -79,17 +228,17 @@ def size_of(case: Case) -> str:
     faults = sum(op.process == NEMESIS for op in case.operations)
     operations, clients = (
         count(len(case.operations) - faults, "operation"),
-        count(case.plan.concurrency, "client"),
+        count(len({op.process for op in case.operations} - {NEMESIS}), "client"),
     )
     steps = "1 fault" if faults == 1 else f"{faults} faults and healings"
     return f"{operations} of {clients}, {steps}, {count(len(case.plan.nodes), 'node')}"
 
 
-def _record(case: Case, cause: Cause, how: Shrinking) -> RunSummary | None:
+def record_case(case: Case, reason: Reason, how: Shrinking) -> RunSummary | None:
     """Repeats the run with traces. If it fails, its directory gets the page, and a test if the plan alone can
     repeat it."""
     run_dir = how.new_directory(case.plan)
-    path, schedule = run_dir.path, b"".join(map(encode_line, case.operations))
+    path, schedule = run_dir.path, schedule_text(case.operations, case.turns)
     write_atomically(path / SCHEDULE, schedule)
     plan = replace(case.plan, traces=True, schedule=str(path / SCHEDULE))
     if plan.is_test:
@@ -97,7 +246,7 @@ def _record(case: Case, cause: Cause, how: Shrinking) -> RunSummary | None:
     run_dir.write_plan(plan)
     pieces = catalog.assemble(plan, how.definition)
     summary = run_plan(plan, pieces, run_dir)
-    if not cause.covers(cause_of(summary)):
+    if not reason.is_of(cause_of(summary), summary.reason):
         shutil.rmtree(path, ignore_errors=True)
         return None
     sent = messages(summary, Window(0, max(op.time for op in summary.history)), pieces.workload.keys)
@@ -108,6 +257,6 @@ def _record(case: Case, cause: Cause, how: Shrinking) -> RunSummary | None:
         write_atomically(path / STATEMENTS_FILE, f"{account(None, sent)}\n".encode())
     if not plan.is_test:
         repeats = 1 if plan.cluster in SIMULATED else how.tries
-        test = pytest_file(case.plan, schedule.decode(), cause.checker, summary.reason, repeats)
+        test = pytest_file(case.plan, schedule.decode(), reason.cause.checker, summary.reason, repeats)
         write_atomically(path / TEST_FILE, test.encode())
     return summary

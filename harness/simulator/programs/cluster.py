@@ -25,6 +25,7 @@ from stormcellar.harness.cluster.base import (
 from stormcellar.harness.cluster.deaths import Deaths, never_accepted
 from stormcellar.harness.cluster.interference import ConnectionFaults, Interference
 from stormcellar.harness.cluster.workers import starts_workers
+from stormcellar.harness.interfaces import progress
 from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.records.janitor import Janitor
@@ -173,6 +174,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             await self._clients.ask("serve_fakes", self._logs, timeout_s=ALL_SET_UP_S)
 
     async def _prepare(self, node: Node) -> None:
+        progress.show(f"preparing {node.name}")
         await prepare_node(self.world, self._starts, self._hosts[node.name], node)
 
     def _make_template(self, homes: Path) -> int:
@@ -200,6 +202,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
     async def _start_first(self, nodes: tuple[str, ...]) -> None:
         """Starts nodes at the beginning of the run. Raises `ClusterError` unless they all serve."""
         began = self.world.now
+        progress.show(f"starting {listed(nodes)}")
         await self.start(nodes)
         waiting = [name for name in nodes if not await self._answers(name, self._ready_s)]
         self._first_start_s = dict.fromkeys(nodes, (self.world.now - began) / SECOND) | self._first_start_s

@@ -1,0 +1,48 @@
+"""An attempt: one try that the search has planned, and why."""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from hashlib import sha256
+from typing import Final, Literal, NamedTuple, get_args
+
+from stormcellar.harness.one_run.draft import Draft
+
+Part = Literal["twins", "holds", "steps", "idle", "variations"]
+PARTS: Final[tuple[Part, ...]] = get_args(Part)
+
+
+class Rank(IntEnum):
+    """The order of the plan, from what finds most for its cost."""
+
+    FIRST_LOOK = 0
+    TWIN = 1
+    JOB = 2
+    DECISIVE_STEP = 3
+    """Commits, other changes outside of a transaction, and calls to other services."""
+    SECOND_LOOK = 4
+    PAIR = 5
+    OTHER_STEP = 6
+    LONG_HOLD = 7
+    IDLE = 8
+    AT_ONCE = 9
+    """Late, because it needs a fresh start."""
+    VARIATION = 10
+
+
+class Attempt(NamedTuple):
+    """Attempts with the same `identity` try the same thing, so only the first is played. The coverage counts
+    each `subject` once, such as a pair of operations with all of its holds. With `is_calm` set to False,
+    threads stop at random lines, which needs a fresh start."""
+
+    part: Part
+    rank: Rank
+    identity: tuple[object, ...]
+    draft: Draft
+    subject: tuple[object, ...] = ()
+    is_calm: bool = True
+
+    @property
+    def digest(self) -> str:
+        """Stands for the attempt in the next command."""
+        return sha256(repr((self.part, self.identity)).encode()).hexdigest()[:16]

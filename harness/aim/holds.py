@@ -1,0 +1,125 @@
+"""Holds: one request or job waits between two of its steps, while another one runs to its end or blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import Op
+from stormcellar.harness.aim.attempts import Attempt, Part, Rank
+from stormcellar.harness.aim.observations import FINISH_NS, Observation, Seen
+from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.scenario.generators import CLIENT_OF, earlier_of
+
+TIMEOUT_MAX_S: Final = 120.0
+"""A request is not held beyond a time to live that is longer than this."""
+REPEATS_MAX: Final = 2
+"""A statement in a loop is held in this many of its rounds."""
+
+
+def races(first: Observation, *others: Observation) -> Iterator[Attempt]:
+    """Holds `first` or its job while the `others`, which followed it, run one after another."""
+    if any(first.op.key in earlier_of(other.op).values() for other in others):
+        return
+    is_twin = all(other.op.f == first.op.f for other in others)
+    part: Part = "variations" if len(others) > 1 else "twins" if is_twin else "holds"
+    rank = Rank.VARIATION if len(others) > 1 else Rank.TWIN if is_twin else Rank.PAIR
+    subject = tuple(sorted([first.op.f, *(other.op.f for other in others)]))
+    theirs = [step for other in others for step in (*other.own, *other.of_jobs)]
+    if is_twin:  # which will take the same path if it does not see the changes of the first
+        theirs += first.own
+    paths = first.signature, *(other.signature for other in others), first.op.process == others[0].op.process
+    for held in (*_between(first.own, theirs), *_between(first.of_jobs, theirs)):
+        draft = first.prepared()
+        own = draft.start(first.op)
+        draft.reach("sent", held.of(own), held.wait_ns)
+        _run_beside(draft, first.op, others, held)
+        draft.reach("request", held.of(own))
+        _finish(draft, own, first.pause_ns)
+        yield Attempt(
+            part,
+            max(rank, Rank.JOB) if held.is_job else rank,
+            (*paths, held.name.shape, held.name.number * (not held.is_job)),
+            draft,
+            subject,
+        )
+
+
+def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:
+    """Holds an operation while the job that it has just queued runs, which finds a task that is sent before
+    its commit."""
+    if not (seen.of_jobs and seen.own):
+        return
+    queues = {step.name.receiver for step in seen.of_jobs[:1]}
+    queued = next((at for at, it in enumerate(seen.own) if it.changes and it.name.receiver in queues), None)
+    for held in () if queued is None else seen.own[queued + 1 :]:
+        if held.name.number <= REPEATS_MAX and (held.footprint.is_commit or held.meets(seen.of_jobs)):
+            draft = seen.prepared()
+            own = draft.start(seen.op)
+            draft.reach("sent", held.of(own), held.wait_ns)
+            draft.pause(seen.pause_ns)
+            draft.reach("request", held.of(own))
+            _finish(draft, own, seen.pause_ns)
+            yield Attempt("holds", Rank.JOB, (seen.signature, held.name), draft, (seen.op.f, "its job"))
+
+
+def long_holds(first: Observation, other: Observation) -> Iterator[Attempt]:
+    """Delays the next change after a step that has set a time to live or a timeout, until that has expired
+    and the other operation has run. That is how a lock with a TTL fails."""
+    if first.op.key in earlier_of(other.op).values():
+        return
+    for steps in (first.own, first.of_jobs):
+        for at, setting in enumerate(steps):
+            timeouts_s = [each for each in setting.footprint.timeouts_s if each <= TIMEOUT_MAX_S]
+            held = next((it for it in steps[at + 1 :] if it.changes and it.meets(other.steps)), None)
+            if held is None or not timeouts_s:
+                continue
+            expired_ns = round(max(timeouts_s) * 1.05e9) + first.wait_ns
+            draft = first.prepared()
+            own = draft.start(first.op)
+            draft.delay(held.of(own), "request", expired_ns + other.wait_ns + other.pause_ns, held.wait_ns)
+            draft.pause(expired_ns)
+            _run_beside(draft, first.op, [other], held)
+            _finish(draft, own, first.pause_ns)
+            identity = first.op.f, other.op.f, setting.kind, held.kind
+            yield Attempt("holds", Rank.LONG_HOLD, identity, draft, tuple(sorted([first.op.f, other.op.f])))
+
+
+def on_thread(op: Op, thread: int) -> Op:
+    """The same user sends the operation from another thread, as a second tab of a browser does."""
+    if op.key is None or op.process == thread:
+        return replace(op, process=thread)
+    return replace(op, process=thread, value={**(op.value or {}), CLIENT_OF: op.process})
+
+
+def _between(steps: Sequence[Seen], theirs: Sequence[Seen]) -> Iterator[Seen]:
+    """The steps before which a hold can make a difference: they conflict with one of `theirs`, or commit what
+    does, and so did an earlier step."""
+    has_met = is_pending = False
+    for step in steps:
+        meets = step.meets(theirs)
+        is_first_rounds = step.is_job or step.name.number <= REPEATS_MAX
+        if (
+            has_met
+            and is_first_rounds
+            and not step.name.finds
+            and (meets or (step.footprint.is_commit and is_pending))
+        ):
+            yield step
+        has_met |= meets
+        is_pending = not step.footprint.is_commit and (is_pending or (meets and step.changes))
+
+
+def _run_beside(draft: Draft, op: Op, others: Sequence[Observation], held: Seen) -> None:
+    """The others' jobs only get their time if they matter, because a long hold may end in a timeout."""
+    threads = [thread for thread in range(len(others) + 1) if thread != op.process]
+    for thread, other in zip(threads, others, strict=False):
+        draft.finish(draft.start(on_thread(other.op, thread)), other.wait_ns)
+        draft.pause(other.pause_ns * held.meets([job for job in other.of_jobs if not job.name.finds]))
+
+
+def _finish(draft: Draft, operation: int, pause_ns: int) -> None:
+    draft.finish(operation, FINISH_NS)
+    draft.pause(pause_ns)

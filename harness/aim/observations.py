@@ -1,0 +1,191 @@
+"""What operations were seen to do when they ran one after another without faults."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Final, NamedTuple
+
+from stormcellar.checkers.history import Op, pair
+from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.one_run.tries import Tried
+from stormcellar.harness.script.naming import Named, Names
+from stormcellar.harness.script.turns import StepName
+from stormcellar.harness.traces.accesses import EVERYTHING
+from stormcellar.harness.traces.footprints import Footprint, footprint
+from stormcellar.harness.traces.steps import Step
+
+CLIENTS: Final = "clients"
+SLACK_NS: Final = 60_000_000
+"""An operation that takes this much longer than twice its usual time is waiting for something."""
+FINISH_NS: Final = 60_000_000_000
+"""The longest that a script waits for an operation which nothing holds."""
+_GENERATED: Final = re.compile(r"[0-9a-f]*\d[0-9a-f-]*", re.IGNORECASE)
+
+Kind = tuple[str, str, str]
+"""The sender, the receiver and the shape of a step."""
+
+
+class Seen(NamedTuple):
+    """A step of an operation, or of a job that followed it. `after_ns` is the time since the operation
+    began."""
+
+    name: StepName
+    is_job: bool
+    step: Step
+    footprint: Footprint
+    after_ns: int
+
+    @property
+    def kind(self) -> Kind:
+        return self.name.sender, self.name.receiver, self.name.shape
+
+    @property
+    def changes(self) -> bool:
+        return self.footprint.is_commit or any(access.changes for access in self.footprint.accesses)
+
+    @property
+    def wait_ns(self) -> int:
+        """The time within which it will be sent again."""
+        return 2 * self.after_ns + 20 * SLACK_NS
+
+    def of(self, operation: int) -> Named:
+        """Its name in a script in which its operation has this index."""
+        return Named(None if self.is_job else operation, self.name)
+
+    def meets(self, others: Collection[Seen]) -> bool:
+        """Whether it conflicts with any of them. Only tables count, and keys without their numbers, because
+        the rows depend on ids that differ from try to try."""
+        return any(
+            self.footprint.server == other.footprint.server
+            and (own.use != "read" or its.use != "read")
+            and (EVERYTHING in (own.name, its.name) or _pattern(own.name) == _pattern(its.name))
+            for other in others
+            for own in self.footprint.accesses
+            for its in other.footprint.accesses
+        )
+
+
+@dataclass(frozen=True)
+class Observation:
+    """One operation, after the operations `before` it. `pause_ns` is the time that jobs get after each
+    operation."""
+
+    before: Sequence[Op]
+    op: Op
+    outcome: str
+    took_ns: int
+    steps: Sequence[Seen]
+    pause_ns: int
+
+    @cached_property
+    def own(self) -> list[Seen]:
+        """The steps that nodes, or the operation itself, sent to databases and other nodes on its behalf."""
+        return [it for it in self.steps if not (it.is_job or self._is_request(it))]
+
+    @cached_property
+    def of_jobs(self) -> list[Seen]:
+        return [it for it in self.steps if it.is_job]
+
+    @cached_property
+    def requests(self) -> list[Seen]:
+        """The operation's requests to the service."""
+        return [it for it in self.steps if self._is_request(it)]
+
+    @cached_property
+    def signature(self) -> tuple[object, ...]:
+        """Is equal for operations that took the same path through the application."""
+        return self.op.f, self.outcome, *dict.fromkeys((it.kind, it.step.is_empty) for it in self.own)
+
+    @property
+    def wait_ns(self) -> int:
+        return 2 * self.took_ns + SLACK_NS
+
+    def prepared(self) -> Draft:
+        """A draft in which the operation can start."""
+        return one_by_one(self.before, self.pause_ns)
+
+    @staticmethod
+    def _is_request(seen: Seen) -> bool:
+        return seen.name.sender == CLIENTS and seen.step.protocol not in ("sql", "redis")
+
+
+def one_by_one(operations: Sequence[Op], pause_ns: int, draft: Draft | None = None) -> Draft:
+    """Adds operations that run one after another, each followed by a pause."""
+    draft = draft or Draft()
+    for op in operations:
+        draft.finish(draft.start(op), FINISH_NS)
+        draft.pause(pause_ns)
+    return draft
+
+
+@dataclass
+class Background:
+    """The kinds of step that nodes also send when they have nothing to do. `beats` are those that return
+    something even then, such as a heartbeat. The others are polls, and a poll that returns something has
+    found a job."""
+
+    kinds: set[Kind] = field(default_factory=set)
+    beats: set[Kind] = field(default_factory=set)
+
+    def learn(self, tried: Tried) -> None:
+        """Takes the steps that nodes sent before the first operation."""
+        first_ns = tried.recording.start_ns + tried.history[0].time
+        for step, (_, name) in tried.names.of_requests.items():
+            if step.sent_ns < first_ns:
+                self.kinds.add(_kind(name))
+                if step.answered_ns is not None and step.answered_ns < first_ns and not step.is_empty:
+                    self.beats.add(_kind(name))
+
+    def add_beats(self, kinds: Collection[Kind]) -> None:
+        self.kinds.update(kinds)
+        self.beats.update(kinds)
+
+
+def observations_of(tried: Tried, pause_ns: int, background: Background) -> Iterator[Observation]:
+    """One for each operation of a case that `one_by_one` has made."""
+    operations, origin_ns = tried.case.operations, tried.recording.start_ns
+    events = [it for it in pair(tried.history) if it.start in tried.names.operations]
+    for position, (op, event) in enumerate(zip(operations, events, strict=False)):
+        if event.completion is None:
+            return
+        began_ns, ended_ns = origin_ns + event.invoke.time, origin_ns + event.completion.time
+        own = [
+            (it.sent_ns, it, name)
+            for it, (index, name) in tried.names.of_requests.items()
+            if index == op.index
+        ]
+        of_jobs = _of_jobs(tried.names, background, began_ns, ended_ns + pause_ns)
+        steps = [
+            Seen(name, step.operation is None, step, footprint(step), at_ns - began_ns)
+            for at_ns, step, name in sorted([*own, *of_jobs], key=lambda it: it[0])
+        ]
+        yield Observation(operations[:position], op, event.outcome, ended_ns - began_ns, steps, pause_ns)
+
+
+def _of_jobs(
+    names: Names, background: Background, from_ns: int, until_ns: int
+) -> Iterator[tuple[int, Step, StepName]]:
+    """The steps of no operation that were answered in this time, each with its time and its name."""
+    for step in {**names.of_requests, **names.of_finds}:
+        if (
+            step.operation is not None
+            or step.answered_ns is None
+            or not from_ns <= step.answered_ns < until_ns
+        ):
+            continue
+        asked, found = names.of_requests.get(step), names.of_finds.get(step)
+        if asked is not None and step.sent_ns >= from_ns and _kind(asked.name) not in background.kinds:
+            yield step.sent_ns, step, asked.name
+        elif found is not None and _kind(found.name) not in background.beats:
+            yield step.answered_ns, step, found.name
+
+
+def _kind(name: StepName) -> Kind:
+    return name.sender, name.receiver, name.shape
+
+
+def _pattern(name: str) -> str:
+    return _GENERATED.sub("?", name)

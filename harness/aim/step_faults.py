@@ -1,0 +1,54 @@
+"""Each step fails once: its request is lost, its response is lost, or its sender crashes just after it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Final, Literal
+
+from stormcellar.harness.aim.attempts import Attempt, Rank
+from stormcellar.harness.aim.observations import CLIENTS, FINISH_NS, Observation, Seen
+from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.script.naming import Named
+
+Failure = Literal["request", "response", "crash"]
+FAULTS: Final[dict[Failure, str]] = {"request": "reset", "response": "reset", "crash": "kill"}
+"""The fault that causes each failure."""
+
+
+def step_faults(seen: Observation, faults: Collection[str], is_retried: bool) -> Iterator[Attempt]:
+    """`faults` are the names of those that the test allows. `is_retried` says whether a client sends the
+    operation again if it gets no response."""
+    for step in (*seen.own, *seen.of_jobs, *(seen.requests if is_retried else ())):
+        for failure in failures_of(step, step in seen.requests):
+            if FAULTS[failure] in faults:
+                draft = seen.prepared()
+                own = draft.start(seen.op)
+                fail(draft, step.of(own), failure, step.wait_ns)
+                draft.finish(own, FINISH_NS)
+                draft.pause(seen.pause_ns)
+                identity = "" if step.is_job else seen.op.f, step.kind, step.step.is_empty, failure
+                rank = Rank.DECISIVE_STEP if _is_decisive(step) else Rank.OTHER_STEP
+                yield Attempt("steps", rank, identity, draft, identity)
+
+
+def failures_of(step: Seen, is_request: bool = False) -> tuple[Failure, ...]:
+    """Leaves out the failures that end like another one. If a read or an uncommitted write has no response,
+    it makes no difference whether it arrived, and a crash after it is like one after the step before."""
+    if is_request:
+        return ("response",)
+    after: tuple[Failure, ...] = ("response",) if step.name.sender == CLIENTS else ("crash", "response")
+    if step.name.finds:
+        return after
+    return (*after, "request") if _is_decisive(step) else ("request",)
+
+
+def fail(draft: Draft, step: Named, failure: Failure, wait_ns: int) -> None:
+    if failure == "crash":
+        draft.crash_after(step, wait_ns)
+    else:
+        draft.lose(step, failure, wait_ns)
+
+
+def _is_decisive(step: Seen) -> bool:
+    """Whether it has a lasting effect once it has arrived."""
+    return (step.changes and not step.step.is_in_transaction) or step.name.finds
