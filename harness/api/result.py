@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.checkers.verdict import Cause, Status, Verdict
+from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
 from stormcellar.errors import Failed
 from stormcellar.harness.analysis.evidence import Evidence
 from stormcellar.harness.analysis.summary import FAILED, RunSummary
@@ -20,13 +20,15 @@ from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.planning.plan import Plan, replay_command
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.checked_file import render_check
+from stormcellar.harness.report.explanation.of_run import explanation_of
+from stormcellar.harness.report.explanation.text import as_text
+from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.fault_table import ledger_table
-from stormcellar.harness.shrink.smallest import STATEMENTS_FILE, Shrinking, shrink
+from stormcellar.harness.shrink.smallest import Shrinking, shrink
 from stormcellar.terminal import Console
 
-SHRINK_S: Final = 30.0
+SHRINK_S: Final = 60.0
 TRIES: Final = 2
-STATEMENTS_MAX: Final = 80
 TELLING: Final = frozenset({"status", "verdict", "failures", "smallest", "shrink"})
 """The attributes through which a program learns the outcome. `valid`, `cause` and `text` use them."""
 
@@ -55,7 +57,11 @@ class Result:
     runs: Counter[str] = field(default_factory=Counter)
     smallest: Result | None = None
     digest: str = ""
+    others: tuple[Result, ...] = ()
+    """The further failures of a search with `keep_going`."""
     _evidence: Evidence = field(default_factory=Evidence)
+    _explanation: Explanation | None = None
+    """None unless the run is invalid, and has recorded the steps of its programs."""
     _is_smallest: bool = False
     _of_call: tuple[str, ...] = ()
     """Those of the notes that concern the whole call of `run`, so that they are shown with the shrunk run."""
@@ -79,7 +85,9 @@ class Result:
         if run.interrupted_s is not None and not was_stopped:
             raise KeyboardInterrupt
         recorded = list(run.history), list(run.entries), tuple(run.failures), tuple(run.notes)
-        return cls(run.verdict, *recorded, run.run_dir, run.plan, definition, caller, digest=run.digest)
+        made = cls(run.verdict, *recorded, run.run_dir, run.plan, definition, caller, digest=run.digest)
+        explanation = explanation_of(run)
+        return replace(made, _explanation=explanation) if explanation.rows else made
 
     @property
     def status(self) -> str:
@@ -157,22 +165,33 @@ class Result:
                 console.print(line, markup=False, highlight=False, soft_wrap=True)
 
         say(*[f"failed   {sentence}" for sentence in shown.failures])
-        is_shrunk = bool(shown.plan.schedule) and shown.status == Status.INVALID.value
-        if self.smallest is not None:
-            say(f"Shrunk from {_size(self)} to {_size(shown)}.", "")
-        for part in shown.verdict.parts:
-            if not is_shrunk or part.status is Status.INVALID:  # the others have too little to judge
-                render_check(console, part.checker, part)
-        if is_shrunk and (statements := _statements(shown.path)):
-            say("", *statements)
-        if shown.ledger:
-            console.print("", ledger_table(shown.ledger), sep="\n")
+        if shown._explanation is not None and not shown.failures:
+            say(as_text(shown._explanation, width))
+            for part in deciding(Status.INVALID, shown.verdict.parts):
+                if "rule" not in part.details and part.details.get("operations"):
+                    render_check(console, part.checker, part)
+                elif part.summary.partition(": ")[2] not in shown._explanation.headline:
+                    say(f"{part.status.value}  {part.checker}  {part.summary}")
+        elif shown.history or not shown.failures:
+            is_shrunk = bool(shown.plan.schedule) and shown.status == Status.INVALID.value
+            for part in shown.verdict.parts:
+                if not is_shrunk or part.status is Status.INVALID:  # the others have too little to judge
+                    render_check(console, part.checker, part)
+            if shown.ledger:
+                console.print("", ledger_table(shown.ledger), sep="\n")
+        shrunk = [f"Shrunk from {_size(self)} to {_size(shown)}."] * (shown.path != self.path)
         say(
             "",
+            *shrunk,
             *dict.fromkeys((*shown.notes, *self._of_call)),
             f"seed {shown.seed}",
             f"kept in {shown.path}; see report.html",
         )
+        for other in self.others:
+            say(
+                f"Another failure is kept in {(_unseen(other).smallest or other).path}:",
+                f"  {reason_of(other)}",
+            )
         assert isinstance(console.file, StringIO)
         return console.file.getvalue()
 
@@ -189,7 +208,8 @@ def reason_of(result: Result) -> str:
     """The status with its reason."""
     result = _unseen(result)
     shown = _unseen(result.smallest or result)
-    return f"{result.status}: {'; '.join(result.failures or shown.failures or (shown.verdict.summary,))}"
+    reason = shown.verdict.summary if shown._explanation is None else shown._explanation.headline
+    return f"{result.status}: {'; '.join(result.failures or shown.failures or (reason,))}"
 
 
 def is_ignored(result: Result) -> bool:
@@ -203,15 +223,6 @@ def _unseen(result: Result) -> Result:
     made = replace(result)
     result._asked.intersection_update(asked)
     return made
-
-
-def _statements(path: Path) -> list[str]:
-    """What the databases got in a shrunk run, if it has any."""
-    page = path / STATEMENTS_FILE
-    lines = page.read_text().splitlines() if page.exists() else []
-    if len(lines) <= STATEMENTS_MAX:
-        return lines
-    return [*lines[:STATEMENTS_MAX], f"... and {len(lines) - STATEMENTS_MAX} more lines in {page}"]
 
 
 def _size(result: Result) -> str:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import argparse
 import pdb
-from collections.abc import Sequence
+import shutil
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from math import inf
@@ -16,6 +17,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.duration import parse_seconds
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import Definition
@@ -26,9 +28,14 @@ from stormcellar.harness.one_run.run_plan import run_plan
 from stormcellar.harness.planning.plan import SERVICE, SIMULATED, Plan, PlanError, replay_command
 from stormcellar.harness.planning.plan_file import SCHEDULE
 from stormcellar.harness.records.run_dir import ROOT, RunDir, find_run_dir, start_run_dir
+from stormcellar.harness.report import statements
 from stormcellar.harness.report.counterexample import Counterexample, counterexamples
+from stormcellar.harness.report.explanation.of_run import explanation_of
+from stormcellar.harness.report.explanation.text import WIDTH, as_text
+from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.messages import Window, account, messages
 from stormcellar.harness.runner.observer import Observer
+from stormcellar.harness.traces.recording import read_recording
 
 EXAMPLES: Final = """examples:
   harness replay latest
@@ -85,15 +92,39 @@ def _replay(args: argparse.Namespace, before: RunDir, definition: Definition) ->
     pieces = catalog.assemble(plan, definition)
     run_dir, notes = start_run_dir(plan, "replay")
     summary = run_plan(plan, pieces, run_dir, observer, notes)
-    shown = next(counterexamples(summary.verdict), None)
-    print_line(account(shown, messages(summary, _window(args, shown), pieces.workload.keys)))
+    explanation = explanation_of(summary)
+    print_line(_account(args, summary, explanation, pieces.workload.keys))
     difference = first_difference(before.history, run_dir.history)
-    print_line(f"{summary.status}: {summary.reason}; see {run_dir.report}")
+    print_line(f"{summary.status}: {explanation.headline}; see {run_dir.report}")
     print_line(f"{'same history as' if difference is None else 'a different history from'} {before.path}")
     if difference and plan.cluster in SIMULATED:
         why = "this is expected after a change of the code, and otherwise the test is not deterministic"
         print_line(f"{why}: {difference}")
     return EXIT_FAILED if summary.failures else EXIT[summary.verdict.status]
+
+
+def _account(
+    args: argparse.Namespace,
+    run: RunSummary,
+    explanation: Explanation,
+    keys_of: Callable[[Op], Sequence[str]],
+) -> str:
+    """The explanation, unless the user has asked for certain messages or the run has none."""
+    if explanation.rows and (args.until, args.node, args.key) == (None, None, None):
+        return as_text(explanation, shutil.get_terminal_size((WIDTH, 0)).columns)
+    shown = next(counterexamples(run.verdict), None)
+    window, recording = _window(args, shown), read_recording(RunDir(run.run_dir).steps)
+    if not any(step.protocol in ("sql", "redis") for step in recording.steps):
+        return account(shown, messages(run, window, keys_of))
+    chosen = [
+        step
+        for step in recording.steps
+        if window.first_ns <= step.sent_ns - recording.start_ns <= window.last_ns
+        if window.node in (None, step.sender, step.receiver)
+        if window.key is None
+        or (step.operation is not None and window.key in keys_of(run.history[step.operation]))
+    ]
+    return "\n".join([account(shown, ()), *statements.lines(chosen, run.history, recording.start_ns)])
 
 
 def find_recorded(run: str) -> RunDir:

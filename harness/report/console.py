@@ -25,6 +25,8 @@ from stormcellar.harness.analysis.summary import RunSummary, judged
 from stormcellar.harness.planning.plan import replay_command
 from stormcellar.harness.report import counterexample, timeline
 from stormcellar.harness.report.checked_file import PANELS_MAX, STYLES
+from stormcellar.harness.report.explanation import text
+from stormcellar.harness.report.explanation.of_run import explanation_of
 from stormcellar.harness.report.fault_table import ledger_table
 from stormcellar.terminal import Text, joined
 
@@ -34,16 +36,26 @@ OUTCOMES_LEGEND: Final = "ok: succeeded   fail: had no effect   info: outcome un
 
 
 def render(console: Console, run: RunSummary, verbose: bool = False) -> None:
-    """Prints the report of one run; with `verbose`, it lists every fault. The last line has the verdict and
-    the path of the page, for readers who see only the end."""
-    glyphs = timeline.glyphs_of(console)
-    _print(console, banner(run))
-    for panel in counterexample.panels(run.verdict, console.width, glyphs, said=brief(run.reason)):
+    """Prints the report of one run; with `verbose`, it lists every fault. The end has the verdict and the
+    path of the page, for readers who see nothing else, and the very last line of a violation is its reason.
+
+    A run that could not start has nothing to report but its failures, which the caller has printed."""
+    if run.failures and not run.history:
+        console.print(Text.assemble(_status(run), f": see {run.run_dir}"), soft_wrap=True)
+        return
+    glyphs, explanation = timeline.glyphs_of(console), explanation_of(run)
+    _print(console, banner(run, explanation.headline))
+    for line in text.body(explanation, console.width)[1:]:
+        console.print(Text(*line), soft_wrap=True)
+    _print(console, *[""] * bool(explanation.rows))
+    said, is_explained = brief(run.reason), bool(explanation.rows)
+    for panel in counterexample.panels(
+        run.verdict, console.width, glyphs, said=said, is_explained=is_explained
+    ):
         _print(console, panel, "")
     _print(console, _facts(run.facts()))
-    if run.history or not run.failures:
-        _section(console, "Operations", _operations(run, console))
-        _section(console, "Checkers", _checkers(run))
+    _section(console, "Operations", _operations(run, console))
+    _section(console, "Checkers", _checkers(run))
     if run.entries:
         _section(console, "Faults", ledger_table(run.entries, verbose))
     strip = timeline.strip(run.history, run.entries, run.duration_s, console.width - 2, glyphs)
@@ -51,15 +63,22 @@ def render(console: Console, run: RunSummary, verbose: bool = False) -> None:
         _section(console, "Timeline", strip)
     _print(console, "", _footer(run), "")
     page = run.run_dir / "report.html"
-    status = (run.status, f"bold {STYLES[run.status]}")
-    console.print(Text.assemble(status, f": see {page if page.exists() else run.run_dir}"), soft_wrap=True)
+    console.print(
+        Text.assemble(_status(run), f": see {page if page.exists() else run.run_dir}"), soft_wrap=True
+    )
+    if run.status == Status.INVALID.value:
+        console.print(Text(brief(explanation.headline)), soft_wrap=True)
 
 
-def banner(run: RunSummary) -> RenderableType:
+def _status(run: RunSummary) -> tuple[str, str]:
+    return run.status, f"bold {STYLES[run.status]}"
+
+
+def banner(run: RunSummary, reason: str = "") -> RenderableType:
     """The status in large letters, and the reason."""
     style = STYLES[run.status]
     return Panel(
-        Text.assemble((" ".join(run.status.upper()), f"bold {style}"), "    ", brief(run.reason)),
+        Text.assemble((" ".join(run.status.upper()), f"bold {style}"), "    ", brief(reason or run.reason)),
         box=box.HEAVY,
         border_style=style,
         padding=(0, 2),

@@ -79,6 +79,11 @@ class Counterexample(NamedTuple):
         """The lines of a failed assertion, if that is the violation."""
         return [one_line(line) for line in self.verdict.details.get("assertion", ())]
 
+    @property
+    def is_of_rule(self) -> bool:
+        """Whether a scenario's rule or assertion has failed."""
+        return "rule" in self.verdict.details
+
     def is_blocked(self, step: Step) -> bool:
         return step.last is not None and step.last == self.blocked_at
 
@@ -137,10 +142,12 @@ def panels(
     all_are: str = "in results.json",
     panels_max: int = PANELS_MAX,
     said: str = "",
+    is_explained: bool = False,
 ) -> list[RenderableType]:
     """At most `panels_max` panels of `width` columns, and a reference to the place of the others. The first
-    panel leaves out its opening sentences if they are in `said`, the text that stands right above it."""
-    found = list(counterexamples(verdict))
+    panel leaves out its opening sentences if they are in `said`, the text that stands right above it. An
+    explanation takes the place of a broken rule's panel."""
+    found = [each for each in counterexamples(verdict) if not (is_explained and each.is_of_rule)]
     shown: list[RenderableType] = [
         _panel(example, width, glyphs, "" if place else said)
         for place, example in enumerate(found[:panels_max])

@@ -12,12 +12,13 @@ from stormcellar.escape import one_line
 from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.records.run_dir import RunDir
-from stormcellar.harness.report import statements
-from stormcellar.harness.report.counterexample import Counterexample
+from stormcellar.harness.report.counterexample import Counterexample, counterexamples
+from stormcellar.harness.report.explanation.of_run import explanation_of
+from stormcellar.harness.report.explanation.text import as_text
 from stormcellar.harness.report.fault_table import describe
-from stormcellar.harness.traces.exchange import Sent, Traced, exchange, exchange_since, read_traces
+from stormcellar.harness.traces.exchange import Sent, Traced, exchange, read_traces
 from stormcellar.harness.traces.otlp import KINDS
-from stormcellar.harness.traces.recorder import BACKGROUND, CLIENTS
+from stormcellar.harness.traces.recorder import CLIENTS
 
 
 class Window(NamedTuple):
@@ -49,14 +50,10 @@ def messages(run: RunSummary, window: Window, keys_of: Callable[[Op], Sequence[s
     last = {(each.f, each.key, each.node): each.start for each in failed}
     for start in {each.start for each in failed} - {*last.values()}:
         del chosen[start]
-    traces = read_traces(RunDir(run.run_dir).traces, [*chosen, BACKGROUND])
-    background = traces.pop(BACKGROUND, [])
+    traces = read_traces(RunDir(run.run_dir).traces, chosen)
     sent = [
         message for start in traces for message in _of_operation(chosen[start], traces[start], window.last_ns)
     ]
-    for start in list(traces)[:1]:  # any operation tells when the run began
-        origin_ns = traces[start][0][1].start_ns - chosen[start].invoke.time
-        sent += exchange_since(background, origin_ns, window.last_ns)
     found = [
         message
         for message in sent
@@ -79,19 +76,14 @@ def _of_operation(operation: OpPair, spans: Sequence[Traced], last_ns: int) -> I
     """Messages from and to clients have the operation and its result as names."""
     invoke, result = operation.invoke, operation.value if operation.outcome == "ok" else operation.error
     question = " ".join([invoke.f, *[str(part) for part in (invoke.key, invoke.value) if part is not None]])
-    has_statements = any(span.get("part") for _, span in spans)  # which separate a response from its request
     for sent in exchange(spans, invoke.time, last_ns):
-        if sent.part:
-            yield sent
-        elif sent.source == CLIENTS:
+        if sent.source == CLIENTS:
             yield sent._replace(name=question)
         elif sent.target == CLIENTS:
             outcome = (
                 "the assertion failed" if operation.assertion else f"{operation.outcome}: {show(result)}"
             )
-            yield sent._replace(
-                name=f"{question}: {outcome.removesuffix(': nil')}" if has_statements else outcome
-            )
+            yield sent._replace(name=outcome)
         else:
             yield sent if sent.name else sent._replace(name="answer")
     origin_ns = spans[0][1].start_ns - invoke.time
@@ -106,8 +98,6 @@ def account(found: Counterexample | None, sent: Sequence[Sent]) -> str:
     arrived."""
     lines = [line if line[:1] == " " else sentence(line) for line in (found.explanation if found else ())]
     lines[1:1] = found.assertion if found else ()
-    if any(message.part for message in sent):
-        return "\n".join([*lines, *statements.lines(sent)])
     for message in sent:
         way = message.source if message.source == message.target else f"{message.source} -> {message.target}"
         arrived = (
@@ -115,3 +105,12 @@ def account(found: Counterexample | None, sent: Sequence[Sent]) -> str:
         )
         lines.append(f"{message.sent_ns / 1e9:12.6f}  {way:<16}  {one_line(message.name):<32}  {arrived}")
     return "\n".join(lines)
+
+
+def reproduction(run: RunSummary, keys_of: Callable[[Op], Sequence[str]]) -> str:
+    """The text on a small invalid run: its explanation, or else its counterexample with all its messages."""
+    explanation, found = explanation_of(run), next(counterexamples(run.verdict), None)
+    if explanation.rows:
+        return as_text(explanation)
+    sent = messages(run, Window(0, max(op.time for op in run.history)), keys_of)
+    return account(found, sent) if found else f"{run.reason}\n{account(None, sent)}"

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from stormcellar.checkers.verdict import Status
 from stormcellar.harness.analysis.summary import RunSummary, as_json
 from stormcellar.harness.records.atomic_write import write_atomically
 from stormcellar.harness.records.run_dir import ArtifactsError, RunDir, read_lines
+from stormcellar.harness.report import statements
 from stormcellar.harness.report.counterexample import counterexamples
+from stormcellar.harness.report.explanation.of_run import explanation_of
+from stormcellar.harness.report.explanation.text import STATEMENTS_FILE
+from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.html import page
 from stormcellar.harness.report.plots import plots
 from stormcellar.harness.runner.node_status import StatusSample
 from stormcellar.harness.traces.exchange import read_traces
-from stormcellar.harness.traces.recording import Recording, encoded
+from stormcellar.harness.traces.recording import Recording, encoded, read_recording
 
 
 def save(summary: RunSummary, recording: Recording | None = None) -> str | None:
@@ -25,9 +30,22 @@ def save(summary: RunSummary, recording: Recording | None = None) -> str | None:
         status_samples = read_lines(run_dir.status_samples, StatusSample)
         involved = {step.start for example in counterexamples(summary.verdict) for step in example.steps}
         traces = read_traces(run_dir.traces, involved or range(10))
-        write_atomically(run_dir.report, page(summary, status_samples, traces).encode())
+        explanation = _explained(summary, run_dir, recording)
+        write_atomically(run_dir.report, page(summary, status_samples, traces, explanation).encode())
         for name, drawn in plots(summary, status_samples).items():
             write_atomically(run_dir.path / name, drawn.encode())
     except ArtifactsError as error:
         return str(error)
     return None
+
+
+def _explained(summary: RunSummary, run_dir: RunDir, recording: Recording | None) -> Explanation:
+    """Also writes the list of statements to which the explanation refers."""
+    if summary.status != Status.INVALID.value:
+        return explanation_of(summary)
+    recording = recording or read_recording(run_dir.steps)
+    explanation = explanation_of(summary, recording)
+    if explanation.rows:
+        listed = statements.lines(recording.steps, summary.history, recording.start_ns)
+        write_atomically(run_dir.path / STATEMENTS_FILE, "".join(f"{line}\n" for line in listed).encode())
+    return explanation

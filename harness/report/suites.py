@@ -10,9 +10,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from stormcellar.checkers.verdict import Verdict
+from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.harness.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.planning.plan import replay_command
+from stormcellar.harness.report.explanation.of_run import explanation_of
+from stormcellar.harness.report.explanation.text import body
 
 RUN: Final = "run"
 """The case for the run itself, which fails if the run was not completed."""
@@ -60,7 +62,7 @@ def suite_of_run(run: RunSummary) -> Suite:
         f"{plan.workload}, level {plan.level}, on {plan.cluster}, faults: {', '.join(plan.faults) or 'none'}",
         f"harness.{plan.workload}.{plan.cluster}.{plan.level}.{'+'.join(plan.faults) or 'none'}",
         run.status,
-        (*failures, *_cases(run.verdict)),
+        (*failures, *_explained(run, _cases(run.verdict))),
         run.duration_s,
         facts,
     )
@@ -82,6 +84,18 @@ def _cases(verdict: Verdict) -> Iterator[Case]:
                 yield Case(f"{FAULTS}: {fault.checker}", fault.status.value, fault.summary)
         else:
             yield Case(part.checker, part.status.value, part.summary, _explanation(part))
+
+
+def _explained(run: RunSummary, cases: Iterator[Case]) -> Iterator[Case]:
+    """Gives the explanation to the case of the checker that has decided the verdict."""
+    explanation = explanation_of(run)
+    decisive = [part.checker for part in deciding(Status.INVALID, run.verdict.parts)][:1]
+    for case in cases:
+        if explanation.rows and case.name in decisive:
+            details = tuple([line.text for line in body(explanation)])
+            yield Case(case.name, case.status, explanation.headline, details)
+        else:
+            yield case
 
 
 def _explanation(verdict: Verdict) -> tuple[str, ...]:

@@ -17,13 +17,16 @@ class Access(NamedTuple):
     some of their columns, so an empty one allows all rows. The columns of an `INSERT` that does not name them
     are called `#1`, `#2` and so on.
 
-    The `columns` of a read or a lock are those that it returns. Those of an update are the ones that it
-    overwrites with a constant, whatever they held before."""
+    `is_exact` says that a read has no other condition, so that it finds every row with these values. The
+    `columns` of a read are those that it returns, and those of an update the ones that it sets. It has
+    `overwritten` some of them with a constant, whatever they held before."""
 
     use: Use
     name: str
     rows: Mapping[str, tuple[str, ...]] = {}
     columns: frozenset[str] = frozenset()
+    overwritten: frozenset[str] = frozenset()
+    is_exact: bool = False
 
     @property
     def changes(self) -> bool:

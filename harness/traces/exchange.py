@@ -19,17 +19,13 @@ Traced = tuple[str, SpanRecord]
 
 class Sent(NamedTuple):
     """A message. Times are nanoseconds since the start of the run. `arrived_ns` None: it was lost, or its
-    receiver did nothing.
-
-    Messages to and from a database have the number of their `connection`. Their `part` is `statement`,
-    `result`, or `last result` if no transaction is open afterwards."""
+    receiver did nothing."""
 
     source: str
     target: str
     name: str
     sent_ns: int
     arrived_ns: int | None
-    connection: int = 0
     part: str = ""
 
 
@@ -51,11 +47,7 @@ def read_traces(path: Path, operations: Iterable[int]) -> dict[int, list[Traced]
 def exchange(spans: Sequence[Traced], invoked_ns: int, over_ns: int) -> list[Sent]:
     """The messages of one operation, which was invoked at `invoked_ns`. Those that arrive after `over_ns`
     count as lost."""
-    return exchange_since(spans, spans[0][1].start_ns - invoked_ns, over_ns)
-
-
-def exchange_since(spans: Sequence[Traced], origin_ns: int, over_ns: int) -> list[Sent]:
-    """The same for any spans. `origin_ns` is the time on their clock at which the run began."""
+    origin_ns = spans[0][1].start_ns - invoked_ns
     found = []
     for sent in _messages(spans):
         arrived_ns = None if sent.arrived_ns is None else sent.arrived_ns - origin_ns
@@ -74,13 +66,9 @@ def _messages(spans: Sequence[Traced]) -> Iterator[Sent]:
     for service, span in spans:
         peer, failed = span.get("peer"), bool(span.status.code)
         if span.kind == KINDS["producer"]:
-            connection, part = int(span.get("connection") or 0), span.get("part")
-            if span.get("lost") and not part:  # and sent again
+            if span.get("lost"):  # and sent again
                 yield Sent(service, peer, span.name, span.start_ns, None)
-            if part != "protocol":
-                yield Sent(
-                    service, peer, span.name, span.start_ns, None if failed else span.end_ns, connection, part
-                )
+            yield Sent(service, peer, span.name, span.start_ns, None if failed else span.end_ns)
         elif span.span_id in served:
             yield from _requests(service, span, served[span.span_id])
         elif span.kind == KINDS["client"]:

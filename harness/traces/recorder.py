@@ -24,8 +24,6 @@ SIMULATED_EPOCH_NS: Final = 946_684_800 * 1_000_000_000
 """Simulated runs begin on 1 January 2000, so that the time of day is that since the start."""
 LINE_SPANS: Final = 500
 CLIENTS: Final = "clients"
-BACKGROUND: Final = (1 << 48) - 2
-"""In place of an operation's position, for work that belongs to none."""
 
 traced_run: Final[ContextVar[str]] = ContextVar("traced_run", default="")
 """The first half of the ids of the run's traces; empty: it is not traced."""
@@ -84,8 +82,6 @@ class TraceRecorder:
 
     def __init__(self, path: Path, seed: int | str | None) -> None:
         self.run = token_hex(8) if seed is None else sha256(f"{seed}".encode()).hexdigest()[:16]
-        self.background = str(_context(self.run, BACKGROUND))
-        """The context of work that belongs to no operation."""
         self.origin_ns = 0
         """The time at which the clock of the spans' callers was 0."""
         self._start_ns = 0

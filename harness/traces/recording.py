@@ -15,6 +15,8 @@ from stormcellar.harness.traces.steps import Origin, Step, StepMishap
 from stormcellar.harness.traces.wire import Content, ProtocolName
 
 FORMAT: Final = 1
+SOURCE_LINES: Final = 4
+"""The lines that are kept from each place on, because a call may take several."""
 
 
 class ThreadStop(NamedTuple):
@@ -32,17 +34,17 @@ class ThreadStop(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class Recording:
     """The steps and the stops of threads. The history began at `start_ns` on their clock. `sources` has the
-    lines of the application as they were at the time, by file and line."""
+    lines of the application as they were at the time, by `FILE:LINE`."""
 
     steps: Sequence[Step] = ()
     stops: Sequence[ThreadStop] = ()
     start_ns: int = 0
-    sources: Mapping[tuple[str, int], str] = field(default_factory=dict)
+    sources: Mapping[str, str] = field(default_factory=dict)
 
     def source(self, file: str, line: int) -> str:
         """The text of a line, which is empty if its file cannot be read."""
-        known = self.sources.get((file, line))
-        return linecache.getline(file, line).strip() if known is None else known
+        known = self.sources.get(f"{file}:{line}")
+        return linecache.getline(file, line).rstrip() if known is None else known
 
 
 @runtime_checkable
@@ -113,8 +115,9 @@ def encoded(recording: Recording) -> bytes:
 def _records(recording: Recording) -> Iterator[msgspec.Struct]:
     yield _Head(FORMAT, recording.start_ns)
     places = {step.origin[:2] for step in recording.steps if step.origin}
-    for file, line in sorted(places | {(stop.file, stop.line) for stop in recording.stops}):
-        linecache.checkcache(file)
+    places |= {(stop.file, stop.line) for stop in recording.stops}
+    linecache.checkcache()
+    for file, line in sorted({(file, line + more) for file, line in places for more in range(SOURCE_LINES)}):
         yield _Source(file, line, recording.source(file, line))
     yield from map(_Stop, recording.stops)
     for step in recording.steps:
@@ -125,7 +128,7 @@ def read_recording(path: Path) -> Recording:
     """Returns an empty recording for a run without the file, and the intact beginning of a damaged one."""
     steps: list[Step] = []
     stops: list[ThreadStop] = []
-    sources: dict[tuple[str, int], str] = {}
+    sources: dict[str, str] = {}
     start_ns = 0
     decoder = msgspec.json.Decoder(_Head | _Source | _Stop | _Step)
     with suppress(OSError, UnicodeDecodeError, msgspec.MsgspecError), path.open("rb") as file:
@@ -134,7 +137,7 @@ def read_recording(path: Path) -> Recording:
                 case _Head():
                     start_ns = record.start_ns
                 case _Source():
-                    sources[record.file, record.line] = record.text
+                    sources[f"{record.file}:{record.line}"] = record.text
                 case _Stop():
                     stops.append(record.stop)
                 case _Step():

@@ -120,7 +120,9 @@ def _of_tables(tree: exp.Expr) -> Iterator[Pattern]:
             yield Pattern(Access("delete", name), _conditions(query, table))
         else:
             use: Use = "lock" if query.args.get("locks") else "read"
-            yield Pattern(Access(use, name, columns=_returned(query, table)), _conditions(query, table))
+            rows = _conditions(query, table)
+            is_exact = len(rows) == len(_conjuncts(query)) and not query.args.get("joins")
+            yield Pattern(Access(use, name, columns=_returned(query, table), is_exact=is_exact), rows)
 
 
 def _insert(query: exp.Insert, name: str) -> Pattern:
@@ -145,25 +147,23 @@ def _insert(query: exp.Insert, name: str) -> Pattern:
 
 def _update(query: exp.Update, name: str, rows: Rows) -> Pattern:
     """A row belongs to the update with the values that it has before, and with those that it has after."""
-    overwritten = set()
+    assigned, overwritten = set(), set()
     for assignment in query.expressions:
         slots = _values([assignment.expression])
         for column in [_name(each.this) for each in assignment.this.find_all(exp.Column)]:
+            assigned.add(column)
             if slots or isinstance(assignment.expression, exp.Null):
                 overwritten.add(column)
             if (before := rows.pop(column, None)) and slots:
                 rows[column] = before + slots
-    return Pattern(Access("update", name, columns=frozenset(overwritten)), rows)
+    return Pattern(Access("update", name, {}, frozenset(assigned), frozenset(overwritten)), rows)
 
 
 def _conditions(query: exp.Expr, table: exp.Table) -> Rows:
     """The conditions `column = value` and `column IN (values)` that every row of the table must meet."""
     rows: Rows = {}
-    pending = [where.this] if (where := query.args.get("where")) else []
-    while pending:
-        match condition := pending.pop().unnest():
-            case exp.And():
-                pending += [condition.right, condition.left]
+    for condition in _conjuncts(query):
+        match condition:
             case exp.In() if _belongs(condition.this, query, table):
                 rows[_name(condition.this.this)] = _values(condition.expressions)
             case exp.EQ():
@@ -171,6 +171,18 @@ def _conditions(query: exp.Expr, table: exp.Table) -> Rows:
                     if _belongs(column, query, table):
                         rows[_name(column.this)] = _values([value])
     return {column: slots for column, slots in rows.items() if slots}
+
+
+def _conjuncts(query: exp.Expr) -> list[exp.Expr]:
+    """The conditions that `AND` joins in the `WHERE` clause."""
+    found: list[exp.Expr] = []
+    pending = [where.this] if (where := query.args.get("where")) else []
+    while pending:
+        if isinstance(condition := pending.pop().unnest(), exp.And):
+            pending += [condition.right, condition.left]
+        else:
+            found.append(condition)
+    return found
 
 
 def _returned(query: exp.Expr, table: exp.Table) -> frozenset[str]:

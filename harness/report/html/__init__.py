@@ -5,7 +5,7 @@ hashes. The verdict, counterexamples, faults and commands are plain HTML. The sc
 the plots from the data in the page.
 
 `data` packs a history into columns, `parts` writes the plain sections, with the pictures of `network` and
-`sequence`, and `page` assembles them. The script:
+`sequence`, `explanation` writes what happened, and `page` assembles them. The script:
 `data.js` unpacks the columns, `view.js` holds the visible time span, `lanes.js`, `flow.js` and `strips.js`
 draw, `tools.js` has search, filters and details, and `main.js` connects them.
 

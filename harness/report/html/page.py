@@ -10,8 +10,11 @@ from typing import Final
 from stormcellar.checkers.linear.draw.page import document
 from stormcellar.harness.analysis.performance import operation_stats
 from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.report.explanation.of_run import explanation_of
+from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.html import parts
 from stormcellar.harness.report.html.data import packed, page_data
+from stormcellar.harness.report.html.explanation import section
 from stormcellar.harness.runner.node_status import StatusSample
 from stormcellar.harness.traces.exchange import Traced
 
@@ -19,10 +22,14 @@ SCRIPTS: Final = ("data.js", "view.js", "lanes.js", "flow.js", "strips.js", "too
 
 
 def page(
-    run: RunSummary, status_samples: Sequence[StatusSample] = (), traces: Mapping[int, Sequence[Traced]] = {}
+    run: RunSummary,
+    status_samples: Sequence[StatusSample] = (),
+    traces: Mapping[int, Sequence[Traced]] = {},
+    explanation: Explanation | None = None,
 ) -> str:
     """The page of one run, with the recorded states of its nodes, and the traces of operations by the
     position of their invocation."""
+    explanation = explanation or explanation_of(run)
     found = page_data(run, status_samples)
     found["traces"] = next((spans[0][1].trace_id[:16] for spans in traces.values()), "")
     drawn = bool(found["ops"]["start"]) and found["span_s"] > 0
@@ -30,9 +37,9 @@ def page(
     level = f", level {plan.level}" * plan.has_levels
     title = f"{run.status}: {plan.system}, {plan.workload}{level}, on {plan.cluster}, seed {plan.seed}"
     data = f'<script type="text/plain" id="data">{packed(found)}</script>' if drawn else ""
-    body = f"""{parts.header(run)}
+    body = f"""{parts.header(run, explanation.headline)}
 <main>
-{parts.counterexamples(run, traces)}
+{section(explanation)}{parts.counterexamples(run, traces, bool(explanation.rows))}
 {parts.truncation(found) + _file("over_time.html") if drawn else parts.untimed()}
 {parts.checkers(run)}
 {parts.operations(operation_stats(run.history))}

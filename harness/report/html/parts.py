@@ -37,19 +37,21 @@ STEPS_MAX: Final = 8
 DETAILS_CHARS_MAX: Final = 20_000
 
 
-def header(run: RunSummary) -> str:
+def header(run: RunSummary, headline: str) -> str:
     facts = [*run.facts().items(), *(("note", note) for note in run.notes)]
     return f"""<header>
 <p class="brand">Stormcellar report</p>
 <h1><span class="verdict">{run.status}</span></h1>
-<p class="lead">{for_html(sentence(run.reason))}</p>
+<p class="lead">{for_html(sentence(headline))}</p>
 <dl class="facts">{"".join(_fact(name, for_html(value)) for name, value in facts)}</dl>
 </header>"""
 
 
-def counterexamples(run: RunSummary, traces: Mapping[int, Sequence[Traced]] = {}) -> str:
-    """`traces`: as for `page`."""
-    found = list(counterexample.counterexamples(run.verdict))
+def counterexamples(
+    run: RunSummary, traces: Mapping[int, Sequence[Traced]] = {}, is_explained: bool = False
+) -> str:
+    """`traces`: as for `page`. An explanation takes the place of a broken rule's counterexample."""
+    found = [it for it in counterexample.counterexamples(run.verdict) if not (is_explained and it.is_of_rule)]
     if not found:
         return ""
     drawn = "".join(

@@ -13,7 +13,6 @@ from stormcellar.checkers.linear.draw.text import shortened
 from stormcellar.escape import for_html, one_line
 from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.report import statements
 from stormcellar.harness.report.counterexample import Step
 from stormcellar.harness.report.html.active_faults import active_faults
 from stormcellar.harness.report.html.data import nodes_of
@@ -38,8 +37,6 @@ def sequence(run: RunSummary, steps: Sequence[Step], traces: Mapping[int, Sequen
         for step in steps
         if step.start in traces
     }
-    if any(message.part for sent in exchanges.values() for message in sent):
-        return _statements([message for sent in exchanges.values() for message in sent])
     drawn: list[Sent] = []
     notes: list[str] = []
     ids: list[str] = []
@@ -65,13 +62,6 @@ def sequence(run: RunSummary, steps: Sequence[Step], traces: Mapping[int, Sequen
     listed = f"{_list(notes)}<details><summary>ids of the traces</summary>{_list(ids)}</details>"
     title = "<figcaption>The messages behind these operations; red ones were lost or too late:</figcaption>"
     return f'<figure class="sequence">{title}<div class="wide">{picture}</div>{listed}</figure>'
-
-
-def _statements(sent: Sequence[Sent]) -> str:
-    """SQL does not fit between the lanes of a diagram, so it is listed instead."""
-    listed = "\n".join(map(for_html, statements.lines(sent)))
-    title = "<figcaption>What the databases got for these operations, in the order of arrival:</figcaption>"
-    return f'<figure class="sequence">{title}<div class="wide"><pre>{listed}</pre></div></figure>'
 
 
 def _list(lines: Sequence[str]) -> str:

@@ -13,15 +13,15 @@ from functools import partial
 from types import CodeType, FrameType
 from typing import Any, Literal
 
-from stormcellar.harness.simulator.inside.sharing import STATELESS
+from stormcellar.harness.simulator.inside.known_libraries import KNOWN_LIBRARIES
 
 _FRAMEWORKS = """
     aio_pika aiopg aioredis aiormq aiosmtplib amqp billiard boto3 botocore celery databases django
     django_redis eventlet flask_sqlalchemy gevent gunicorn kombu ninja peewee pika playhouse psycopg_pool
     pymemcache pymongo pymysql rest_framework sentry_sdk opentelemetry sqlmodel stripe tenacity backoff
-    tortoise valkey wrapt
+    tortoise valkey vine wrapt
 """
-FRAMEWORKS = frozenset({*_FRAMEWORKS.split(), *STATELESS, "stormcellar"}) - {"pytest", "_pytest"}
+FRAMEWORKS = frozenset({*_FRAMEWORKS.split(), *KNOWN_LIBRARIES, "stormcellar"}) - {"pytest", "_pytest"}
 _ENTRIES = (
     *("asyncio.events.", "trio._core.", "threading.", "socketserver.", "runpy.", "uvicorn.", "gunicorn."),
     *("werkzeug.serving.", "django.core.handlers.", "django.core.management.", "starlette.middleware."),

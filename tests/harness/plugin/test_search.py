@@ -39,7 +39,7 @@ def harness(project, *words):
 def test_failure_to_fix(project):
     first = project.runpytest_subprocess(*OURS, "--chaos", "--chaos-sim", "--chaos-seed=1", "--chaos-runs=3")
     first.assert_outcomes(failed=1)
-    first.stdout.fnmatch_lines(["Shrunk from * to 2 operations and 1 fault.", "*E   AssertionError: order *"])
+    first.stdout.fnmatch_lines(["*E   AssertionError: order *", "Shrunk from * to 2 operations and 1 fault."])
     (command,) = re.findall(r"^harness (replay \S+)$", first.stdout.str(), re.MULTILINE)
     replayed = harness(project, *command.split())
     assert replayed.ret == 1

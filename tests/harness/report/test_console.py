@@ -44,7 +44,8 @@ def test_report_matches_golden_file(name, width, encoding, verdict):
     console = screen(width, encoding)
     render(console, summary(verdict))
     text = text_of(console)
-    assert all(len(line) <= width for line in text.splitlines())
+    wrapped = text.splitlines()[: -1 if "invalid" in name else None]  # `tail -1` gets the whole reason
+    assert all(len(line) <= width for line in wrapped)
     assert_golden(GOLDEN / name, text)
 
 
@@ -52,7 +53,8 @@ def test_violation_is_explained_once():
     console, run = screen(400), summary(invalid_verdict())
     render(console, run)
     first = next(counterexamples(run.verdict)).explanation[0]
-    assert text_of(console).lower().count(first.lower().rstrip(".")) == 1
+    *report, last = text_of(console).lower().splitlines()
+    assert "".join(report).count(first.lower().rstrip(".")) == last.count(first.lower().rstrip(".")) == 1
 
 
 def test_verbose_report_lists_every_fault():
@@ -125,10 +127,7 @@ def test_report_of_run_without_history():
     console = screen(120)
     render(console, summary(verdict, history=[], entries=[], failures=["there is no lab x that is up"]))
     text = text_of(console)
-    assert "F A I L E D    there is no lab x that is up. Nothing was recorded" in text
-    for section in ("Operations", "Checkers", "valid", "vacuous"):
-        assert section not in text
-    assert "run again" in text
+    assert text == f"failed: see {summary(verdict).run_dir}\n"  # the command has printed the cause
 
 
 @pytest.mark.parametrize("history", [[], [Op(index=0, process=0, f="read", key="[bold]")]])

@@ -1,6 +1,7 @@
 """Real PostgreSQL and Redis as nodes, simulated and as real processes."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -89,10 +90,10 @@ def test_shrunk_run_shows_statements():
     result = run(
         ledger(ledgers.Racy, Postgres()), **SHORT | {"time_limit": 0.3, "rate": 300}, faults=[], shrink=5
     )
-    reads = [line for line in result.text.splitlines() if "app -> db #" in line and "SELECT coalesce" in line]
-    assert len({line.split()[4] for line in reads}) >= 2, result.text
-    assert "COMMIT  => ok" in result.text
-    assert "COMMIT  =&gt; ok" in result.smallest.report.read_text()
+    lanes = re.findall(r"(?m)^ *[\d.]+ \* +([A-Z])  SELECT coalesce.* ledgers.py:\d+$", result.text)
+    assert len(set(lanes)) >= 2, result.text
+    assert "COMMIT  => ok" in (result.smallest.path / "statements.txt").read_text()
+    assert "<code>SELECT coalesce" in result.smallest.report.read_text()
 
 
 def test_wrong_setting_is_quoted():

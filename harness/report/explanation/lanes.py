@@ -1,0 +1,58 @@
+"""Gives each operation a lane, and one to the work that a node does for no operation."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable
+from itertools import combinations
+from string import ascii_uppercase
+
+from stormcellar.harness.report.explanation.scene import Request, Scene, time_of
+from stormcellar.harness.report.explanation.value import Lane
+from stormcellar.harness.traces.steps import Step
+
+
+class Lanes:
+    """The lanes of these requests and steps, in the order of their first events. A node that uses several
+    SQL connections in turns gets a lane for each of them."""
+
+    def __init__(self, scene: Scene, requests: Iterable[Request], steps: Iterable[Step]) -> None:
+        self._scene = scene
+        jobs = [step for step in steps if step.operation is None]
+        uses: dict[tuple[str, int], list[int]] = {}
+        for step in jobs:
+            if step.protocol == "sql":
+                uses.setdefault((step.sender, step.connection), []).append(step.sent_ns)
+        self._split = {
+            node
+            for ((node, _), one), ((other_node, _), other) in combinations(uses.items(), 2)
+            if node == other_node and min(one) < max(other) and min(other) < max(one)
+        }
+        events = [(request.start_ns, request.lane, request.title) for request in requests]
+        events += [(time_of(step), self._key(step), step.sender) for step in jobs]
+        self._positions: dict[Hashable, int] = {}
+        self.all: list[Lane] = []
+        for _, key, title in sorted(events, key=lambda event: event[0]):
+            if self._positions.setdefault(key, len(self.all)) == len(self.all):
+                self.all.append(Lane(_letter(len(self.all)), title))
+
+    def of_request(self, request: Request) -> int:
+        return self._positions[request.lane]
+
+    def of_step(self, step: Step) -> int | None:
+        return self._positions.get(self._key(step))
+
+    def letter(self, step: Step) -> str:
+        """The letter of a step's lane, or else the name of its sender."""
+        return step.sender if (lane := self.of_step(step)) is None else self.all[lane].letter
+
+    def _key(self, step: Step) -> Hashable:
+        if step.operation is not None:
+            request = self._scene.requests.get(step.operation)
+            return request and request.lane
+        is_split = step.sender in self._split and step.protocol == "sql"
+        return "node", step.sender, step.connection if is_split else 0
+
+
+def _letter(position: int) -> str:
+    rounds, rest = divmod(position, len(ascii_uppercase))
+    return ascii_uppercase[rest] + (str(rounds + 1) if rounds else "")

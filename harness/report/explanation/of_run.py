@@ -1,0 +1,218 @@
+"""Explains a recorded run: chooses the operations and faults that belong to its failure, and names them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from stormcellar.checkers.history import NEMESIS, OpPair, pair
+from stormcellar.checkers.verdict import Status, Verdict, deciding
+from stormcellar.escape import brief
+from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.records.run_dir import RunDir
+from stormcellar.harness.report.counterexample import Counterexample, counterexamples
+from stormcellar.harness.report.explanation.build import Fault, explain
+from stormcellar.harness.report.explanation.patterns import DEADLOCK
+from stormcellar.harness.report.explanation.scene import Request
+from stormcellar.harness.report.explanation.value import Explanation
+from stormcellar.harness.report.explanation.weights import mentions, words_of
+from stormcellar.harness.report.explanation.wording import enumerated
+from stormcellar.harness.report.fault_table import describe
+from stormcellar.harness.traces.recorder import CLIENTS
+from stormcellar.harness.traces.recording import Recording, read_recording
+from stormcellar.harness.traces.steps import Step
+
+OPERATIONS_MAX: Final = 8
+"""Up to this many operations are all shown. Of more, only those that the failure points to."""
+FAULTS_MAX: Final = 4
+JOB_STEPS_MAX: Final = 400
+ASSERTION_LINES_MAX: Final = 4
+NAMES: Final = {
+    "kill": "the kill of",
+    "pause": "the pause of",
+    "restart": "the restart of",
+    "partition": "the partition of",
+    "power": "a power failure of",
+    "reset": "connection resets at",
+    "slow": "delays at",
+}
+CRASHES: Final = ("kill", "power")
+
+
+def explanation_of(run: RunSummary, recording: Recording | None = None) -> Explanation:
+    """Only an invalid run of simulated programs has more than a headline. The `recording` is read from the
+    run's directory unless it is given."""
+    if run.status != Status.INVALID.value:
+        return Explanation(run.reason)
+    recording = recording or read_recording(RunDir(run.run_dir).steps)
+    verdict = next(iter(deciding(Status.INVALID, run.verdict.parts)), run.verdict)
+    found = next(counterexamples(verdict), None)
+    if not _says_more(recording, verdict):
+        return Explanation(run.reason)
+    attempts = [each for each in pair(run.history) if each.process != NEMESIS]
+    check = next((each for each in attempts if found and each.start == found.steps[-1].start), None)
+    check = check if "rule" in verdict.details else None
+    values = _values(check)
+    is_scenario = any(part.checker == "rules" for part in run.verdict.parts)
+    chosen, hidden = _chosen(attempts, check, found, recording.steps, values, is_scenario)
+    if not chosen:
+        return Explanation(run.reason)
+    requests = [_request(each, recording.start_ns, each is check, is_scenario) for each in chosen]
+    first_ns = min(request.start_ns for request in requests) if hidden else recording.start_ns
+    last_ns = recording.start_ns + (check.completion if check and check.completion else run.history[-1]).time
+    steps = _steps(recording.steps, requests, first_ns, last_ns, values, 0 if hidden else JOB_STEPS_MAX)
+    faults = _faults(run.entries, requests, recording.start_ns, first_ns, last_ns)
+    made = explain("", replace(recording, steps=steps), requests, faults, values)
+    return replace(
+        made,
+        headline=_headline(run, verdict, made.circumstances),
+        assertion=tuple(found.assertion[:ASSERTION_LINES_MAX] if found else ()),
+        hidden=hidden,
+    )
+
+
+def _says_more(recording: Recording, verdict: Verdict) -> bool:
+    """Whether the steps add to what the checker's own counterexample shows."""
+    is_readable = any(step.protocol != "other" for step in recording.steps)
+    return bool(recording.stops) or is_readable or (bool(recording.steps) and "rule" in verdict.details)
+
+
+def _headline(run: RunSummary, verdict: Verdict, circumstances: str) -> str:
+    after = f", after {circumstances}" if circumstances else ""
+    if "rule" not in verdict.details:
+        return f"{run.reason}{after}"
+    what, _, message = verdict.summary.partition(": ")
+    return f"{re.sub(r' at [0-9.]+ s$| after the faults$', '', what)}{after}: {message}"
+
+
+def _values(check: OpPair | None) -> set[str]:
+    """The words of the assertion's message that may be values of a statement."""
+    assertion = check.assertion if check else None
+    words = words_of(assertion.message) if assertion else set()
+    return {word for word in words if not word.isdecimal() or len(word) > 3}
+
+
+def _chosen(
+    attempts: Sequence[OpPair],
+    check: OpPair | None,
+    found: Counterexample | None,
+    steps: Sequence[Step],
+    values: Collection[str],
+    is_scenario: bool,
+) -> tuple[list[OpPair], int]:
+    """The attempts that get a lane, and the number of the other operations.
+
+    The evaluations of rules only read, so they count only if the application has written for them."""
+    writing = {
+        step.operation for step in steps if re.match("INSERT|UPDATE|DELETE|SET |INCR", step.shape, re.I)
+    }
+    groups: dict[object, list[OpPair]] = {}
+    for each in attempts:
+        is_read = each.invoke.final or (is_scenario and each.key is None)
+        is_before = check is None or each.start < (check.end or check.start)
+        if each is not check and is_before and (not is_read or each.start in writing):
+            groups.setdefault(_group(each, is_scenario), []).append(each)
+    kept = list(groups.values())
+    if len(kept) > OPERATIONS_MAX:
+        named = {step.start for step in found.steps} if found else set()
+        pointing = {
+            step.operation
+            for step in steps
+            if step.error == DEADLOCK or (step.sender != CLIENTS and mentions(step, values))
+        }
+        pointing |= {step.operation for step in steps if not found and step.error == "500"}
+        pointed = [own for own in kept if any(each.start in pointing for each in own)]
+        kept = pointed or [own for own in kept if any(each.start in named for each in own)]
+        kept = kept[-OPERATIONS_MAX:]
+    chosen = [each for own in kept for each in own] + [check] * (check is not None)
+    return sorted(filter(None, chosen), key=lambda each: each.start), len(groups) - len(kept)
+
+
+def _group(attempt: OpPair, is_scenario: bool) -> object:
+    """The attempts of a scenario's operation have its id as their key."""
+    return (attempt.f, attempt.key) if is_scenario and attempt.key is not None else attempt.start
+
+
+def _request(attempt: OpPair, start_ns: int, is_check: bool, is_scenario: bool) -> Request:
+    done = attempt.completion
+    value: Any = done.value if done else None
+    title = " ".join(str(part) for part in (attempt.f, attempt.key) if part is not None)
+    if not is_scenario and attempt.invoke.value is not None:
+        title += f" {attempt.invoke.value}"
+    if is_scenario and isinstance(value, dict):
+        value = value.get("result")
+    if done is None:
+        outcome = "never ended"
+    elif done.assertion:
+        outcome = "failed"
+    elif done.type == "ok":
+        outcome = "succeeded" if value is None else f"returned {brief(repr(value))}"
+    else:
+        outcome = "failed" if done.type == "fail" else "has an unknown outcome"
+    error = "" if done is None or done.assertion else str(done.error or "")
+    reason = error.partition(" for url")[0].rstrip(": ")
+    end_ns = None if done is None else start_ns + done.time
+    group = _group(attempt, is_scenario)
+    return Request(
+        attempt.start, title, start_ns + attempt.invoke.time, end_ns, outcome, group, is_check, reason
+    )
+
+
+def _steps(
+    steps: Sequence[Step],
+    requests: Sequence[Request],
+    first_ns: int,
+    last_ns: int,
+    values: Collection[str],
+    limit: int,
+) -> list[Step]:
+    """Those of the requests, and those of jobs at the time. If these are more than `limit`, the ones that
+    have a value of the assertion or the id of an operation stay, together with their neighbors."""
+    operations = {request.operation for request in requests}
+    of_jobs = [
+        step
+        for step in steps
+        if step.operation is None and step.sender != CLIENTS
+        if step.sent_ns <= last_ns and (step.answered_ns or last_ns) >= first_ns
+    ]
+    if len(of_jobs) > limit:
+        words = {*values, *(word for request in requests for word in words_of(request.title))}
+        own = [at for at, it in enumerate(of_jobs) if mentions(it, words) or words & words_of(it.result)]
+        near = sorted({at + offset for at in own for offset in range(-4, 5)} & set(range(len(of_jobs))))
+        of_jobs = [of_jobs[at] for at in near[:JOB_STEPS_MAX]] or of_jobs[:JOB_STEPS_MAX]
+    kept = set(of_jobs)
+    return [
+        step for step in steps if step in kept or (step.operation in operations and step.sent_ns <= last_ns)
+    ]
+
+
+def _faults(
+    entries: Sequence[FaultEntry], requests: Sequence[Request], start_ns: int, first_ns: int, last_ns: int
+) -> list[Fault]:
+    """Those that were in force between the two times. Of many, the ones that met a request come first."""
+    found = []
+    for entry in entries:
+        begin_ns = start_ns + int(entry.intended_s * 1e9)
+        end_ns = last_ns if entry.healed_s is None else start_ns + int(entry.healed_s * 1e9)
+        if entry.applied_s is None or entry.skipped or begin_ns > last_ns or end_ns < first_ns:
+            continue
+        is_met = any(it.start_ns <= end_ns and begin_ns <= (it.end_ns or last_ns) for it in requests)
+        nodes = entry.value.get("nodes", ()) if isinstance(entry.value, dict) else ()
+        until = "" if entry.healed_s is None else f", until {entry.healed_s:.3f} s"
+        kind = NAMES.get(entry.fault, f"the {entry.fault} fault of")
+        name = f"{kind} {enumerated(list(nodes))}" if nodes else kind.removesuffix(" of").removesuffix(" at")
+        others = (
+            {key: it for key, it in entry.value.items() if not isinstance(it, str | list)}
+            if nodes
+            else entry.value
+        )
+        details = describe(others)
+        text = f"{name}{details and f' ({details})'}{until}"
+        is_crash = entry.fault in CRASHES  # which takes a moment, during which the node still sends
+        time_ns = start_ns + int(entry.applied_s * 1e9) if is_crash else begin_ns
+        found.append((not is_met, Fault(name, text, time_ns, nodes if is_crash else ())))
+    nearest = sorted(found, key=lambda each: each[0])[:FAULTS_MAX]
+    return sorted([fault for _, fault in nearest], key=lambda fault: fault.time_ns)

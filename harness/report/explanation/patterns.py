@@ -1,0 +1,328 @@
+"""Recognizes well-known bugs in the steps of a failure.
+
+A wrong name sends the reader to the wrong remedy, so each pattern demands proof for all of its parts: the
+rows are the same by their values, the order follows from the responses, and the changes were committed.
+The anomalies are those of Berenson et al., "A Critique of ANSI SQL Isolation Levels" (1995), section 4.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from itertools import combinations, permutations
+from typing import Final, NamedTuple
+
+from stormcellar.harness.report.explanation.jobs import Job
+from stormcellar.harness.report.explanation.scene import Scene, Touch, time_of
+from stormcellar.harness.traces.accesses import EVERYTHING, may_meet
+from stormcellar.harness.traces.footprints import footprint
+from stormcellar.harness.traces.steps import Step
+
+DEADLOCK, UNIQUE_VIOLATION = "40P01", "23505"
+_ADDING: Final = re.compile(r"(H?INCR|DECR|[LR]PUSH|APPEND|XADD|ZINCRBY)")
+"""The Redis commands whose repetition changes the key again."""
+
+Namer = Callable[[Step], str]
+"""Returns the letter of a step's lane."""
+
+
+class Pattern(NamedTuple):
+    """`steps` show it, and `subject` is the row or key. `phrase` is its name within a sentence, and `account`
+    writes the sentence that tells how it came about."""
+
+    name: str
+    phrase: str
+    subject: str
+    steps: Sequence[Step]
+    account: Callable[[Namer], str]
+    remedy: str
+
+
+def find_pattern(scene: Scene, jobs: Sequence[Job]) -> Pattern | None:
+    """The first pattern that has certainly occurred. If the failed check has read a database, the pattern
+    must concern something that it has read, because a race elsewhere may be harmless."""
+    checks = {request.operation for request in scene.requests.values() if request.is_check}
+    seen = {(it.step.receiver, it.access.name) for it in scene.touches if it.step.operation in checks}
+    tables = [touches for name, touches in scene.by_name.items() if not seen or name in seen]
+    found = (
+        _deadlocks(scene),
+        *[_lost_updates(scene, touches) for touches in tables],
+        *[_checks_then_inserts(scene, touches) for touches in tables],
+        *[_early_tasks(scene, touches, jobs) for touches in tables],
+        *[_write_skews(scene, touches) for touches in tables],
+        _repeated_calls(scene, jobs),
+        *[_repeated_changes(scene, touches, jobs) for touches in tables],
+    )
+    return next((pattern for patterns in found for pattern in patterns), None)
+
+
+def _reads_before_writes(scene: Scene, touches: Sequence[Touch]) -> list[tuple[Touch, Touch]]:
+    """The pairs of a plain read and a later write, which one actor has sent."""
+    return [
+        (read, write)
+        for read, write in combinations(touches, 2)
+        if read.access.use == "read" and write.access.changes and not read.step.has_failed
+        if scene.actor(read.step) == scene.actor(write.step) and scene.precedes(read.step, write.step)
+    ]
+
+
+def _lost_updates(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pattern]:
+    for read, write in _reads_before_writes(scene, touches):
+        if not (write.changes and read.is_same(write) and scene.commit(write.step)):
+            continue
+        for other in touches:
+            commit = scene.commit(other.step)
+            if commit is None or scene.actor(other.step) == scene.actor(read.step) or not other.changes:
+                continue
+            is_between = scene.misses(read.step, other.step) and _is_answered_first(other.step, write.step)
+            is_read_again = any(
+                scene.actor(it.step) == scene.actor(read.step) and it.access.use in ("read", "lock")
+                for it in touches
+                if scene.precedes(it.step, write.step) and not scene.misses(it.step, other.step)
+            )
+            if is_between and not is_read_again and other.is_same(write) and _overwrites(read, other, write):
+                yield _lost_update(read, other, write)
+
+
+def _is_answered_first(first: Step, second: Step) -> bool:
+    return (first.answered_ns or 0) < (second.answered_ns or 0)
+
+
+def _overwrites(read: Touch, other: Touch, write: Touch) -> bool:
+    """Whether the write puts a constant in the place of a value that was read, and that another has
+    changed."""
+    if write.step.protocol == "redis":
+        return read.step.shape == "GET ?" and write.step.shape.split()[0] in ("SET", "SETEX", "PSETEX")
+    columns = write.access.overwritten & other.access.columns
+    was_read = EVERYTHING in read.access.columns or columns & read.access.columns
+    is_one_row = all(re.fullmatch(r"1 row|\((?!.*\), \().*\)", it.step.result) for it in (read, other, write))
+    return bool(columns and was_read and is_one_row and other.access.use == "update")
+
+
+def _lost_update(read: Touch, other: Touch, write: Touch) -> Pattern:
+    subject, is_sql = read.describe(write), read.step.protocol == "sql"
+    return Pattern(
+        "lost update",
+        "a lost update of",
+        subject,
+        (read.step, other.step, write.step),
+        lambda name: (
+            f"{name(read.step)} read {subject}, {name(other.step)} changed it, and {name(write.step)} then "
+            "overwrote that change without having seen it."
+        ),
+        "Read the row with SELECT ... FOR UPDATE, or compute the new value in the UPDATE itself."
+        if is_sql
+        else "Use one atomic command such as INCR, a Lua script, or WATCH and MULTI.",
+    )
+
+
+def _checks_then_inserts(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pattern]:
+    pairs = [
+        (read, write)
+        for read, write in _reads_before_writes(scene, touches)
+        if write.access.use == "insert" and read.is_same(write)
+        if read.step.is_empty or read.step.result in ("(0)", "(false)")
+    ]
+    for (read, write), (other_read, other_write) in permutations(pairs, 2):
+        is_race = scene.actor(read.step) != scene.actor(other_read.step) and read.is_same(other_read)
+        is_done = other_write.step.error == UNIQUE_VIOLATION or (
+            other_write.changes and scene.commit(other_write.step)
+        )
+        are_blind = scene.misses(other_read.step, write.step) and scene.misses(read.step, other_write.step)
+        if is_race and is_done and are_blind and write.changes and scene.commit(write.step):
+            yield _check_then_insert(read, write, other_read, other_write)
+
+
+def _check_then_insert(read: Touch, write: Touch, other_read: Touch, other_write: Touch) -> Pattern:
+    subject, was_refused = read.describe(other_read), other_write.step.has_failed
+    return Pattern(
+        "check then insert",
+        "two inserts of",
+        subject,
+        (read.step, other_read.step, write.step, other_write.step),
+        lambda name: (
+            f"{_both(name, read.step, other_read.step)} each found no row in {subject}, and then each "
+            f"of them {'tried to insert' if was_refused else 'inserted'} one."
+        ),
+        "Handle the violation of the unique index, for example with INSERT ... ON CONFLICT."
+        if was_refused
+        else "Add a unique index, and handle its violation, for example with INSERT ... ON CONFLICT.",
+    )
+
+
+def _write_skews(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pattern]:
+    pairs = [it for it in _reads_before_writes(scene, touches) if it[1].changes and scene.commit(it[1].step)]
+    for (read, write), (other_read, other_write) in combinations(pairs, 2):
+        if scene.actor(read.step) == scene.actor(other_read.step) or read.step.protocol != "sql":
+            continue
+        are_apart = write.access.use == other_write.access.use == "insert" or not may_meet(
+            write.access, other_write.access
+        )
+        crossed = ((read, other_write), (other_read, write))
+        if are_apart and all(_affects(it, seen) and scene.misses(seen.step, it.step) for seen, it in crossed):
+            yield _write_skew(read, write, other_read, other_write)
+
+
+def _affects(write: Touch, read: Touch) -> bool:
+    """Whether the read would certainly have had another result after the write."""
+    if "LIMIT" in read.step.shape.upper():
+        return False
+    meets_conditions = read.access.is_exact and read.rows_shared_with(write).keys() == read.access.rows.keys()
+    if write.access.use == "insert":
+        return meets_conditions and may_meet(read.access, write.access)
+    returned = set(re.findall(r"[\w@.-]+", read.step.result))
+    was_returned = any(
+        column in read.access.columns and returned.issuperset(values)
+        for column, values in write.access.rows.items()
+    )
+    matters = write.access.use == "delete" or any(
+        re.search(rf"\b{re.escape(column)}\b", read.step.shape) for column in write.access.columns
+    )
+    return matters and (was_returned or (meets_conditions and may_meet(read.access, write.access)))
+
+
+def _write_skew(read: Touch, write: Touch, other_read: Touch, other_write: Touch) -> Pattern:
+    subject = read.describe(other_read)
+    return Pattern(
+        "write skew",
+        "a write skew in",
+        subject,
+        (read.step, other_read.step, write.step, other_write.step),
+        lambda name: (
+            f"{_both(name, read.step, other_read.step)} both read {subject}. Each of them then wrote another "
+            "row, which would have changed what the other one had read."
+        ),
+        "Lock a row that both share with SELECT ... FOR UPDATE, or use SERIALIZABLE and retry.",
+    )
+
+
+def _early_tasks(scene: Scene, touches: Sequence[Touch], jobs: Sequence[Job]) -> Iterator[Pattern]:
+    for job in jobs:
+        push = job.pushes[-1]
+        for write, read in combinations(touches, 2):
+            last = scene.ending(write.step)
+            is_open = write.step.is_in_transaction and (last is None or last.sent_ns >= push.sent_ns)
+            is_own = write.step.operation == push.operation and write.step.sent_ns <= push.sent_ns
+            is_jobs = (read.step.operation, read.step.sender) == (None, job.take.sender)
+            if is_own and is_open and is_jobs and write.changes and write.step.protocol == "sql":
+                is_after_take = (job.take.answered_ns or 0) <= read.step.sent_ns
+                if is_after_take and write.is_same(read) and scene.misses(read.step, write.step):
+                    yield _early_task(write, push, read, scene.commit(write.step))
+
+
+def _early_task(write: Touch, push: Step, read: Touch, commit: Step | None) -> Pattern:
+    subject = write.describe(read)
+    return Pattern(
+        "task sent before the commit",
+        "a task that was sent before the commit of",
+        subject,
+        (write.step, push, read.step, *filter(None, [commit])),
+        lambda name: (
+            f"{name(push)} queued a job while its transaction was open, so {name(read.step)} looked for "
+            f"{subject} before {name(push)}'s change was visible."
+        ),
+        "Send the task after the commit, for example with transaction.on_commit, or through an outbox table.",
+    )
+
+
+def _is_retry(scene: Scene, first: Step, second: Step, jobs: Sequence[Job]) -> bool:
+    """Whether the second step was sent for the same operation or job as the first, and in another attempt."""
+    if first.text != second.text or first.receiver != second.receiver:
+        return False
+    if first.operation == second.operation and first.delivered_ns is None:
+        return True
+    if first.operation in scene.requests and second.operation in scene.requests:
+        lanes = {scene.requests[first.operation].lane, scene.requests[second.operation].lane}
+        return first.operation != second.operation and len(lanes) == 1
+    if first.operation is not None or second.operation is not None:
+        return False
+    own = [job.take for job in jobs if job.take.sender == second.sender]
+    taken = [[it for it in own if (it.answered_ns or 0) <= step.sent_ns][-1:] for step in (first, second)]
+    return all(taken) and taken[0] != taken[1] and taken[0][0].result == taken[1][0].result
+
+
+def _repeated_changes(scene: Scene, touches: Sequence[Touch], jobs: Sequence[Job]) -> Iterator[Pattern]:
+    adding = [
+        touch
+        for touch in touches
+        if touch.changes and scene.commit(touch.step)
+        if touch.access.use == "insert"
+        or (touch.access.use == "update" and re.search(r"=\s*\(?[\w.\"]+ [-+] \?", touch.step.shape))
+        or (touch.step.protocol == "redis" and _ADDING.match(touch.step.shape))
+    ]
+    for first, second in combinations(adding, 2):
+        if _is_retry(scene, first.step, second.step, jobs):
+            remedy = "Store the id of the request or job with its effect, under a unique index."
+            yield _repetition(first.step, second.step, "a repeated change of", first.describe(second), remedy)
+
+
+def _repeated_calls(scene: Scene, jobs: Sequence[Job]) -> Iterator[Pattern]:
+    """Different responses show that the receiver has not recognized the repetition."""
+    calls = [
+        step
+        for step in scene.steps
+        if step.protocol == "http" and step.shape.startswith("POST ") and step.result.startswith("2")
+        if step.sender != "clients"
+    ]
+    for first, second in combinations(calls, 2):
+        if first.result != second.result and _is_retry(scene, first, second, jobs):
+            remedy = "Send the same idempotency key with every attempt."
+            yield _repetition(first, second, "a repeated", f"{first.shape} at {first.receiver}", remedy)
+
+
+def _repetition(first: Step, second: Step, phrase: str, subject: str, remedy: str) -> Pattern:
+    return Pattern(
+        "effect repeated by a retry",
+        phrase,
+        subject,
+        (first, second),
+        lambda name: (
+            f"{name(first)}'s {first.shape.split()[0]} took effect at {first.receiver}, and took effect "
+            "again when the work was retried."
+        ),
+        remedy,
+    )
+
+
+def _deadlocks(scene: Scene) -> Iterator[Pattern]:
+    for victim in scene.steps:
+        if victim.error == DEADLOCK and victim.answered_ns is not None:
+            waiting = [
+                step
+                for step in scene.steps
+                if step.receiver == victim.receiver and footprint(step).writes
+                if time_of(step) < victim.answered_ns <= (step.answered_ns or victim.answered_ns)
+            ]
+            yield _deadlock(victim, _cycle(scene, victim, waiting))
+
+
+def _cycle(scene: Scene, victim: Step, waiting: Sequence[Step]) -> list[tuple[Step, Touch]]:
+    """The steps that wait for each other, each with the lock that it waits for. It is empty if the statements
+    do not show the locks, as with those of foreign keys."""
+    paths: list[list[tuple[Step, Touch]]] = [[(victim, held)] for held in scene.held_against(victim)]
+    for path in paths:
+        holder = path[-1][1].step.connection
+        if holder == victim.connection:
+            return path
+        for step in waiting:
+            if step.connection == holder and all(step is not earlier for earlier, _ in path):
+                paths += [[*path, (step, held)] for held in scene.held_against(step)]
+    return []
+
+
+def _deadlock(victim: Step, cycle: Sequence[tuple[Step, Touch]]) -> Pattern:
+    def account(name: Namer) -> str:
+        parts = [
+            f"{name(step)} held {held.describe(held)} and waited for {wanted.describe(wanted)}"
+            for (step, wanted), (_, held) in zip(cycle, [*cycle[-1:], *cycle[:-1]], strict=True)
+        ]
+        return f"{', while '.join(parts)}{'. ' * bool(parts)}The database aborted {name(victim)}."
+
+    names = ", ".join(dict.fromkeys(held.access.name for _, held in cycle))
+    steps = [victim, *(each for step, held in cycle for each in (step, held.step))]
+    remedy = "Take the locks in the same order everywhere, or retry the transaction."
+    return Pattern("deadlock", "a deadlock in", names or victim.receiver, steps, account, remedy)
+
+
+def _both(name: Namer, first: Step, second: Step) -> str:
+    return " and ".join(sorted({name(first), name(second)}))
