@@ -42,6 +42,7 @@ POSTGRES_DEFAULTS: Final[Mapping[str, Setting]] = {
     "min_wal_size": "2MB",
     "dynamic_shared_memory_type": "mmap",  # in the data directory, so that nothing stays in /dev/shm
     "jit": False,
+    "max_parallel_maintenance_workers": 0,  # it waits for them in a busy loop, which no simulation can end
     "log_connections": True,  # shows whether the application uses this server at all
     "tcp_keepalives_idle": 2,
     "tcp_keepalives_interval": 1,
@@ -131,6 +132,7 @@ class Postgres(Server):
         if not password.isprintable():
             raise ValueError("Postgres: the password must be one line of printable characters")
         self.driver, self.database, self.user = driver, database, user
+        self._random_password = token_hex(16)
         if password:
             self.password = password
         self._folder = _postgres_folder(programs)
@@ -142,12 +144,14 @@ class Postgres(Server):
     def password(self) -> str:
         """The password that you gave, or else a random one."""
         is_in_simulation = "stormcellar.harness.simulator.inside.start" in sys.modules
-        return SIMULATED_PASSWORD if is_in_simulation else token_hex(16)
+        return SIMULATED_PASSWORD if is_in_simulation else self._random_password
 
     def _password_at(self, node: Node) -> str:
         """A simulated server opens no port of the machine, and its prepared data can be kept only if the
         password stays the same. But once the test has read the random password, that one has to work."""
-        return SIMULATED_PASSWORD if node.is_simulated and "password" not in vars(self) else self.password
+        if "password" in vars(self):
+            return self.password
+        return SIMULATED_PASSWORD if node.is_simulated else self._random_password
 
     def url(self, node: Node) -> str:
         scheme = f"postgresql+{self.driver}" if self.driver else "postgresql"
