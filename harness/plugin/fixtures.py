@@ -7,6 +7,7 @@ Otherwise each result is a section of pytest's report.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from collections.abc import Generator as Yields
 from dataclasses import replace
@@ -34,6 +35,12 @@ keep_attributes(__name__)
 
 
 PASSED: Final = pytest.StashKey[bool]()
+BLAMED: Final = pytest.StashKey[Result]()
+"""The invalid result that has failed a test."""
+ASSERTS_VALID: Final = re.compile(
+    r"assert (False\n.*where False = <chaos run: invalid.*>\.valid$|<chaos run: invalid)", re.M
+)
+"""The message with which `assert result.valid` or `assert result` fails."""
 SEARCH_FLAGS: Final = {"runs": "runs", "search_time": "time", "jobs": "jobs", "dask": "dask"}
 """The arguments of a search, with their options in pytest: `--chaos-runs` and so on."""
 LIMITS: Final = frozenset({"runs", "search_time"})
@@ -146,10 +153,24 @@ def chaos_run(request: pytest.FixtureRequest) -> Yields[MakeRun]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Yields[None, None, None]:
-    """Fails a test that has passed without looking at a result that is not valid."""
-    yield
-    if ignored := [result for result in item.stash.get(RUNS, []) if is_ignored(result)]:
-        pytest.fail(reason_of(ignored[0]), pytrace=False)
+    """Fails a test that has passed without looking at a result that is not valid. If that result is invalid,
+    or if the test has merely asserted that it is valid, its explanation replaces the traceback."""
+    try:
+        yield
+    except AssertionError as error:
+        blamed = [result for result in item.stash.get(RUNS, []) if result.status == "invalid"][-1:]
+        if not blamed or not ASSERTS_VALID.match(str(error)):
+            raise
+    else:
+        blamed = [result for result in item.stash.get(RUNS, []) if is_ignored(result)][:1]
+    for result in blamed:
+        if result.status == "invalid":
+            item.stash[BLAMED] = result
+        pytest.fail(_described(result) if result.status == "invalid" else reason_of(result), pytrace=False)
+
+
+def _described(result: Result) -> str:
+    return f"{result.text}{(result.smallest or result).command}"
 
 
 @pytest.hookimpl(wrapper=True)
@@ -160,10 +181,11 @@ def pytest_runtest_makereport(
     if report.when == "call":
         item.stash[PASSED] = report.passed
     if report.failed and report.when != "teardown":
-        report.sections += [
-            (f"chaos run: {result.status}", f"{result.text}{(result.smallest or result).command}")
-            for result in item.stash.get(RUNS, [])
-        ]
+        blamed = item.stash.get(BLAMED, None)
+        if blamed is not None and (crash := getattr(report.longrepr, "reprcrash", None)):
+            crash.message = reason_of(blamed)  # for the line that begins with FAILED
+        others = [result for result in item.stash.get(RUNS, []) if result is not blamed]
+        report.sections += [(f"chaos run: {result.status}", _described(result)) for result in others]
     return report
 
 
