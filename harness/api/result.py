@@ -166,7 +166,7 @@ class Result:
 
         say(*[f"failed   {sentence}" for sentence in shown.failures])
         if shown._explanation is not None and not shown.failures:
-            say(as_text(shown._explanation, width))
+            say(*as_text(shown._explanation, width).splitlines())
             for part in deciding(Status.INVALID, shown.verdict.parts):
                 if "rule" not in part.details and part.details.get("operations"):
                     render_check(console, part.checker, part)
