@@ -16,18 +16,16 @@ class Rank(IntEnum):
     """The order of the plan, from what finds most for its cost."""
 
     FIRST_LOOK = 0
-    TWIN = 1
-    JOB = 2
-    DECISIVE_STEP = 3
-    """Commits, other changes outside of a transaction, and calls to other services."""
-    SECOND_LOOK = 4
-    PAIR = 5
-    OTHER_STEP = 6
-    LONG_HOLD = 7
-    IDLE = 8
-    AT_ONCE = 9
+    LIKELY = 1
+    """Twins, jobs that overtake their request, and the failures of steps with a lasting effect."""
+    SECOND_LOOK = 2
+    PAIR = 3
+    OTHER_STEP = 4
+    LONG_HOLD = 5
+    IDLE = 6
+    AT_ONCE = 7
     """Late, because it needs a fresh start."""
-    VARIATION = 10
+    VARIATION = 8
 
 
 class Attempt(NamedTuple):

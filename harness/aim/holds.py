@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -25,13 +26,15 @@ def races(first: Observation, *others: Observation) -> Iterator[Attempt]:
         return
     is_twin = all(other.op.f == first.op.f for other in others)
     part: Part = "variations" if len(others) > 1 else "twins" if is_twin else "holds"
-    rank = Rank.VARIATION if len(others) > 1 else Rank.TWIN if is_twin else Rank.PAIR
+    rank = Rank.VARIATION if len(others) > 1 else Rank.LIKELY if is_twin else Rank.PAIR
     subject = tuple(sorted([first.op.f, *(other.op.f for other in others)]))
     theirs = [step for other in others for step in (*other.own, *other.of_jobs)]
     if is_twin:  # which will take the same path if it does not see the changes of the first
         theirs += first.own
     paths = first.signature, *(other.signature for other in others), first.op.process == others[0].op.process
-    for held in (*_between(first.own, theirs), *_between(first.of_jobs, theirs)):
+    for held in sorted(
+        [*_between(first.own, theirs), *_between(first.of_jobs, theirs)], key=partial(_doubt, first)
+    ):
         draft = first.prepared()
         own = draft.start(first.op)
         draft.reach("sent", held.of(own), held.wait_ns)
@@ -40,7 +43,7 @@ def races(first: Observation, *others: Observation) -> Iterator[Attempt]:
         _finish(draft, own, first.pause_ns)
         yield Attempt(
             part,
-            max(rank, Rank.JOB) if held.is_job else rank,
+            rank,
             (*paths, held.name.shape, held.name.number * (not held.is_job)),
             draft,
             subject,
@@ -62,7 +65,7 @@ def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:
             draft.pause(seen.pause_ns)
             draft.reach("request", held.of(own))
             _finish(draft, own, seen.pause_ns)
-            yield Attempt("holds", Rank.JOB, (seen.signature, held.name), draft, (seen.op.f, "its job"))
+            yield Attempt("holds", Rank.LIKELY, (seen.signature, held.name), draft, (seen.op.f, "its job"))
 
 
 def long_holds(first: Observation, other: Observation) -> Iterator[Attempt]:
@@ -110,6 +113,12 @@ def _between(steps: Sequence[Seen], theirs: Sequence[Seen]) -> Iterator[Seen]:
             yield step
         has_met |= meets
         is_pending = not step.footprint.is_commit and (is_pending or (meets and step.changes))
+
+
+def _doubt(seen: Observation, held: Seen) -> int:
+    """The usual race is a change that depends on an earlier read, so those holds come first."""
+    reads = [it for it in seen.steps[: seen.steps.index(held)] if it.footprint.reads and not it.changes]
+    return 0 if held.changes and held.meets(reads) else 1
 
 
 def _run_beside(draft: Draft, op: Op, others: Sequence[Observation], held: Seen) -> None:

@@ -28,6 +28,14 @@ Kind = tuple[str, str, str]
 """The sender, the receiver and the shape of a step."""
 
 
+class Pace(NamedTuple):
+    """`pause_ns` is the time that jobs get after each operation. `cold_ns` is how much longer an operation
+    may take after a fresh start, when it has to open connections and load modules."""
+
+    pause_ns: int = 0
+    cold_ns: int = 0
+
+
 class Seen(NamedTuple):
     """A step of an operation, or of a job that followed it. `after_ns` is the time since the operation
     began."""
@@ -70,15 +78,18 @@ class Seen(NamedTuple):
 
 @dataclass(frozen=True)
 class Observation:
-    """One operation, after the operations `before` it. `pause_ns` is the time that jobs get after each
-    operation."""
+    """One operation, after the operations `before` it."""
 
     before: Sequence[Op]
     op: Op
     outcome: str
     took_ns: int
     steps: Sequence[Seen]
-    pause_ns: int
+    pace: Pace
+
+    @property
+    def pause_ns(self) -> int:
+        return self.pace.pause_ns
 
     @cached_property
     def own(self) -> list[Seen]:
@@ -101,7 +112,7 @@ class Observation:
 
     @property
     def wait_ns(self) -> int:
-        return 2 * self.took_ns + SLACK_NS
+        return 2 * self.took_ns + SLACK_NS + self.pace.cold_ns
 
     def prepared(self) -> Draft:
         """A draft in which the operation can start."""
@@ -144,7 +155,7 @@ class Background:
         self.beats.update(kinds)
 
 
-def observations_of(tried: Tried, pause_ns: int, background: Background) -> Iterator[Observation]:
+def observations_of(tried: Tried, pace: Pace, background: Background) -> Iterator[Observation]:
     """One for each operation of a case that `one_by_one` has made."""
     operations, origin_ns = tried.case.operations, tried.recording.start_ns
     events = [it for it in pair(tried.history) if it.start in tried.names.operations]
@@ -157,12 +168,12 @@ def observations_of(tried: Tried, pause_ns: int, background: Background) -> Iter
             for it, (index, name) in tried.names.of_requests.items()
             if index == op.index
         ]
-        of_jobs = _of_jobs(tried.names, background, began_ns, ended_ns + pause_ns)
+        of_jobs = _of_jobs(tried.names, background, began_ns, ended_ns + pace.pause_ns)
         steps = [
             Seen(name, step.operation is None, step, footprint(step), at_ns - began_ns)
             for at_ns, step, name in sorted([*own, *of_jobs], key=lambda it: it[0])
         ]
-        yield Observation(operations[:position], op, event.outcome, ended_ns - began_ns, steps, pause_ns)
+        yield Observation(operations[:position], op, event.outcome, ended_ns - began_ns, steps, pace)
 
 
 def _of_jobs(

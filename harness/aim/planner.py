@@ -105,11 +105,11 @@ class Planner:
         for each in own:
             self._seen.setdefault(each.op.f, []).append(each)
             if (declared := self.declared[each.op.f]).kind == "operation":
-                self._add_all(step_faults(each, self.allowed.faults, declared.retry), look)
                 self._add_all(holds.overtaking_jobs(each), look)
-        for first, second in pairwise(own):
-            self._add_all(holds.races(first, second), look)
-            self._add_all(holds.long_holds(first, second), look)
+                self._add_all(step_faults(each, self.allowed.faults, declared.retry), look)
+        for position, (first, second) in enumerate(pairwise(own)):
+            self._add_all(holds.races(first, second), look, position)
+            self._add_all(holds.long_holds(first, second), look, position)
         self._add_pairs()
 
     def reject(self, look: Look) -> str:
@@ -131,9 +131,10 @@ class Planner:
                 one_by_one([Op(process=0, f=name) for name in self.invariants], 0, draft)
             self.add(Attempt("idle", Rank.IDLE, (), draft))
 
-    def _add_all(self, attempts: Iterable[Attempt], look: Look) -> None:
+    def _add_all(self, attempts: Iterable[Attempt], look: Look, position: int = 0) -> None:
+        """`position` is that of the operation in its sequence."""
         for place, attempt in enumerate(attempts):
-            self.add(attempt._replace(rank=max(attempt.rank, look.rank)), place)
+            self.add(attempt._replace(rank=max(attempt.rank, look.rank)), (place + 1) * (position + 1))
 
     def _add_pairs(self) -> None:
         """Observes two operations in turn as soon as they are known to conflict."""

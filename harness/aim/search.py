@@ -14,7 +14,15 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.aim.attempts import Attempt, Rank
 from stormcellar.harness.aim.coverage import covered
-from stormcellar.harness.aim.observations import Background, Observation, observations_of, one_by_one
+from stormcellar.harness.aim.observations import (
+    SLACK_NS,
+    Background,
+    Kind,
+    Observation,
+    Pace,
+    observations_of,
+    one_by_one,
+)
 from stormcellar.harness.aim.planner import Allowed, Look, Planner
 from stormcellar.harness.aim.sequences import reuses_result
 from stormcellar.harness.aim.variations import Variations
@@ -30,7 +38,7 @@ from stormcellar.harness.scenario.declarations import Declared
 THREADS: Final = 3
 WATCH_NS: Final = 2_500_000_000
 """At first, nodes are watched for this long before and after each operation, to tell jobs from polls."""
-PROMPT_NS: Final = 100_000_000
+PROMPT_NS: Final = 200_000_000
 """A job that ends within this time was handed to a waiting worker, and not found by a poll."""
 IDLE_NS: Final = 240_000_000_000
 IDLE_STEPS_MAX: Final = 3000
@@ -76,7 +84,8 @@ class AimedSearch:
         self._variations = Variations(self._planner)
         self._tries = tries
         self._background = Background()
-        self._pause_ns = self._idle_ns = self._misled = self._varied = 0
+        self._pace = Pace()
+        self._idle_ns = self._misled = self._varied = 0
         self._unreached: set[str] = set()
         self._spent_s = 0.0
         self._has_begun = self._has_ends = self._is_near = False
@@ -162,7 +171,7 @@ class AimedSearch:
         while True:
             if not self._has_ends and not any(it.rank == Rank.FIRST_LOOK for it in planner.waiting()):
                 self._has_ends = True
-                planner.plan_ends(self._pause_ns, self._idle_ns)
+                planner.plan_ends(self._pace.pause_ns, self._idle_ns)
             is_varying = not planner.waiting()
             if is_varying and not (may_vary() and self._can_vary()):
                 return
@@ -197,7 +206,7 @@ class AimedSearch:
             if not tried.before:
                 yield tried
             self._background.learn(tried)
-            passes.append(list(observations_of(tried, WATCH_NS, self._background)))
+            passes.append(list(observations_of(tried, Pace(WATCH_NS), self._background)))
             self._idle_ns = self._affordable_idle_ns(tried, lead_ns)
             if not self._tries.is_restoring:
                 break
@@ -205,11 +214,7 @@ class AimedSearch:
             self._tries.restores = False
         jobs = [{step.kind for seen in each for step in seen.of_jobs} for each in passes]
         self._background.add_beats(jobs[0] ^ jobs[-1])
-        steps = [
-            it for each in passes for seen in each for it in seen.of_jobs if it.kind in jobs[0] & jobs[-1]
-        ]
-        longest_ns = max([step.after_ns for step in steps], default=0)
-        self._pause_ns = 2 * longest_ns + PROMPT_NS // 2 * bool(steps) if longest_ns < PROMPT_NS else WATCH_NS
+        self._pace = _pace_of(passes[0], passes[-1], jobs[0] & jobs[-1])
         self._has_begun = any(seen.outcome == "ok" for seen in passes[0])
 
     @staticmethod
@@ -218,9 +223,9 @@ class AimedSearch:
         return min(IDLE_NS, lead_ns * IDLE_STEPS_MAX // max(sent, 1))
 
     def _observe(self, look: Look) -> Iterator[Tried]:
-        tried = self._play(one_by_one(look.operations, self._pause_ns))
+        tried = self._play(one_by_one(look.operations, self._pace.pause_ns))
         if not tried.trial.is_failure:
-            self._planner.learn(look, list(observations_of(tried, self._pause_ns, self._background)))
+            self._planner.learn(look, list(observations_of(tried, self._pace, self._background)))
             self._variations.note(look, tried)
         elif name := self._planner.reject(look):
             self._excuse(tried, f"{name} got the same result twice in a row")
@@ -287,6 +292,19 @@ class AimedSearch:
             and not any(known.startswith(it.partition(": ")[0]) for known in self.remarks)
         )
         return tried
+
+
+def _pace_of(cold: Sequence[Observation], warm: Sequence[Observation], jobs: Collection[Kind]) -> Pace:
+    """`jobs` are the steps that followed the operations both times."""
+    late_ns = [
+        it.after_ns - seen.took_ns for seen in (*cold, *warm) for it in seen.of_jobs if it.kind in jobs
+    ]
+    cold_ns = max(
+        [first.took_ns - again.took_ns for first, again in zip(cold, warm, strict=False)], default=0
+    )
+    if max(late_ns, default=0) >= PROMPT_NS:
+        return Pace(WATCH_NS, max(0, cold_ns))
+    return Pace(2 * max(0, *late_ns) + SLACK_NS if late_ns else 0, max(0, cold_ns))
 
 
 def _changes(seen: Sequence[Observation]) -> list[object]:

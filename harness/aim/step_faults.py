@@ -11,23 +11,24 @@ from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.script.naming import Named
 
 Failure = Literal["request", "response", "crash"]
-FAULTS: Final[dict[Failure, str]] = {"request": "reset", "response": "reset", "crash": "kill"}
-"""The fault that causes each failure."""
+FAULTS: Final[dict[Failure, str]] = {"crash": "kill", "response": "reset", "request": "reset"}
+"""The fault that causes each failure, beginning with the failure that breaks most."""
 
 
 def step_faults(seen: Observation, faults: Collection[str], is_retried: bool) -> Iterator[Attempt]:
     """`faults` are the names of those that the test allows. `is_retried` says whether a client sends the
     operation again if it gets no response."""
-    for step in (*seen.own, *seen.of_jobs, *(seen.requests if is_retried else ())):
-        for failure in failures_of(step, step in seen.requests):
-            if FAULTS[failure] in faults:
+    steps = (*seen.own, *seen.of_jobs, *(seen.requests if is_retried else ()))
+    for failure in FAULTS:
+        for step in sorted(steps, key=lambda step: not _is_decisive(step)):
+            if FAULTS[failure] in faults and failure in failures_of(step, step in seen.requests):
                 draft = seen.prepared()
                 own = draft.start(seen.op)
                 fail(draft, step.of(own), failure, step.wait_ns)
                 draft.finish(own, FINISH_NS)
                 draft.pause(seen.pause_ns)
                 identity = "" if step.is_job else seen.op.f, step.kind, step.step.is_empty, failure
-                rank = Rank.DECISIVE_STEP if _is_decisive(step) else Rank.OTHER_STEP
+                rank = Rank.LIKELY if _is_decisive(step) else Rank.OTHER_STEP
                 yield Attempt("steps", rank, identity, draft, identity)
 
 

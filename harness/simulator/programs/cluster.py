@@ -42,7 +42,7 @@ from stormcellar.harness.simulator.programs.wires import Station, Wires
 from stormcellar.harness.simulator.programs.workers import SimulatedWorkers
 from stormcellar.harness.simulator.protocol import events
 from stormcellar.harness.simulator.world.conditions import USUAL, Conditions
-from stormcellar.harness.simulator.world.host_faults import SERVE_LIMIT_S, HostFaults, probed
+from stormcellar.harness.simulator.world.host_faults import SERVE_LIMIT_S, HostFaults
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions, Packet
 from stormcellar.harness.simulator.world.network_faults import NetworkFaults
 from stormcellar.harness.simulator.world.world import MS, SECOND, ShuffledWorld, World
@@ -348,7 +348,8 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
                 limit_s = max(SERVE_LIMIT_S, 2 * self._first_start_s.get(name, 0))
                 serving += [name] if await self._answers(name, limit_s) else []
         self._deaths.recovered(host.name for host in self._running(nodes))
-        return probed("answer again", [name for name in down if name in serving], down)
+        back = [name for name in down if name in serving]
+        return Evidence(bool(down) and back == down, f"{', '.join(back) or 'no node'} responded again")
 
     def _died(self, node: str, why: str) -> None:
         """A program may exit when its disk is full, so that counts like a kill."""
