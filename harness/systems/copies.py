@@ -11,11 +11,16 @@ import os
 import pickle
 import sys
 from collections.abc import Sequence
+from functools import cache
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from importlib.util import spec_from_file_location
-from types import ModuleType
-from typing import Any, NamedTuple
+from io import BytesIO
+from types import CodeType, ModuleType
+from typing import Any, Final, NamedTuple
+
+NO_FILE: Final = "<dynamic-code>"
+"""What cloudpickle puts in place of a file's name."""
 
 
 class Source(NamedTuple):
@@ -53,11 +58,30 @@ class _Copy(NamedTuple):
 
 
 def dumps(value: object) -> bytes:
-    """Like `cloudpickle.dumps`. Read the result with `pickle.loads`."""
+    """Read the result with `pickle.loads`. Later values for the same process only need `pickled`."""
+    has_django = getattr(getattr(sys.modules.get("django.apps"), "apps", None), "ready", False)
+    return pickle.dumps(_Copy(_sources(), has_django, pickled(value)))
+
+
+def pickled(value: object) -> bytes:
+    """Like `cloudpickle.dumps`, but a function that is copied whole keeps the name of its file. Without that,
+    a failure in a scenario that is defined inside a test could show neither its line nor its values."""
+    _pickler()(file := BytesIO(), 5).dump(value)
+    return file.getvalue()
+
+
+@cache
+def _pickler() -> Any:
     import cloudpickle  # few runs need it
 
-    has_django = getattr(getattr(sys.modules.get("django.apps"), "apps", None), "ready", False)
-    return pickle.dumps(_Copy(_sources(), has_django, cloudpickle.dumps(value, 5)))
+    class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+        def reducer_override(self, value: Any) -> Any:
+            if type(value) is not CodeType:
+                return super().reducer_override(value)
+            make, parts = self.dispatch_table[CodeType](value)
+            return make, tuple(value.co_filename if part == NO_FILE else part for part in parts)
+
+    return Pickler
 
 
 def _restore(sources: dict[str, Source], sets_up_django: bool, data: bytes) -> Any:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from typing import Any
 
@@ -10,6 +11,9 @@ from aiosmtpd.smtp import SMTP, AuthResult, Envelope, Session
 from stormcellar.harness.systems.fakes.description import RunningFake
 from stormcellar.harness.systems.fakes.http_server import TLS_HANDSHAKE, SpeaksTls
 from stormcellar.harness.systems.fakes.messages import Email
+
+# aiosmtpd warns of its own use of this attribute at every login.
+logging.getLogger("mail.log").addFilter(lambda record: "Session.login_data" not in str(record.msg))
 
 
 class SmtpConnection(SMTP):
