@@ -17,7 +17,9 @@ PLUGINS = tuple(
     f"stormcellar.harness.plugin.{name}" for name in ("fixtures", "terminal_summary", "plan_files")
 )
 ASKED_BY = frozenset({"chaos_cluster", "chaos_run"})
-NEED_CHAOS = tuple(f"--chaos-{name}" for name in ("seed", "runs", "time", "jobs", "dask", "traces"))
+NEED_CHAOS = tuple(
+    f"--chaos-{name}" for name in ("seed", "runs", "time", "jobs", "dask", "keep-going", "traces")
+)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -44,6 +46,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--chaos-time", metavar="TIME", help="search for this long, such as 5m (default: 50 runs or 20 s)")
     add("--chaos-jobs", type=int, metavar="N", help="processes of a search (default: one for each core)")
     add("--chaos-dask", metavar="ADDRESS", help="search on this Dask cluster: tcp://HOST:PORT")
+    add(
+        "--chaos-keep-going",
+        action="store_true",
+        default=None,
+        help="search on after a failure, for others of another kind",
+    )
     add("--chaos-traces", action="store_true", help="record what every node did for each operation")
 
 

@@ -24,7 +24,7 @@ from stormcellar.harness.api.run import run
 from stormcellar.harness.planning.plan_file import read_plan_file
 from stormcellar.harness.plugin.clusters import MakeCluster as MakeCluster
 from stormcellar.harness.plugin.coverage import counting_lines
-from stormcellar.harness.plugin.terminal_summary import RUNS, WIDTH
+from stormcellar.harness.plugin.terminal_summary import IS_TERMINAL, RUNS, WIDTH, progress_writer
 from stormcellar.harness.records import run_dir
 from stormcellar.harness.runner.recorder import RecorderError
 from stormcellar.harness.shrink.smallest import PAGE_FILE
@@ -41,7 +41,13 @@ ASSERTS_VALID: Final = re.compile(
     r"assert (False\n.*where False = <chaos run: invalid.*>\.valid$|<chaos run: invalid)", re.M
 )
 """The message with which `assert result.valid` or `assert result` fails."""
-SEARCH_FLAGS: Final = {"runs": "runs", "search_time": "time", "jobs": "jobs", "dask": "dask"}
+SEARCH_FLAGS: Final = {
+    "runs": "runs",
+    "search_time": "time",
+    "jobs": "jobs",
+    "dask": "dask",
+    "keep_going": "keep-going",
+}
 """The arguments of a search, with their options in pytest: `--chaos-runs` and so on."""
 LIMITS: Final = frozenset({"runs", "search_time"})
 
@@ -55,6 +61,7 @@ class MakeRun:
         self._config = config = item.config
         command = ("pytest", "--chaos", *["--chaos-sim"] * config.getoption("--chaos-sim"))
         self.caller = Caller(item.nodeid, config.rootpath / run_dir.ROOT, command, config.stash[WIDTH])
+        self.caller.write, self.caller.is_terminal = progress_writer(config), config.stash[IS_TERMINAL]
         self.runs: list[Result] = []
 
     def __call__(
@@ -139,7 +146,8 @@ def chaos_run(request: pytest.FixtureRequest) -> Yields[MakeRun]:
     request.node.stash[RUNS] = make.runs
     with counting_lines(request.config):
         yield make
-    paths = [each.path for result in make.runs for each in (result, result.smallest) if each is not None]
+    results = [each for result in make.runs for each in (*result.others, result)]
+    paths = [each.path for result in results for each in (result, result.smallest) if each is not None]
     # These include the runs that the test has shrunk itself.
     shrunk = [path for path in make.caller.directories if (path / PAGE_FILE).exists()]
     paths += [path for path in shrunk if path not in paths]

@@ -7,7 +7,10 @@ the width of the terminal from the main one.
 from __future__ import annotations
 
 import shutil
+import sys
+from collections.abc import Callable
 from collections.abc import Generator as Yields
+from contextlib import nullcontext
 from typing import Any, Final
 
 import pytest
@@ -18,6 +21,7 @@ RUNS: Final = pytest.StashKey[list[Result]]()
 """The runs of a test."""
 WIDTH: Final = pytest.StashKey[int]()
 """The width of the terminal."""
+IS_TERMINAL: Final = pytest.StashKey[bool]()
 WIDTH_MIN: Final = 60
 WIDTH_WITHOUT_TERMINAL: Final = 110
 COLORS: Final = {"valid": "green", "invalid": "red", "failed": "red"}
@@ -27,6 +31,21 @@ def pytest_configure(config: pytest.Config) -> None:
     """Measures the terminal now, as pytest captures the output later."""
     measured = shutil.get_terminal_size((WIDTH_WITHOUT_TERMINAL, 0)).columns
     config.stash[WIDTH] = getattr(config, "workerinput", {}).get("chaos_width", max(WIDTH_MIN, measured))
+    config.stash[IS_TERMINAL] = sys.stdout.isatty()
+
+
+def progress_writer(config: pytest.Config) -> Callable[[str], None]:
+    """Returns a function that writes to the terminal although pytest captures the test's output. It writes
+    nothing with `-qq`, or in a worker of pytest-xdist."""
+    terminal = config.pluginmanager.get_plugin("terminalreporter")
+    capture = config.pluginmanager.get_plugin("capturemanager")
+
+    def write(text: str) -> None:
+        if terminal is not None and not hasattr(config, "workerinput") and config.get_verbosity() > -2:
+            with nullcontext() if capture is None else capture.global_and_fixture_disabled():
+                terminal.write(text, flush=True)
+
+    return write
 
 
 @pytest.hookimpl(optionalhook=True)
