@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import sysconfig
+from collections.abc import Callable
 from pathlib import Path
 from traceback import FrameSummary, extract_stack
 from types import FrameType
@@ -59,6 +60,8 @@ ESCAPES = (
 remedy. Both are formatted with the path. Where real processes would reach the user's own database, they are
 not recommended."""
 REAL_SOCKET = 0
+library_of_thread: Callable[[], str] = str
+"""Names the library in C that has started the calling thread, if any (`foreign_threads.py`)."""
 
 
 class LeftSimulation(BaseException):
@@ -113,8 +116,9 @@ def install() -> None:
 def by_caller(act: str) -> str:
     """Says which line does `act`: the innermost of the user's own code or, if there is none, of an installed
     package. It also names the function below that line, outside of the standard library if possible."""
-    if not (frames := _frames()):  # the program was given with -c
-        return f"the program {act}"
+    if not (frames := _frames()):  # it runs only C, or the program was given with -c
+        library = library_of_thread()
+        return f"a thread that {library} has started {act}" if library else f"the program {act}"
     libraries, standard = library_folders(), os.path.dirname(os.__file__)
     outside = [
         frame

@@ -26,7 +26,8 @@ enum call {
     PEER_NAME,
     FLAGS,
     RESOLVE,
-    BIND
+    BIND,
+    DUP
 };
 long (*volatile sim_on_socket)(int call, long file, const void *data, long size, long more);
 
@@ -116,6 +117,11 @@ REPLACE(int, poll, struct pollfd *files, nfds_t count, int ms)
 int __poll_chk(struct pollfd *files, nfds_t count, int ms, size_t room)
 {
     return poll_for(__builtin_return_address(0), files, count, ms);
+}
+
+int dup(int file)
+{
+    return is_simulated(file) ? pass_on(DUP, file, NULL, 0, 0) : REAL(dup)(file);
 }
 
 int close(int file)

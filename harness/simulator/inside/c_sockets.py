@@ -27,13 +27,14 @@ Entry: Final = ctypes.CFUNCTYPE(
 
 HANDLERS_MAX: Final = 100
 
-_sockets: dict[int, Socket] = {}
+_sockets: dict[int, list[Socket]] = {}
+"""The sockets that C code holds, by descriptor. `dup` returns the same number, so there may be several."""
 
 
 def _socket(file: int) -> Socket:
     if file not in _sockets:
         raise error(errno.EBADF)
-    return _sockets[file]
+    return _sockets[file][0]
 
 
 def _give(data: bytes, buffer: int, size: int) -> int:
@@ -44,7 +45,7 @@ def _give(data: bytes, buffer: int, size: int) -> int:
 def _open(family: int, _: int, kind: int, protocol: int) -> int:
     made = Socket(family, kind, protocol)
     made.setblocking(not kind & socket.SOCK_NONBLOCK)  # Python's default timeout does not apply
-    _sockets[made.fileno()] = made
+    _sockets[made.fileno()] = [made]
     return made.fileno()
 
 
@@ -87,7 +88,18 @@ def _poll(_: int, files: int, count: int, timeout_ms: int) -> int:
 
 def _close(file: int, *_: int) -> None:
     _socket(file).close()
-    del _sockets[file]
+    if rest := _sockets.pop(file)[1:]:
+        _sockets[file] = rest
+
+
+def _duplicate(file: int, *_: int) -> int:
+    """pycurl takes over a socket of Python in this way."""
+    original = Socket(fileno=file)
+    copy = original.dup()
+    original.detach()
+    copy.setblocking(copy._end.is_blocking)
+    _sockets.setdefault(file, []).append(copy)
+    return file
 
 
 def _control(file: int, _: int, command: int, value: int) -> int:
@@ -128,6 +140,7 @@ CALLS: Final[tuple[Callable[[int, int, int, int], int | None], ...]] = (
     _control,
     _resolve,
     lambda file, address, size, _: _stream(file).bind(_unpacked(file, address, size)),
+    _duplicate,
 )
 """In the order of `enum call`."""
 

@@ -101,6 +101,14 @@ const char *sim_foreign_library(int index)
     return index < used ? threads[index].library ?: "" : NULL;
 }
 
+/* The library that has started the calling thread, or "" for a thread of Python. */
+const char *sim_own_library(void)
+{
+    for (int i = 0; i < used; i++)
+        if (threads[i].tid == SYSTEM_CALL(gettid)) return threads[i].library;
+    return "";
+}
+
 /* Waiting until they are at rest ------------------------------------------------------------------------- */
 
 static long long real_ns(clockid_t clock)

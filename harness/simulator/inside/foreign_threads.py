@@ -28,7 +28,8 @@ class ForeignThreads:
 
     def __init__(self, library: Any) -> None:
         self._library = library
-        library.sim_foreign_library.restype = ctypes.c_char_p
+        library.sim_foreign_library.restype = library.sim_own_library.restype = ctypes.c_char_p
+        boundary.library_of_thread = lambda: _name(os.fsdecode(library.sim_own_library()))
         self.count = ctypes.c_int.in_dll(library, "sim_foreign_threads")
         self._noted: set[str] = set()
         self._waiter: int | None = None

@@ -12,6 +12,7 @@ from tests.support.programs.snippets import Machine
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux", "cc")]
 SOURCE = """
 #include <pthread.h>
+#include <sys/socket.h>
 #include <unistd.h>
 static void *work(void *callback) {
     for (volatile int i = 0; i < 5000000; i++) continue;
@@ -23,6 +24,8 @@ void start(void *callback, int joins) {
     pthread_create(&thread, 0, work, callback);
     joins ? pthread_join(thread, 0) : pthread_detach(thread);
 }
+static void datagram(void) { send(socket(AF_INET, SOCK_DGRAM, 0), "", 0, 0); }
+void use_udp(void) { start(datagram, 1); }
 void idle(void) { start(pause, 0); }
 """
 LOAD = """
@@ -41,6 +44,8 @@ for url in ("http://10.0.0.1/0", "http://n1/1", "http://n1:81/", "http://nowhere
     curl.setopt(curl.URL, url)
     curl.setopt(curl.PROXY, "")
     curl.setopt(curl.TIMEOUT, 20)
+    if url.endswith("/1"):  # as applications do to keep requests away from private addresses
+        curl.setopt(curl.OPENSOCKETFUNCTION, lambda purpose, address: socket.socket(*address[:3]))
     try:
         print(len(curl.perform_rb()), round(time.monotonic() - began))
     except pycurl.error as error:
@@ -110,6 +115,6 @@ def test_pycurl_on_simulated_time(machine):
     assert machine.run(SERVE).splitlines() == ["500000 0", "500000 1", "7 0", "6 0", "28 20"]
 
 
-def test_udp_in_c_is_refused(machine):
-    code = "import ctypes\nc = ctypes.CDLL(None)\nc.sendto(c.socket(2, 2, 0), b'x', 1, 0, bytes(16), 16)"
-    assert "uses UDP in a library in C" in machine.run(code)
+def test_refusal_names_the_library(machine, library):
+    message = machine.run(f"{LOAD}library.use_udp()", LIBRARY=library)
+    assert message.startswith("a thread that libwork.so has started uses UDP")
