@@ -40,6 +40,9 @@ for variable in ("COLUMNS", "LINES", "NO_COLOR", "FORCE_COLOR"):
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
+# Tests must neither fill the user's cache of prepared data nor depend on it.
+os.environ["STORMCELLAR_CACHE_MB"] = "0"
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(

@@ -13,8 +13,6 @@ from collections.abc import Sequence
 from pathlib import Path
 from types import ModuleType
 
-from stormcellar.harness.simulator.inside.sharing import put_first
-
 _PYTHON = re.compile(r"(python|pypy)[\d.]*(\.exe)?")
 _WITH_VALUE = ("-W", "-X")
 
@@ -85,9 +83,9 @@ def _is_source(path: str) -> bool:
 
 def add_python_path() -> None:
     added = [part for part in os.environ.get("PYTHONPATH", "").split(os.pathsep) if part]
-    put_first([part for part in added if part not in sys.path])
+    sys.path[:0] = [part for part in added if part not in sys.path]
 
 
 def _add_path(folder: str, is_safe: bool) -> None:
     if not is_safe:
-        put_first([folder])
+        sys.path.insert(0, folder)

@@ -8,7 +8,7 @@ import sys
 from types import FrameType
 from weakref import ref
 
-_source = random.Random(0)
+source = random.Random(0)
 _real_seed = random.Random.seed
 _seed_of_process = 0
 _counts: dict[str, int] = {}
@@ -18,11 +18,11 @@ _made_early: list[tuple[ref[random.Random], str]] = []
 
 def install() -> None:
     """Replaces the sources of randomness. Call it before `uuid`, `secrets` and the like are imported."""
-    os.urandom = random._urandom = _source.randbytes  # type: ignore[attr-defined]
+    os.urandom = random._urandom = source.randbytes  # type: ignore[attr-defined]
     random.Random.seed = _seed  # type: ignore[method-assign]
     random.seed = random._inst.seed
     if hasattr(os, "getrandom"):
-        os.getrandom = lambda size, flags=0: _source.randbytes(size)
+        os.getrandom = lambda size, flags=0: source.randbytes(size)
     import uuid
 
     uuid._generate_time_safe = uuid._UuidCreate = None  # type: ignore[attr-defined]  # they are in C
@@ -34,7 +34,7 @@ def reseed(seed: int) -> None:
     global _seed_of_process
     _seed_of_process = seed
     _counts.clear()
-    _real_seed(_source, seed)
+    _real_seed(source, seed)
 
 
 def begin(seed: int) -> None:

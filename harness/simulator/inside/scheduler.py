@@ -108,7 +108,8 @@ class Scheduler:
         self._stopped_s = 0.0
         """The longest that any one thread has been stopped in all."""
         self._count = 0
-        self._strands = 1
+        self.started = 1
+        """The number of threads so far."""
         self._living = {self.main: None}
 
     def after_fork(self) -> None:
@@ -205,8 +206,8 @@ class Scheduler:
 
     def start(self, run: Callable[[], None]) -> Strand:
         """Starts a thread that calls `run`."""
-        strand = Strand(self._strands)
-        self._strands += 1
+        strand = Strand(self.started)
+        self.started += 1
         self._living[strand] = None
 
         def body() -> None:

@@ -8,8 +8,6 @@ from __future__ import annotations
 import atexit
 import faulthandler
 import fcntl
-import gc
-import importlib
 import io
 import os
 import sys
@@ -28,23 +26,26 @@ from stormcellar.harness.simulator.inside import (
     preemption,
     program,
     randomness,
+    sharing,
     spawning,
+    watched_imports,
 )
 from stormcellar.harness.simulator.inside.children import real_waitpid
 from stormcellar.harness.simulator.inside.endpoints import lingering
+from stormcellar.harness.simulator.inside.journal import note_variables
 from stormcellar.harness.simulator.inside.kernel import kernel, real_exit
 from stormcellar.harness.simulator.inside.link import Link
 from stormcellar.harness.simulator.inside.polling import open_files
 from stormcellar.harness.simulator.inside.scheduler import scheduler
-from stormcellar.harness.simulator.inside.sharing import inherited as shared_modules
-from stormcellar.harness.simulator.protocol import ProtocolError, events
+from stormcellar.harness.simulator.protocol import ProtocolError, events, journal
 from stormcellar.harness.simulator.protocol.order import CLIENTS, Inheritance, Order
 from stormcellar.harness.stacks.sitecustomize import write_stacks
 
 
-def serve(control: socket) -> None:
+def serve(control: socket, journal_fd: int) -> None:
     """Answers requests until the simulator closes the connection: for a new process, the status of one that
-    has ended, a check of the C libraries, or the import of modules."""
+    has ended, a check of the C libraries, or the import of modules. `journal_fd` has what the server
+    itself has read."""
     link = Link(control)
     while True:
         try:
@@ -57,6 +58,8 @@ def serve(control: socket) -> None:
             if pid == 0:
                 control.close()
                 theirs.close()
+                files.preloaded().sim_isolate(b"")
+                os.close(journal_fd)
                 _begin(own, Order(*value), fds)
             own.close()
             link.send(pid, [theirs.fileno()])
@@ -68,26 +71,11 @@ def serve(control: socket) -> None:
         elif kind == "status":
             link.send(os.waitstatus_to_exitcode(real_waitpid(value, 0)[1]))
         elif kind == "import":
-            _import(*value)
-            link.send(None)
+            names, services, variables = value
+            watched_imports.share(names, services, variables, journal_fd)
+            link.send(forking.real_getpid())
         else:
             raise ProtocolError(f"{kind!r} is not a request to the fork server")
-
-
-def _import(names: list[str], env: dict[str, str]) -> None:
-    """Imports libraries once for all later processes, with the environment of one of them."""
-    before = dict(os.environ)
-    os.environ.update(env)
-    for name in names:
-        try:
-            importlib.import_module(name)
-        except BaseException:  # it may need the settings of a process
-            pass
-    os.environ.clear()
-    os.environ.update(before)
-    shared_modules.update(sys.modules.keys() - {"__main__"})
-    gc.collect()
-    gc.freeze()
 
 
 def _begin(own: socket, order: Order, fds: list[int]) -> None:
@@ -140,7 +128,9 @@ def _take_over(order: Order, fds: list[int]) -> None:
     scheduler.lag_ns = round(order.lag_ms * 1e6)
     coverage.begin()
     files.begin(order)
-    boundary.install()
+    rules = {rule[:1]: rule[1:] for rule in order.isolation.split("\x1f")}
+    note_variables(journal.RULE in rules)
+    sharing.hide(rules.get("c", "/dev/null"))
     kernel.check_handlers()
 
 
@@ -190,10 +180,12 @@ def _run(order: Order) -> int:
         atexit._run_exitfuncs()
 
 
-def main(fd: int) -> None:
+def main(fd: int, journal_fd: int) -> None:
+    del os.environ["STORMCELLAR_ISOLATION"]  # it names the journal by a descriptor that children lack
+    boundary.install()
     forking.adopt_orphans()
     garbage.begin()
     import site
 
     site.main()
-    serve(socket(fileno=fd))
+    serve(socket(fileno=fd), journal_fd)

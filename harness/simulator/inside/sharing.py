@@ -1,9 +1,9 @@
-"""The modules that the fork server imports once for all processes.
+"""The libraries that a simulated process inherits from the fork server.
 
-Sharing a module makes a start much faster, but freezes whatever the module did when it was imported. That is
-harmless for a framework and wrong for a service, which may read its port or its data at that moment. A
-module's location does not tell the two apart, because `pip install .` puts the service into site-packages.
-So only the standard library and the libraries named here are shared.
+`watched_imports.py` has made sure that their import did not depend on the surroundings of a process, except
+for the variables, files and modules that they looked up. A process does not see a package in `sys.modules`
+until it imports it. At that moment those lookups must still give the same results, or it imports the package
+anew.
 """
 
 from __future__ import annotations
@@ -11,20 +11,15 @@ from __future__ import annotations
 import os
 import site
 import sys
+from importlib import _bootstrap
+from importlib.machinery import ExtensionFileLoader, PathFinder
 from pathlib import Path
+from types import ModuleType
+from typing import Any, Final
 
-_NAMES = """
-    aiohappyeyeballs aiohttp aiosignal aiosqlite annotated_doc annotated_types anyio asgiref async_timeout
-    asyncpg attr attrs bcrypt blinker certifi cffi charset_normalizer click cloudpickle cryptography
-    dateutil dns email_validator falcon fastapi flask frozenlist greenlet h11 h2 hiredis hpack httpcore
-    httptools httpx hypercorn hyperframe idna iniconfig itsdangerous jinja2 litestar markdown_it markupsafe
-    mdurl msgpack msgspec multidict numpy orjson outcome packaging pluggy propcache psycopg psycopg2
-    psycopg_binary psycopg_c pydantic pydantic_core pydantic_settings pygments pytest _pytest
-    python_multipart quart redis requests rich sniffio sortedcontainers sqlalchemy starlette tornado trio
-    typing_extensions typing_inspection ujson urllib3 uvicorn waitress websockets werkzeug wsproto yaml yarl
-"""
-STATELESS = frozenset(_NAMES.split())
-"""Libraries that read nothing of a node's data or settings when they are imported."""
+OURS: Final = "stormcellar"
+PATCHED: Final = (("socket", "socket"), ("select", "select"), ("time", "sleep"), ("threading", "local"))
+"""What monkey patching replaces. A library that was imported before may still hold the originals."""
 
 
 def targets_of_pip(python_path: str) -> list[str]:
@@ -42,33 +37,138 @@ def library_folders() -> tuple[str, ...]:
     return tuple(folders | {str(Path(folder).resolve()) for folder in folders})
 
 
+def top_of(name: str) -> str:
+    return name.partition(".")[0]
+
+
+class Package:
+    """A top-level package or module that the fork server has imported, and what its import depended on."""
+
+    def __init__(self) -> None:
+        self.location = ""
+        """Its folder or file. It is empty for a package that the server had before it watched its imports."""
+        self.needs: dict[str, None] = {}
+        """The top-level names that it has imported, or has tried to."""
+        self.variables: dict[str, str | None] = {}
+        self.files: set[str] = set()
+        """The settings of the machine that it has read, or has found missing."""
+        self.modules: dict[str, ModuleType] = {}
+        """Its modules, while they are hidden."""
+
+
+packages: dict[str, Package] = {}
 inherited: set[str] = set()
 """The modules that the fork server has imported."""
+refused: set[str] = set()
+"""The modules that the fork server must not import, with all modules below them."""
+
+
+def is_refused(name: str) -> bool:
+    while name and name not in refused:
+        name = name.rpartition(".")[0]
+    return bool(name)
 
 
 def shareable_modules() -> list[str]:
-    """The names of the modules that this process had to import, and that later ones may inherit."""
-    libraries, known = library_folders(), STATELESS | sys.stdlib_module_names
+    """The names of the modules that this process had to import, and that later ones might inherit."""
+    libraries = library_folders()
     return [
         name
         for name, module in list(sys.modules.items())
         if name not in inherited
-        and name.partition(".")[0] in known
         and not name.endswith("__main__")
-        and (getattr(module, "__file__", None) or "").startswith(libraries)
+        and not is_refused(name)
+        and str(getattr(module, "__file__", "")).startswith(libraries)
     ]
 
 
-def put_first(folders: list[str]) -> None:
-    """Puts folders at the front of `sys.path`, and forgets the inherited libraries that they hide."""
-    for folder in folders:
-        if folder in sys.path or not os.path.isdir(folder or "."):
-            continue
-        hidden = {
-            name
-            for name in STATELESS & sys.modules.keys()
-            if Path(folder, f"{name}.py").exists() or Path(folder, name, "__init__.py").exists()
-        }
-        for name in [name for name in sys.modules if name.partition(".")[0] in hidden]:
-            del sys.modules[name]
-    sys.path[:0] = folders
+class Hiding:
+    """Keeps the inherited packages out of `sys.modules` until the process imports them. `copies` is the
+    folder of the node's private files."""
+
+    def __init__(self, copies: str) -> None:
+        self._copies = copies
+        self._path = frozenset(sys.path)
+        self._absent = {name for each in packages.values() for name in each.needs} - sys.modules.keys()
+        self._hidden = {name: each for name, each in packages.items() if each.location}
+        self._dropped: set[str] = set()
+        self._unpatched = _patchable()
+        for name in [name for name in sys.modules if top_of(name) in self._hidden]:
+            self._hidden[top_of(name)].modules[name] = sys.modules.pop(name)
+
+    def install(self) -> None:
+        """A finder cannot hand over a module that exists, so this replaces a function of `importlib`."""
+        real = _bootstrap._find_and_load_unlocked  # type: ignore[attr-defined]
+
+        def load(name: str, *more: Any) -> Any:
+            is_revealed = self.reveal(top_of(name)) and name in sys.modules
+            return sys.modules[name] if is_revealed else real(name, *more)
+
+        # Tracebacks and warnings skip the frames of that file.
+        load.__code__ = load.__code__.replace(co_filename=real.__code__.co_filename)
+        _bootstrap._find_and_load_unlocked = load  # type: ignore[attr-defined]
+
+    def reveal(self, top: str) -> bool:
+        """Puts a hidden package into `sys.modules` with all that it needs, if that is the same as importing
+        it now. Otherwise the package is forgotten."""
+        if top not in self._hidden:
+            return False
+        names = [top]
+        for name in names:
+            needs = self._hidden[name].needs if name in self._hidden else ()
+            names += [other for other in needs if other not in names]
+        hidden = [name for name in names if name in self._hidden]
+        changed = [
+            variable
+            for name in hidden
+            for variable, value in self._hidden[name].variables.items()
+            if os.environ.get(variable) != value
+        ]
+        files = [file for name in hidden for file in sorted(self._hidden[name].files)]
+        changed += [file for file in files if os.path.isfile(self._copies + file)]
+        changed += [name for name, value in _patchable().items() if value is not self._unpatched[name]]
+        if self._is_any_replaced(names) or (changed and not _has_extensions(self._hidden[top])):
+            inherited.difference_update(self._hidden.pop(top).modules)
+            self._dropped.add(top)
+            return False
+        if changed:
+            print(
+                f"stormcellar: {top} was imported before this program changed {changed[0]}, and C code "
+                "cannot be imported twice; a variable belongs in `Service(env=...)`",
+                file=sys.stderr,
+            )
+        for name in hidden:
+            sys.modules.update(self._hidden.pop(name).modules)
+        return True
+
+    def _is_any_replaced(self, names: list[str]) -> bool:
+        """Whether one of these names would lead the process to other code than it led the fork server."""
+        added = [folder for folder in sys.path if folder not in self._path]
+        return any(
+            name in self._dropped
+            or name in sys.modules
+            or getattr(PathFinder.find_spec(name, added), "origin", None)
+            or (name in self._hidden and os.path.lexists(self._copies + self._hidden[name].location))
+            for name in names
+            if name in self._hidden or name in self._absent or name in self._dropped
+        )
+
+
+def _patchable() -> dict[str, object]:
+    return {f"{module}.{name}": getattr(sys.modules.get(module), name, None) for module, name in PATCHED}
+
+
+def _has_extensions(package: Package) -> bool:
+    loaders = (
+        vars(module).get("__loader__") for module in package.modules.values() if type(module) is ModuleType
+    )
+    return any(isinstance(loader, ExtensionFileLoader) for loader in loaders)
+
+
+def hide(copies: str) -> None:
+    """Call it once `sys.path` is complete. The simulator's own modules are never hidden, so neither are the
+    libraries that they use."""
+    hiding = Hiding(copies)
+    for name in packages[OURS].needs if OURS in packages else ():
+        hiding.reveal(name)
+    hiding.install()

@@ -30,8 +30,8 @@ LAYERS = (
 """Each replaces a part of the standard library, which the later ones import."""
 
 
-def main(fd: int) -> None:
+def main(fd: int, journal_fd: int) -> None:
     for name in LAYERS:
         import_module(f"stormcellar.harness.simulator.inside.{name}").install()
     sys.modules["uvloop"] = None  # type: ignore[assignment]  # it is in C, with sockets of its own
-    import_module("stormcellar.harness.simulator.inside.server").main(fd)
+    import_module("stormcellar.harness.simulator.inside.server").main(fd, journal_fd)

@@ -6,20 +6,22 @@ import os
 import socket
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import Final, Protocol
 
 import stormcellar
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.simulator.inside.link import Link
 from stormcellar.harness.simulator.machine import fixed_addresses, not_loaded
+from stormcellar.harness.simulator.protocol import journal
 from stormcellar.harness.simulator.protocol.order import Order
 
 SOURCES: Final = Path(stormcellar.__file__).parent.parent
 START: Final = (
     "import sys; sys.path.append(sys.argv[1]); import stormcellar; sys.path.pop(); "
-    "from stormcellar.harness.simulator.inside.start import main; main(int(sys.argv[2]))"
+    "from stormcellar.harness.simulator.inside.start import main; main(*map(int, sys.argv[2:]))"
 )
 """`SOURCES` does not stay on the path, because it may be the harness's site-packages, whose libraries would
 hide those of the program's interpreter."""
@@ -50,22 +52,28 @@ class ForkServer:
 
     def __init__(self, python: str = sys.executable, env: Mapping[str, str] = {}) -> None:
         ours, theirs = socket.socketpair()
+        self._journal = TemporaryFile()  # noqa: SIM115 -- `close` closes it
+        fds = theirs.fileno(), self._journal.fileno()
+        own = {"PYTHONHASHSEED": "0", "STORMCELLAR_ISOLATION": f"{journal.RULE}/proc/self/fd/{fds[1]}"}
         try:
             with fixed_addresses() as self.has_fixed_addresses:
                 self._process = subprocess.Popen(
-                    [python, "-S", "-P", "-c", START, str(SOURCES), str(theirs.fileno())],
-                    pass_fds=[theirs.fileno()],
-                    env={**os.environ, **env, "PYTHONHASHSEED": "0"},
+                    [python, "-S", "-P", "-c", START, str(SOURCES), *map(str, fds)],
+                    pass_fds=fds,
+                    env={**os.environ, **env, **own},
                     stdin=subprocess.DEVNULL,
                 )
         except OSError as error:
+            self._journal.close()
             raise ClusterError(f"cannot run {python}: {error.strerror}") from None
         theirs.close()
         self._socket = ours
         self._link = Link(ours)
         self._is_checked = False
         self._loaded: set[str] = set()
-        self._pending: list[tuple[list[str], Mapping[str, str]]] = []
+        self._pending: list[tuple[list[str], list[str], list[str]]] = []
+        self.pids = [self._process.pid]
+        """Each import continues in a fork, for which its parent waits. The last one serves."""
 
     def start(self, order: Order, fds: Sequence[int] = ()) -> tuple[int, Link]:
         """The process id, and the connection to the process, which waits for its first turn. `fds` are the
@@ -78,7 +86,8 @@ class ForkServer:
                 self._is_checked = True
             while self._pending:
                 self._link.send(("import", self._pending.pop(0)))
-                self._link.receive()
+                if (pid := self._link.receive()) not in self.pids:
+                    self.pids.append(pid)
             self._link.send(("start", tuple(order)), fds)
             pid = self._link.receive()
         except (EOFError, ConnectionError):
@@ -92,12 +101,21 @@ class ForkServer:
         return status
 
     def load(self, modules: Sequence[str], env: Mapping[str, str]) -> None:
-        """Imports the libraries of a process with this environment, so that all later processes inherit
-        them."""
+        """Imports the libraries of a process with this environment, so that later processes inherit them."""
+        self.share(modules, (), [name for name, value in env.items() if os.environ.get(name) != value])
+
+    def share(self, modules: Sequence[str], services: Collection[str], variables: Collection[str]) -> None:
+        """Imports what it can of these modules before the next start (`inside/watched_imports.py`)."""
         if new := [name for name in modules if name not in self._loaded]:
             self._loaded.update(new)
-            self._pending.append((new, env))
+            self._pending.append((new, sorted(services), sorted(variables)))
+
+    def journal(self) -> bytes:
+        """The files and variables that the server has used (`protocol/journal.py`)."""
+        self._journal.seek(0)
+        return self._journal.read()
 
     def close(self) -> None:
         self._socket.close()
         self._process.wait()
+        self._journal.close()

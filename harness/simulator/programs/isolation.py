@@ -16,6 +16,7 @@ from typing import Final
 
 from stormcellar.harness.cluster.base import listed
 from stormcellar.harness.simulator.inside.durable import listing
+from stormcellar.harness.simulator.protocol.journal import RULE
 
 COPIES: Final = "outside"
 """The folder in a node's directory that has its private copies, under their full paths."""
@@ -47,8 +48,11 @@ class Isolation:
         cwd: Path | None = None,
         shared: Collection[Path] = (),
         prepared_in: Path | None = None,
+        journal: Path | None = None,
     ) -> None:
-        """`prepared_in`: the place at which `prepare` saw `homes`, if that was another one."""
+        """`prepared_in`: the place at which `prepare` saw `homes`, if that was another one. `journal`: a file
+        in which the nodes note what they use."""
+        self._noting = [f"{RULE}{journal}"] if journal else []
         self._copies = {name: homes.resolve() / name / COPIES for name in nodes}
         self._clients_copies = homes.resolve() / f"clients-{COPIES}"
         self._records = scratch.resolve() / "records"
@@ -68,7 +72,7 @@ class Isolation:
 
     def of_node(self, name: str) -> str:
         """The rules for the node's processes, in the form that `isolation/rules.c` reads."""
-        return SEPARATOR.join([*self._rules, f"c{self._copies[name]}"])
+        return SEPARATOR.join([*self._rules, *self._noting, f"c{self._copies[name]}"])
 
     def of_clients(self) -> str:
         of_nodes = [f"n{folder}" for folder in self._copies.values()]

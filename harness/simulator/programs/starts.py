@@ -6,19 +6,22 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
 from stormcellar.harness.cluster.base import ClusterError, antithesis_output
 from stormcellar.harness.cluster.workers import needs_runtime_directory
 from stormcellar.harness.simulator.inside import program as programs
+from stormcellar.harness.simulator.inside.clients import PORT as CLIENTS_PORT
 from stormcellar.harness.simulator.machine import PYTHON_LIBRARY, preloading
 from stormcellar.harness.simulator.native.launcher import Launcher
 from stormcellar.harness.simulator.programs.host import Program, ProgramHost
 from stormcellar.harness.simulator.programs.isolation import Isolation
 from stormcellar.harness.simulator.programs.libraries import Libraries
 from stormcellar.harness.simulator.programs.templates import Prepared
-from stormcellar.harness.simulator.programs.warm_starts import RunServers
+from stormcellar.harness.simulator.programs.warm_starts import RunServers, Wanted
+from stormcellar.harness.simulator.protocol import Port, journal
 from stormcellar.harness.simulator.protocol.order import CLIENTS
 from stormcellar.harness.simulator.world.clock import EPOCH_NS, WallClock
 from stormcellar.harness.simulator.world.world import SECOND
@@ -30,6 +33,8 @@ WORKLOAD_MODULES: Final = (
     "stormcellar.harness.assembly.client_functions",
     "stormcellar.harness.scenario.workload",
 )
+CALL_GETENV: Final = frozenset({"chown", "initdb", "postgres", "redis-server", "valkey-server"})
+"""Programs that ask for each variable by its name. Others, such as shells, may read any without a trace."""
 
 
 class Starts:
@@ -54,9 +59,14 @@ class Starts:
         self.scratch = scratch
         self.cwd = cwd
         self.launcher = Launcher(scratch)
+        self.journal = scratch / "journal"
+        """What the preparation has used (`protocol/journal.py`)."""
         self._objects = objects
+        self._libraries = Libraries()
+        self._accepting: set[Port] = set()
+        """The ports at which the process of the clients has accepted connections."""
         self._is_preparing = is_preparing
-        self._servers = RunServers((), self.preload)
+        self._servers = RunServers(Wanted(), self.preload)
         self._isolation: Isolation | None = None
 
     def preload(self) -> dict[str, str]:
@@ -69,7 +79,10 @@ class Starts:
         """Gives the hosts their rules for files. With prepared data, their clocks continue from the first
         full second after the preparation."""
         own = self.homes, self.logs, self.scratch, self.cwd, self.running.database.shared
-        self._isolation = Isolation(list(hosts), *own, prepared.place if prepared else None)
+        noted = self.journal if self._is_preparing else None
+        self._isolation = Isolation(list(hosts), *own, prepared.place if prepared else None, noted)
+        self._accepting = clients.station.accepting
+        self._note(b"")
         clients.isolation = self._isolation.of_clients()
         for name, host in hosts.items():
             host.isolation = self._isolation.of_node(name)
@@ -88,8 +101,8 @@ class Starts:
             raise ClusterError(f"the simulated nodes cannot be prepared: {error}") from None
         own = self.running.describe(self.running.database.client_environment, nodes[0])
         env = {**os.environ, **own, "PYTHONPATH": os.pathsep.join(sys.path)}
-        self._servers = RunServers(self._libraries(), self.preload)
-        server = self._servers.server(sys.executable, self._environment(nodes[0]))
+        self._servers = RunServers(self.wanted, self.preload)
+        server = self._servers.server(sys.executable)
         return Program("", server, CLIENTS, env, os.getcwd(), self.logs / f"{CLIENTS}.log")
 
     def programs(self, node: Node) -> list[Program]:
@@ -107,8 +120,11 @@ class Starts:
         env = antithesis_output(log) | self._environment(node, own)
         if (found := programs.split(words)) is None:
             self.launcher.check(words[0], env.get("PATH"), cwd)
+            if CALL_GETENV.isdisjoint(os.path.basename(word) for word in words):
+                self._note(f"{journal.VARIABLE}{journal.ALL_VARIABLES}\0".encode())
             return Program(name, self.launcher, words, env, cwd, log)
-        return Program(name, self._servers.server(found[0], env), found[1], env, cwd, log)
+        server = self._servers.bare_server if self._libraries.may_use_gevent else self._servers.server
+        return Program(name, server(found[0]), found[1], env, cwd, log)
 
     def notes(self, has_power_failures: bool) -> list[str]:
         """The notes for the report, including the features that this machine does not allow."""
@@ -119,18 +135,36 @@ class Starts:
 
     def close(self) -> None:
         """Call it after all processes have been killed."""
+        for server in self._servers.used.values() if self._is_preparing else ():
+            self._note(server.journal())
+        if self._is_preparing and self._accepting - {CLIENTS_PORT}:
+            self.journal.unlink()  # a fake has answered, and no journal shows what its code has used
         self._servers.close()
+
+    def _note(self, entries: bytes) -> None:
+        if self._is_preparing:
+            with self.journal.open("ab") as file:
+                file.write(entries)
+            self.journal.chmod(0o622)  # a server may become another user
 
     def _environment(self, node: Node, own: Mapping[str, str] = {}) -> dict[str, str]:
         return {**os.environ, **own, **self.running.describe(self.running.database.environment, node)}
 
-    def _libraries(self) -> list[str]:
-        """The modules that the fork servers import before the first start."""
-        database, libraries = self.running.database, Libraries()
+    @cached_property
+    def wanted(self) -> Wanted:
+        """What the fork servers import before the first start."""
+        database, libraries = self.running.database, self._libraries
         libraries.of_objects([database, *(database.traits.functions or {}).values(), *self._objects])
+        of_clients = libraries.names
+        variables = {*antithesis_output(self.logs), "XDG_RUNTIME_DIR", "PYTHONPATH"}
         for node in self.running.nodes:
+            for method in (database.environment, database.client_environment):
+                variables.update(self.running.describe(method, node))
             path = self._environment(node).get("PYTHONPATH", "").split(os.pathsep)
             for command in self.running.describe(database.commands, node).values():
                 if found := programs.split(programs.words(command)):
                     libraries.of_command(found[1], self.cwd or Path(node.home), path)
-        return [CLIENTS_MODULE, *WORKLOAD_MODULES, *libraries.names]
+        groups = (CLIENTS_MODULE, *WORKLOAD_MODULES, *of_clients), tuple(libraries.names)
+        return Wanted(
+            groups, tuple(sorted(libraries.services)), tuple(sorted(variables | libraries.variables))
+        )

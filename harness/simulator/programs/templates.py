@@ -2,7 +2,7 @@
 migrations.
 
 Only the latest template is kept, and only until its test ends (`warm_starts.py`). The workers of a search are
-forked, so they inherit it.
+forked, so they inherit it. Later tests find its data in `data_cache.py`.
 
 `prepare` may store the path of its directory, in a file or in a database. A run must not follow that path
 into the template, so the finished template is moved away, and the old path leads each run to its own copy.
@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import atexit
 import os
-import subprocess
 from collections.abc import Callable, Hashable
 from pathlib import Path
 from tempfile import mkdtemp
@@ -21,6 +20,7 @@ from typing import NamedTuple
 from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.records.janitor import Janitor
 from stormcellar.harness.simulator.inside.durable import listing
+from stormcellar.harness.simulator.programs.data_cache import copy_tree
 
 
 class Prepared(NamedTuple):
@@ -44,35 +44,34 @@ class Template(NamedTuple):
 _latest: list[Template] = []
 
 
-def copy(key: Hashable, make: Callable[[Path], int], target: Path) -> Prepared:
-    """Fills `target` from the template for `key`. If there is none, `make` first fills the directory that it
-    gets, and returns the virtual time that this took. Raises `ClusterError`."""
+def copy(key: Hashable, make: Callable[[Path, Path], Prepared], target: Path) -> Prepared:
+    """Fills `target` from the template for `key`. If there is none, `make` gets an empty directory in
+    which it can prepare, and a path at which it has to leave the result. Raises `ClusterError`."""
     if not _latest or _latest[0].key != key:
         forget()
         _latest.append(_made(key, make))
     template = _latest[0]
-    target.mkdir(parents=True, exist_ok=True)
-    words = ["cp", "-a", f"{template.directory}/.", str(target)]  # which keeps the files' owners, too
-    if (done := subprocess.run(words, capture_output=True, text=True, check=False)).returncode:
-        raise ClusterError(f"the prepared data cannot be copied: {done.stderr.strip()}")
+    try:
+        copy_tree(template.directory, target)
+    except OSError as error:
+        raise ClusterError(f"the prepared data cannot be copied: {error}") from None
     for link, goal in template.links.items():
         (target / link).unlink()
         (target / link).symlink_to(target / goal)
     return template.prepared
 
 
-def _made(key: Hashable, make: Callable[[Path], int]) -> Template:
+def _made(key: Hashable, make: Callable[[Path, Path], Prepared]) -> Template:
     place = Path(mkdtemp(prefix="stormcellar-")).resolve()
     directory = place.with_name(f"{place.name}-template")
     janitor = Janitor(place, directory)
     try:
-        prepared = Prepared(place, make(place))
+        prepared = make(place, directory)
         links = {
-            Path(entry.path): Path(entry.target).relative_to(place)
-            for entry in listing(str(place))
-            if entry.target and Path(entry.target).is_relative_to(place)
+            Path(entry.path): Path(entry.target).relative_to(prepared.place)
+            for entry in listing(str(directory))
+            if entry.target and Path(entry.target).is_relative_to(prepared.place)
         }
-        place.rename(directory)
     except BaseException:
         janitor.clean_up()
         raise

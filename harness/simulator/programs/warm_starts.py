@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from stormcellar.harness.simulator.programs import templates
 from stormcellar.harness.simulator.programs.fork_server import ForkServer
@@ -26,21 +26,32 @@ WORTH_A_SERVER: Final = 100
 Env = Mapping[str, str]
 
 
-class KeptServer(ForkServer):
-    """A server with a fixed list of `modules`. `missing` collects those that processes imported besides."""
+class Wanted(NamedTuple):
+    """What a server should share. Each of the `groups` of modules is imported by itself, so that a module
+    which cannot be shared costs a second import only of its own group. The other fields are those of
+    `Libraries`."""
 
-    def __init__(self, python: str, preload: Env, modules: Sequence[str], env: Env) -> None:
+    groups: tuple[tuple[str, ...], ...] = ()
+    services: tuple[str, ...] = ()
+    variables: tuple[str, ...] = ()
+
+
+class KeptServer(ForkServer):
+    """A server with fixed modules. `missing` collects those that processes imported besides."""
+
+    def __init__(self, python: str, preload: Env, wanted: Wanted) -> None:
         super().__init__(python, preload)
-        super().load(modules, env)
-        self.modules = tuple(modules)
+        for modules in wanted.groups:
+            self.share(modules, wanted.services, wanted.variables)
+        self.wanted = wanted
         self.missing: dict[str, None] = {}
 
     def load(self, modules: Sequence[str], env: Env) -> None:
-        self.missing |= dict.fromkeys(modules)
+        self.missing |= dict.fromkeys(name for name in modules if name not in self._loaded)
 
     def begin_run(self) -> None:
         self.missing.clear()
-        bring_along(self._process.pid)
+        bring_along(self.pids[-1])
 
     @property
     def is_warm(self) -> bool:
@@ -50,12 +61,12 @@ class KeptServer(ForkServer):
     def processor_time_s(self) -> float:
         """Its own time, and that of its children that have exited."""
         with suppress(OSError):
-            fields = Path(f"/proc/{self._process.pid}/stat").read_text().rpartition(")")[2].split()
-            return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+            rows = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in self.pids]
+            return sum(int(ticks) for row in rows for ticks in row[11:15]) / os.sysconf("SC_CLK_TCK")
         return 0.0
 
 
-class Pool(dict[tuple[str, ...], KeptServer]):
+class Pool(dict[tuple[str, Wanted], KeptServer]):
     """The servers that no run is using, by interpreter and modules. The least recently used is first."""
 
     def __init__(self) -> None:
@@ -79,7 +90,7 @@ def _own_pool() -> Pool | None:
 @contextmanager
 def warm_starts() -> Iterator[None]:
     """Lets the runs within the block share their fork servers and their prepared data. They must all be runs
-    of one test, because `prepare` may read the environment and files, which the next test may change."""
+    of one test, because nothing checks whether the environment and the files are still the same."""
     if _own_pool() is not None:
         yield
         return
@@ -104,25 +115,38 @@ def kept_processor_time_s() -> float:
 
 
 class RunServers:
-    """The servers of one run. `modules` are imported before its first start. `preload` returns the
+    """The servers of one run. `wanted` is imported before its first start. `preload` returns the
     environment that a new server needs."""
 
-    def __init__(self, modules: Sequence[str], preload: Callable[[], Env]) -> None:
-        self.used: dict[tuple[str, ...], KeptServer] = {}
-        self._modules = tuple(modules)
+    def __init__(self, wanted: Wanted, preload: Callable[[], Env]) -> None:
+        self.used: dict[tuple[str, Wanted], KeptServer] = {}
+        self._wanted = wanted
         self._preload = preload
         self._latest: dict[str, KeptServer] = {}
 
-    def server(self, python: str, env: Env) -> ForkServer:
-        """The server for the next start. If it is new, it imports its modules in the environment `env`."""
+    def server(self, python: str) -> ForkServer:
+        """The server for the next start."""
         latest = self._latest.get(python)
         if latest is not None and len(latest.missing) < WORTH_A_SERVER:
             return latest
-        modules = self._modules if latest is None else (*latest.modules, *latest.missing)
-        key = (python, *modules)
-        server = (_own_pool() or Pool()).pop(key, None) or KeptServer(python, self._preload(), modules, env)
+        wanted = self._wanted
+        if latest is not None:
+            wanted = wanted._replace(groups=(*latest.wanted.groups, tuple(latest.missing)))
+        self._latest[python] = self._take(python, wanted)
+        return self._latest[python]
+
+    def bare_server(self, python: str) -> ForkServer:
+        """A server that shares no libraries."""
+        key = python, Wanted()
+        if key not in self.used:
+            self._take(*key)
+        return self.used[key]
+
+    def _take(self, python: str, wanted: Wanted) -> KeptServer:
+        key = python, wanted
+        server = (_own_pool() or Pool()).pop(key, None) or KeptServer(python, self._preload(), wanted)
         server.begin_run()
-        self._latest[python] = self.used[key] = server
+        self.used[key] = server
         return server
 
     def close(self) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar import Redis, Scenario, Service, operation, run
+from stormcellar import Postgres, Redis, Scenario, Service, operation, run
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.needs("linux", "cc", "redis-server")]
 
@@ -54,3 +54,29 @@ def test_each_call_prepares_again(service, monkeypatch):
         monkeypatch.setenv("MODE", mode)
         result = run(service, **SHORT)
         assert result.valid, result.text
+
+
+@pytest.mark.needs("postgres")
+def test_data_is_kept_until_inputs_change(tmp_path, monkeypatch):
+    """Each call has a new `Postgres()`, and so would have a new password."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setenv("STORMCELLAR_CACHE_MB", "200")
+    monkeypatch.setenv("MODE", "one")
+    (project := tmp_path / "project").mkdir()
+    prepare = {"app": [sys.executable, "-c", PREPARE + "os.path.exists('settings.ini')", "{data}"]}
+
+    def outcome():
+        result = run(
+            Service({"app": Prepared, "db": Postgres()}, prepare=prepare, cwd=project, clients=["app"]),
+            **SHORT,
+        )
+        assert all(op.type != "fail" for op in result.history), result.text
+        return (result.path / "nodes/app-prepare-0.log").exists(), result.history
+
+    has_prepared, history = outcome()
+    monkeypatch.setenv("PYTEST_CURRENT_TEST", "another")
+    assert (has_prepared, outcome()) == (True, (False, history))
+    (project / "settings.ini").touch()
+    assert outcome()[0]
+    monkeypatch.setenv("MODE", "two")
+    assert outcome()[0]

@@ -16,15 +16,19 @@ def project(tmp_path):
     return tmp_path
 
 
-def names(folder, *arguments):
+def scanned(folder, *arguments):
     libraries = Libraries()
     libraries.of_command(arguments, folder, [])
-    return set(libraries.names)
+    return libraries
+
+
+def names(folder, *arguments):
+    return set(scanned(folder, *arguments).names)
 
 
 def test_imports_are_followed(project):
     found = names(project, "-m", "waitress", "--call", "shop.web:app", "antigravity")
-    assert found == {"waitress", "json", "flask", "redis", "redis.asyncio"}
+    assert found == {"waitress", "waitress.__main__", "json", "flask", "unknown", "redis", "redis.asyncio"}
     assert names(project, "shop/db.py") == names(project, "-c", "import shop.db") - {"json"}
 
 
@@ -32,9 +36,24 @@ def test_unreadable_programs_have_none(project):
     assert names(project, "broken.py") == names(project, "missing.py", "x" * 5000) == set()
 
 
-def test_own_version_stops_sharing(project):
-    (project / "werkzeug.py").touch()
-    assert names(project, "shop/web.py") == set()
+def test_own_version_hides_a_library(project):
+    (project / "flask.py").touch()
+    libraries = scanned(project, "shop/web.py")
+    assert "flask" in libraries.services - set(libraries.names)
+
+
+def test_settings_name_modules(project):
+    (project / "manage.py").write_text("import os; os.environ.setdefault('SETTINGS', 'shop.settings')")
+    (project / "shop/settings.py").write_text("INSTALLED_APPS = ['taggit']; ENGINE = 'orm.postgres'")
+    libraries = scanned(project, "manage.py")
+    assert {"taggit.models", "orm.postgres.base"} <= set(libraries.names)
+    assert libraries.variables == {"SETTINGS"}
+
+
+def test_installed_program_is_the_service(project):
+    alone, serving = scanned(project, "-m", "flask"), scanned(project, "-m", "flask", "--app", "shop.web")
+    assert ("flask" in alone.services, "flask" in serving.services) == (True, False)
+    assert "werkzeug.exceptions" in alone.names
 
 
 def test_targets_of_pip_are_shared(project, monkeypatch):
