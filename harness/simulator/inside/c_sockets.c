@@ -8,6 +8,7 @@
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
 
 #define FIRST_FILE (1 << 20) /* as in polling.py */
@@ -27,7 +28,8 @@ enum call {
     FLAGS,
     RESOLVE,
     BIND,
-    DUP
+    DUP,
+    WATCH
 };
 long (*volatile sim_on_socket)(int call, long file, const void *data, long size, long more);
 
@@ -117,6 +119,12 @@ REPLACE(int, poll, struct pollfd *files, nfds_t count, int ms)
 int __poll_chk(struct pollfd *files, nfds_t count, int ms, size_t room)
 {
     return poll_for(__builtin_return_address(0), files, count, ms);
+}
+
+int epoll_ctl(int poller, int operation, int file, struct epoll_event *event)
+{
+    int is_refused = is_simulated(file) && operation == EPOLL_CTL_ADD;
+    return is_refused ? pass_on(WATCH, file, NULL, 0, 0) : REAL(epoll_ctl)(poller, operation, file, event);
 }
 
 int dup(int file)

@@ -141,6 +141,7 @@ CALLS: Final[tuple[Callable[[int, int, int, int], int | None], ...]] = (
     _resolve,
     lambda file, address, size, _: _stream(file).bind(_unpacked(file, address, size)),
     _duplicate,
+    lambda *_: refuse("waits for a socket in an event loop that is written in C or Rust"),
 )
 """In the order of `enum call`."""
 

@@ -12,6 +12,7 @@ from tests.support.programs.snippets import Machine
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux", "cc")]
 SOURCE = """
 #include <pthread.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 static void *work(void *callback) {
@@ -26,6 +27,11 @@ void start(void *callback, int joins) {
 }
 static void datagram(void) { send(socket(AF_INET, SOCK_DGRAM, 0), "", 0, 0); }
 void use_udp(void) { start(datagram, 1); }
+static void watch(void) {
+    struct epoll_event event = {EPOLLIN};
+    epoll_ctl(epoll_create1(0), EPOLL_CTL_ADD, socket(AF_INET, SOCK_STREAM, 0), &event);
+}
+void use_epoll(void) { start(watch, 1); }
 void idle(void) { start(pause, 0); }
 """
 LOAD = """
@@ -115,6 +121,9 @@ def test_pycurl_on_simulated_time(machine):
     assert machine.run(SERVE).splitlines() == ["500000 0", "500000 1", "7 0", "6 0", "28 20"]
 
 
-def test_refusal_names_the_library(machine, library):
-    message = machine.run(f"{LOAD}library.use_udp()", LIBRARY=library)
-    assert message.startswith("a thread that libwork.so has started uses UDP")
+@pytest.mark.parametrize(
+    ("call", "act"), [("use_udp", "uses UDP"), ("use_epoll", "waits for a socket in an")]
+)
+def test_refusal_names_the_library(machine, library, call, act):
+    message = machine.run(f"{LOAD}library.{call}()", LIBRARY=library)
+    assert message.startswith(f"a thread that libwork.so has started {act}")
