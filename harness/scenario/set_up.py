@@ -8,9 +8,11 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from stormcellar.checkers.history import Incident
+from stormcellar.checkers.stats import RAISE_OP_TIMEOUT
 from stormcellar.harness.cluster.base import ClusterError, Lost
 from stormcellar.harness.interfaces.calls import Undecided
 from stormcellar.harness.runner.client_exceptions import recorded
+from stormcellar.harness.runner.client_threads import SET_UP_S
 from stormcellar.harness.scenario.performer import Context
 from stormcellar.harness.systems.event_loops import OtherLoop, needs_other_loop
 from stormcellar.harness.systems.node import Node
@@ -31,8 +33,8 @@ async def run_step(
         lines = [line for each in incidents if each.kind != "http-500" for line in each.lines]
         if not lines:
             return f"{title} failed: {error if isinstance(error, Undecided) else recorded(error)}"
-        last = incidents[-1]
-        return "\n    ".join([f"{title} failed{f' at {last.place}' if last.place else ''}:", *lines])
+        place = f" at {incidents[-1].place}" if incidents[-1].place else ""
+        return "\n    ".join([f"{title} failed{place}: {incidents[-1].message}", *lines])
 
     async def later(result: Awaitable[Any]) -> str | None:
         try:
@@ -57,7 +59,8 @@ async def run_step(
         except OtherLoop:  # at its first `await`
             failed = await on_client(work)
     except Lost as error:
-        failed = f"{title} did not finish: {error}"
+        why = f"it was still running after {SET_UP_S:g} s" if RAISE_OP_TIMEOUT in str(error) else error
+        failed = f"{title} did not finish: {why}"
     except Exception as error:
         failed = failure(error)
     if failed:

@@ -42,7 +42,7 @@ class ClientsHost(ProgramHost):
         self._asked += 1
         number = self._asked
         answer: Future[Any] = Future(self._world)
-        dumps = copies.dumps if number == 1 else cloudpickle.dumps  # the first tells how to import the test
+        dumps = copies.dumps if number == 1 else copies.pickled  # the first tells how to import the test
         data = framed(cloudpickle.dumps((number, method, _pickled(arguments, dumps))))
         self._waiting[number] = answer
         if self._early is None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+import time
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -115,3 +116,22 @@ def test_unknown_name_is_refused():
 def test_client_step_inside_node_is_refused():
     with pytest.raises(InvalidInput, match="a crash would erase"):
         run(LogsIn)
+
+
+def test_local_scenario_shows_its_values():
+    class Local(LogsIn):
+        def publish(self, node):
+            assert node.name == "shop"
+
+    (failure,) = run(site(), Local, cluster="sim", **CALM).failures
+    assert "test_set_up.py" in failure
+    assert "assert 'app' == 'shop'" in failure
+
+
+def test_step_has_a_time_limit():
+    class Hangs(LogsIn):
+        def publish(self):
+            time.sleep(1000)
+
+    (failure,) = run(site(), Hangs, cluster="sim", **CALM).failures
+    assert failure.endswith("Hangs.publish did not finish: it was still running after 120 s")
