@@ -79,6 +79,7 @@ nav:
       - how-to/mutants.md
       - how-to/ci.md
       - how-to/shrinking.md
+      - how-to/fix-races.md
       - how-to/traces.md
   - Reference:
       - reference/api.md

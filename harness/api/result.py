@@ -164,7 +164,9 @@ class Result:
             for line in lines:
                 console.print(line, markup=False, highlight=False, soft_wrap=True)
 
-        say(*[f"failed   {sentence}" for sentence in shown.failures])
+        for failure in shown.failures:
+            sentence, *traceback = failure.split("\n    ")
+            say(f"failed   {sentence}", *[f"         {line}" for line in traceback])
         if shown._explanation is not None and not shown.failures:
             say(*as_text(shown._explanation, width).splitlines())
             for part in deciding(Status.INVALID, shown.verdict.parts):

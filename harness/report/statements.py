@@ -9,19 +9,20 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.operations import counted
 from stormcellar.escape import one_line
 from stormcellar.harness.report.explanation import wording
-from stormcellar.harness.report.explanation.scene import time_of
+from stormcellar.harness.report.explanation.scene import is_blocking, time_of
 from stormcellar.harness.traces.recorder import CLIENTS
 from stormcellar.harness.traces.steps import Step
 
 
 def lines(steps: Iterable[Step], history: Sequence[Op], start_ns: int) -> list[str]:
-    """Leaves out only the drivers' chatter, unless it failed, and the polls in which a worker found nothing
-    again. `start_ns` is the time of the steps' clock at which the history began."""
+    """Leaves out only the drivers' chatter, unless it met trouble, and the polls in which a worker found
+    nothing again. `start_ns` is the time of the steps' clock at which the history began."""
     numbers: dict[int, int] = {}
     idle: dict[int, set[str]] = {}
     rows, polls = [], 0
-    for step in sorted(steps, key=time_of):
-        if (step.is_chatter and not step.has_failed) or (step.sender, step.operation) == (CLIENTS, None):
+    for step in sorted(steps, key=lambda step: (time_of(step), is_blocking(step))):
+        is_trouble = step.interference or (step.has_failed and step.protocol == "sql")
+        if (step.is_chatter and not is_trouble) or (step.sender, step.operation) == (CLIENTS, None):
             continue
         if step.operation is None and step.is_empty and not step.interference:
             if step.text in idle.setdefault(step.connection, set()):

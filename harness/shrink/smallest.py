@@ -27,7 +27,7 @@ from stormcellar.harness.planning.plan_file import SCHEDULE
 from stormcellar.harness.records.atomic_write import write_atomically
 from stormcellar.harness.records.run_dir import RunDir, read_lines
 from stormcellar.harness.report.counterexample import Step
-from stormcellar.harness.report.messages import Window, account, messages
+from stormcellar.harness.report.messages import reproduction
 from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.runner.virtual import FollowsScripts
 from stormcellar.harness.script.turns import schedule_text
@@ -41,7 +41,6 @@ from stormcellar.harness.traces.recording import read_recording
 
 TEST_FILE: Final = "test_reproduction.py"
 PAGE_FILE: Final = "reproduction.txt"
-STATEMENTS_FILE: Final = "statements.txt"
 QUIET_RATE: Final = 10.0
 """The most operations a second after a schedule. A heavier load costs time, and might itself cause the
 failure."""
@@ -249,12 +248,7 @@ def record_case(case: Case, reason: Reason, how: Shrinking) -> RunSummary | None
     if not reason.is_of(cause_of(summary), summary.reason):
         shutil.rmtree(path, ignore_errors=True)
         return None
-    sent = messages(summary, Window(0, max(op.time for op in summary.history)), pieces.workload.keys)
-    found = counterexample_of(summary.verdict)
-    text = account(found, sent) if found else f"{summary.reason}\n{account(None, sent)}"
-    write_atomically(path / PAGE_FILE, f"{text}\n".encode())
-    if any(message.part for message in sent):
-        write_atomically(path / STATEMENTS_FILE, f"{account(None, sent)}\n".encode())
+    write_atomically(path / PAGE_FILE, f"{reproduction(summary, pieces.workload.keys)}\n".encode())
     if not plan.is_test:
         repeats = 1 if plan.cluster in SIMULATED else how.tries
         test = pytest_file(case.plan, schedule.decode(), reason.cause.checker, summary.reason, repeats)

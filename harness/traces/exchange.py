@@ -26,7 +26,6 @@ class Sent(NamedTuple):
     name: str
     sent_ns: int
     arrived_ns: int | None
-    part: str = ""
 
 
 def read_traces(path: Path, operations: Iterable[int]) -> dict[int, list[Traced]]:

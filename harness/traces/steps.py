@@ -39,6 +39,14 @@ class StepMishap(NamedTuple):
     action: Literal["reset", "slow", "disconnect"]
     seconds: float
 
+    @property
+    def phrase(self) -> str:
+        return {
+            "reset": f"the connection was reset, and the {self.side} was lost",
+            "slow": f"the {self.side} was delayed by {self.seconds * 1000:,.0f} ms",
+            "disconnect": "the client left without waiting for the response",
+        }[self.action]
+
 
 @dataclass(eq=False, slots=True)
 class Step:
@@ -66,12 +74,7 @@ class Step:
 
     def suffer(self, mishap: StepMishap) -> None:
         """Notes what a random fault did to it."""
-        self.mishap = mishap
-        self.interference = {
-            "reset": f"the connection was reset, and the {mishap.side} was lost",
-            "slow": f"the {mishap.side} was delayed by {mishap.seconds * 1000:,.0f} ms",
-            "disconnect": "the client left without waiting for the response",
-        }[mishap.action]
+        self.mishap, self.interference = mishap, mishap.phrase
 
     @property
     def text(self) -> str:

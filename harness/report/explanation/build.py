@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Sequence
-from itertools import accumulate
+from itertools import accumulate, takewhile
 from typing import Final, NamedTuple
 
 from stormcellar.harness.analysis.node_errors import short_path
@@ -12,7 +12,7 @@ from stormcellar.harness.report.explanation import wording
 from stormcellar.harness.report.explanation.jobs import jobs_in
 from stormcellar.harness.report.explanation.lanes import Lanes
 from stormcellar.harness.report.explanation.patterns import find_pattern
-from stormcellar.harness.report.explanation.scene import Request, Scene, time_of
+from stormcellar.harness.report.explanation.scene import Request, Scene, is_blocking, time_of
 from stormcellar.harness.report.explanation.value import Diagnosis, Excerpt, Explanation, Mark, Row
 from stormcellar.harness.report.explanation.weights import Weight, is_idle, mentions, weigh
 from stormcellar.harness.traces.footprints import footprint
@@ -142,9 +142,8 @@ class _Builder:
         return {operation: own[0] for operation, own in calls.items() if len(own) == 1}
 
     def _is_struck(self, step: Step) -> bool:
-        """A hold only chooses one of the orders that may occur anyway, so it is no fault."""
         is_of_interest = step.operation is not None or step.origin is not None or step in self._jobs
-        return is_of_interest and bool(step.interference) and not re.search(r"\bheld\b", step.interference)
+        return is_of_interest and bool(_harm(step))
 
     def _last_steps(self, fault: Fault) -> Iterator[Step]:
         """The last thing that each unfinished request or job of a node did before the node crashed."""
@@ -190,7 +189,7 @@ class _Builder:
         for step, weight in self._weights.items():
             is_call = step.operation is not None and self._calls.get(step.operation) is step
             if not is_call and self._lanes.of_step(step) is not None and (weight or not step.is_chatter):
-                yield Event(self._time_of(step), weight, step)
+                yield Event(time_of(step), weight, step)
         yield from (Event(stop.time_ns, self._weight_of_stop(stop), stop) for stop in self._stops)
         for request in requests:
             if request.end_ns is not None:
@@ -219,10 +218,6 @@ class _Builder:
                 for it in self._scene.requests.values()
             )
         )
-
-    def _time_of(self, step: Step) -> int:
-        """A worker may have asked long before there was a job, so it gets the job when it is answered."""
-        return step.answered_ns or 0 if step in self._jobs else time_of(step)
 
     def _weight_of_stop(self, stop: ThreadStop) -> Weight:
         """A stop matters if another operation got ahead meanwhile. Without contested rows to show for it, the
@@ -262,7 +257,7 @@ class _Builder:
         if call is None:
             return Row("start", time_s, lane, f"{request.title} {'begins' if is_first else 'is retried'}")
         text = f"{request.title}{'' if is_first else ' again'}: {self._addressed(call)}"
-        return Row("start", time_s, lane, text, note=call.interference, mark=mark)
+        return Row("start", time_s, lane, text, note=_harm(call) or call.interference, mark=mark)
 
     def _row_of_step(self, time_s: float, step: Step) -> Row:
         result = wording.short_result(step)
@@ -282,15 +277,17 @@ class _Builder:
         if job := self._jobs.get(step):
             senders = sorted({self._lanes.letter(push) for push in job.pushes})
             yield f"the job that {' or '.join(senders)} queued"
-        if step.interference:
-            yield step.interference
+        if harm := _harm(step):
+            yield harm
         elif step.arrived_ns is None:
             yield "it never arrived"
         elif step.delivered_ns is None:
             yield "no response" if step.answered_ns is None else "the response never arrived"
+        elif step.interference:
+            yield step.interference
         if self._is_left_behind(step):
             yield "outside of a transaction, so it was not undone"
-        if step.arrived_ns is None or step.answered_ns is None or job:
+        if step.arrived_ns is None or step.answered_ns is None or is_blocking(step):
             return
         waited = wording.duration(step.answered_ns - step.arrived_ns)
         endings = filter(None, [self._scene.ending(held.step) for held in self._scene.held_against(step)])
@@ -345,7 +342,7 @@ class _Builder:
         causes = [fault.name for fault in self._faults[:NAMED_MAX]]
         for each in () if causes else shown:
             if isinstance(each, Step) and self._is_struck(each):
-                causes = [f"a fault at {wording.fitted(wording.short(each), 40)} ({each.interference})"]
+                causes = [f"a fault at {wording.fitted(wording.short(each), 40)} ({_harm(each)})"]
             elif isinstance(each, ThreadStop) and not causes and not self._marks:
                 causes = [f"a thread stopped at {wording.short_place(each.file, each.line)}"]
         return ", with ".join(filter(None, [parties, wording.enumerated(causes)]))
@@ -371,6 +368,13 @@ class _Builder:
                 yield Excerpt(f"{short_path(file)}:{line}{function}", lines)
 
 
+def _harm(step: Step) -> str:
+    """What a fault did to a step. A hold is none, because it only chooses an order that may occur anyway."""
+    if step.mishap is not None:
+        return step.mishap.phrase
+    return "" if re.search(r"\bheld\b", step.interference) else step.interference
+
+
 def _unfolded(events: Sequence[Event], rows: Sequence[Row]) -> set[int]:
     """The positions of the heaviest events. Among equals, the later ones are nearer to the failure. The
     context is shown either completely or not at all."""
@@ -388,12 +392,14 @@ def _unfolded(events: Sequence[Event], rows: Sequence[Row]) -> set[int]:
 
 
 def _source(recording: Recording, file: str, line: int, with_following: bool) -> tuple[str, ...]:
-    """The statement that begins at a line, as one line, and perhaps the lines after it."""
+    """The statement that begins at a line, as one line, and perhaps the next lines of its block."""
     lines = [recording.source(file, line + more) for more in range(SOURCE_LINES)]
     own, indent = lines[0].strip(), len(lines[0]) - len(lines[0].lstrip())
     rest = lines[1:]
     while rest and sum(map(own.count, "([{")) > sum(map(own.count, ")]}")):
         more = rest.pop(0).strip()
         own += more if own.endswith(("(", "[", "{")) or more.startswith((")", "]", "}")) else f" {more}"
-    following = [each[min(indent, len(each) - len(each.lstrip())) :] for each in rest if each.strip()]
+    following = [
+        each[indent:] for each in takewhile(lambda it: not it[:indent].strip(), rest) if each.strip()
+    ]
     return (own, *(following if with_following else ())) if own else ()

@@ -16,7 +16,7 @@ from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.counterexample import Counterexample, counterexamples
 from stormcellar.harness.report.explanation.build import Fault, explain
 from stormcellar.harness.report.explanation.patterns import DEADLOCK
-from stormcellar.harness.report.explanation.scene import Request
+from stormcellar.harness.report.explanation.scene import Request, time_of
 from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.explanation.weights import mentions, words_of
 from stormcellar.harness.report.explanation.wording import enumerated
@@ -176,7 +176,7 @@ def _steps(
         step
         for step in steps
         if step.operation is None and step.sender != CLIENTS
-        if step.sent_ns <= last_ns and (step.answered_ns or last_ns) >= first_ns
+        if time_of(step) <= last_ns and (step.answered_ns or last_ns) >= first_ns
     ]
     if len(of_jobs) > limit:
         words = {*values, *(word for request in requests for word in words_of(request.title))}
@@ -197,11 +197,12 @@ def _faults(
     for entry in entries:
         begin_ns = start_ns + int(entry.intended_s * 1e9)
         end_ns = last_ns if entry.healed_s is None else start_ns + int(entry.healed_s * 1e9)
-        if entry.applied_s is None or entry.skipped or begin_ns > last_ns or end_ns < first_ns:
+        is_void = entry.skipped and not entry.observed
+        if entry.applied_s is None or is_void or begin_ns > last_ns or end_ns < first_ns:
             continue
         is_met = any(it.start_ns <= end_ns and begin_ns <= (it.end_ns or last_ns) for it in requests)
         nodes = entry.value.get("nodes", ()) if isinstance(entry.value, dict) else ()
-        until = "" if entry.healed_s is None else f", until {entry.healed_s:.3f} s"
+        until = "" if entry.healed_s is None or entry.skipped else f", until {entry.healed_s:.3f} s"
         kind = NAMES.get(entry.fault, f"the {entry.fault} fault of")
         name = f"{kind} {enumerated(list(nodes))}" if nodes else kind.removesuffix(" of").removesuffix(" at")
         others = (

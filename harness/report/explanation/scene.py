@@ -73,7 +73,7 @@ class Scene:
 
     def __init__(self, steps: Sequence[Step], requests: Sequence[Request]) -> None:
         self.requests = {request.operation: request for request in requests}
-        self.steps = sorted(steps, key=time_of)
+        self.steps = sorted(steps, key=lambda step: (time_of(step), is_blocking(step)))
         self._positions = {step: position for position, step in enumerate(self.steps)}
         self.transactions: dict[Step, list[Step]] = {}
         """For each SQL step, all steps of its transaction. Without one, that is only the step itself."""
@@ -193,8 +193,16 @@ class Scene:
                     yield held
 
 
+def is_blocking(step: Step) -> bool:
+    """Whether it asks Redis to wait until there is something to return."""
+    return step.protocol == "redis" and step.shape.startswith(("BL", "BR", "BZ", "XREAD"))
+
+
 def time_of(step: Step) -> int:
-    """The time at which a step reached its receiver, or else at which it was sent."""
+    """The time at which a step reached its receiver, or else at which it was sent. A worker may have asked
+    long before there was a job, so a blocking command counts when it is answered."""
+    if step.answered_ns is not None and is_blocking(step):
+        return step.answered_ns
     return step.sent_ns if step.arrived_ns is None else step.arrived_ns
 
 

@@ -57,7 +57,12 @@ def legend(explanation: Explanation) -> str:
     folded = sum(row.is_folded and row.kind == "step" for row in explanation.rows)
     left_out = [counted(folded, "other statement")] * bool(folded)
     left_out += [counted(explanation.hidden, "other operation")] * bool(explanation.hidden)
-    sentences = [f"* marks the statements on {enumerated(list(explanation.contested[:3]))}."]
+    marked = (
+        "show the bug"
+        if explanation.diagnosis
+        else f"competed for {enumerated([*explanation.contested[:3]])}"
+    )
+    sentences = [f"* marks the statements that {marked}."]
     sentences = sentences * ("contested" in marks) + ["! marks what a fault hit."] * ("struck" in marks)
     sentences += [f"{STATEMENTS_FILE} also has {enumerated(left_out)}."] * bool(left_out)
     return " ".join(sentences)

@@ -8,7 +8,7 @@ from enum import IntEnum
 from typing import Final
 
 from stormcellar.harness.report.explanation.jobs import Job
-from stormcellar.harness.report.explanation.scene import Scene
+from stormcellar.harness.report.explanation.scene import Scene, is_blocking
 from stormcellar.harness.traces.footprints import footprint
 from stormcellar.harness.traces.steps import Step
 
@@ -41,7 +41,7 @@ def mentions(step: Step, words: Collection[str]) -> bool:
 
 def is_idle(step: Step) -> bool:
     """Whether a worker has asked Redis for a job in vain."""
-    is_waiting = step.answered_ns is None and step.shape.startswith(("BL", "BR", "BZ", "XREAD"))
+    is_waiting = step.answered_ns is None and is_blocking(step)
     return step.operation is None and step.protocol == "redis" and (step.is_empty or is_waiting)
 
 
