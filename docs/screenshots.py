@@ -63,7 +63,7 @@ def draw_traces(folder: Path) -> None:
 
 
 def draw_shop(folder: Path) -> None:
-    photograph(searched(folder, "oversell")[-1], "shop-report.png", "body", ".sequence")
+    photograph(searched(folder, "oversell")[-1], "shop-report.png", "body", "#time")
     photograph(searched(folder, "lost")[0], "shop-timeline.png", "#time", "#hint", zoom=0.13)
 
 

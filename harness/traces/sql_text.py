@@ -55,7 +55,7 @@ _TO_SHAPE: Final = [
     )
 ]
 _CHATTER: Final = re.compile(
-    r"""$ | (?:SHOW|DEALLOCATE|DISCARD\ ALL)\b | SELECT\ \?(?:\ AS\ \S+)?$
+    r"""$ | (?:SHOW|DEALLOCATE|DISCARD\ ALL)\b
     | SELECT\ pg_advisory_unlock_all\(\);
     | SET\ (?:SESSION\ )?(?:TIME\ ZONE|NAMES|DATESTYLE|client_encoding|extra_float_digits|application_name)\b
     | SELECT\ (?:pg_catalog\.)?(?:version|current_schema)\(\)$
@@ -63,6 +63,7 @@ _CHATTER: Final = re.compile(
     | SELECT\ CAST\(\?\ AS\ VARCHAR\(\?\)\)\ AS\ anon_1$""",
     re.IGNORECASE | re.VERBOSE,
 )
+_PING: Final = re.compile(r"\s*SELECT 1[\s;]*$", re.IGNORECASE)
 _DRIVER_SETTING: Final = re.compile(r"\s*SELECT\b.*\bset_config\('(?:TimeZone|jit)'", re.I | re.DOTALL)
 
 
@@ -147,7 +148,7 @@ def _has_chatters_shape(shape: str) -> bool:
 
 def is_chatter(sql: str) -> bool:
     """Whether drivers send this by themselves, to learn about the server or to look after a connection."""
-    return _has_chatters_shape(shape(sql))
+    return _has_chatters_shape(shape(sql)) or _PING.match(sql) is not None
 
 
 def is_drivers_setting(sql: str) -> bool:

@@ -55,7 +55,7 @@ def legend(explanation: Explanation) -> str:
     """The sentences on the marks, and on what is left out."""
     marks = {row.mark for row in explanation.rows if not row.is_folded}
     folded = sum(row.is_folded and row.kind == "step" for row in explanation.rows)
-    left_out = [counted(folded, "other statement")] * bool(folded)
+    left_out = [counted(folded, "more statement")] * bool(folded)
     left_out += [counted(explanation.hidden, "other operation")] * bool(explanation.hidden)
     marked = (
         "show the bug"
@@ -64,7 +64,7 @@ def legend(explanation: Explanation) -> str:
     )
     sentences = [f"* marks the statements that {marked}."]
     sentences = sentences * ("contested" in marks) + ["! marks what a fault hit."] * ("struck" in marks)
-    sentences += [f"{STATEMENTS_FILE} also has {enumerated(left_out)}."] * bool(left_out)
+    sentences += [f"For {enumerated(left_out)}, see {STATEMENTS_FILE}."] * bool(left_out)
     return " ".join(sentences)
 
 

@@ -34,6 +34,11 @@ LITERALS = [
 """For each of `talkers.VALUES`. The server's own text results must match them, too."""
 
 
+@pytest.fixture(autouse=True)
+def _elsewhere(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
 def first_operation(scenario, **servers):
     """The steps of one operation, on a network in which all of them have the same time."""
     options = {
