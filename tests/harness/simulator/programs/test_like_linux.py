@@ -38,11 +38,13 @@ def test_same_output(name, machine, tmp_path):
     assert simulated.splitlines() == real.splitlines() != []
 
 
-def test_tls_under_gevent(machine, tmp_path):
+def test_tls_under_gevent(tmp_path):
+    """It needs a machine of its own, whose fork server has imported no library before the patching."""
     code = f"""from gevent import monkey; monkey.patch_all()
 import runpy, sys; sys.argv[1:] = ["tls"]; runpy.run_path({like_linux.__file__!r}, run_name="__main__")"""
     real = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True)
-    assert machine.run(code) == real.stdout != ""
+    with Machine(tmp_path) as machine:
+        assert machine.run(code) == real.stdout != ""
 
 
 @pytest.mark.parametrize("name", DIFFERENT)
