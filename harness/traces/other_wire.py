@@ -10,12 +10,17 @@ from stormcellar.harness.traces import passwords
 from stormcellar.harness.traces.wire import Content, Wire
 
 KEPT_BYTES: Final = 2_000
-_VERB: Final = re.compile(rb"[A-Z]{2,12}\b")
+_VERB: Final = re.compile(rb"(?:[A-Z]{2,12}|ehlo|helo|mail|rcpt|data|rset|noop|quit)\b")
+_SMTP_CHATTER: Final = re.compile(
+    rb"(?:ehlo|helo|auth|mail from:|(?:starttls|data|rset|noop|quit)\r\n)", re.I
+)
+"""All that leaves only the recipients and the text of a mail."""
 _LOGIN: Final = re.compile(r"^((?:AUTH|PASS|LOGIN) ).*", re.IGNORECASE | re.MULTILINE)
 
 
 class Writes(Content):
-    def __init__(self) -> None:
+    def __init__(self, is_password: bool) -> None:
+        self.is_password = is_password
         self.beginning = b""
         self.size = 0
         self.response = b""
@@ -23,12 +28,16 @@ class Writes(Content):
 
     @property
     def text(self) -> str:
-        return _shown(self.beginning, self.size)
+        return passwords.MASK if self.is_password else _shown(self.beginning, self.size)
 
     @property
     def shape(self) -> str:
         verb = _VERB.match(self.beginning)
-        return f"{verb[0].decode()} ?" if verb else "?"
+        return f"{verb[0].decode().upper()} ?" if verb and not self.is_password else "?"
+
+    @property
+    def is_chatter(self) -> bool:
+        return self.is_password or _SMTP_CHATTER.match(self.beginning) is not None
 
     @property
     def result(self) -> str:
@@ -40,15 +49,17 @@ class OtherWire(Wire):
 
     def __init__(self) -> None:
         self._open: Writes | None = None
+        self._asks_password = False
 
     def request(self, data: bytes) -> list[Content]:
-        writes = self._open = self._open or Writes()
+        writes = self._open = self._open or Writes(self._asks_password)
         writes.beginning += data[: KEPT_BYTES - len(writes.beginning)]
         writes.size += len(data)
         return [writes]
 
     def response(self, data: bytes) -> list[Content]:
         writes, self._open = self._open, None
+        self._asks_password = data.startswith(b"334 ")  # as in SMTP's AUTH LOGIN
         if writes is None:
             return []
         writes.response, writes.response_size = data[:KEPT_BYTES], len(data)

@@ -91,10 +91,18 @@ def test_http_in_any_pieces(size):
 
 
 def test_unknown_protocol_joins_its_writes():
-    assert listed(talk(b"\1\2", b"\3", b"MAIL FROM:<a>\r\n", b"250 OK\r\n", size=9)) == [
+    assert listed(talk(b"\1\2", b"\3", b"RCPT TO:<a>\r\n", b"250 OK\r\n", size=9)) == [
         ("2 bytes", "1 byte"),
-        ("MAIL FROM:<a>", "250 OK"),
+        ("RCPT TO:<a>", "250 OK"),
     ]
+
+
+def test_mail_shows_recipient_and_text():
+    asked = [b"ehlo a", b"AUTH LOGIN", b"aHVudGVyMg==", b"mail FROM:<a>", b"rcpt TO:<b>", b"data", b"Hi\r\n."]
+    answers = [b"250 OK", b"334 UGFzcw==", b"235 OK", b"250 OK", b"250 OK", b"354 Go", b"250 OK"]
+    steps = talk(*[line + b"\r\n" for both in zip(asked, answers, strict=True) for line in both])
+    assert [text for text, _ in listed(steps)] == ["rcpt TO:<b>", "Hi\r\n."]
+    assert steps[2].text == "***"
 
 
 def test_encrypted_postgres_becomes_unknown():
