@@ -12,7 +12,6 @@ import signal
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import FIRST_COMPLETED, Executor, Future, ProcessPoolExecutor, wait
-from contextlib import contextmanager
 from multiprocessing import get_context, parent_process
 from pathlib import Path
 from threading import Thread
@@ -27,14 +26,15 @@ from stormcellar.harness.fuzz.draw import drawn
 from stormcellar.harness.fuzz.single_run import run_timed
 from stormcellar.harness.generators.seeded import choice, fork
 from stormcellar.harness.one_run.trial import Trial
-from stormcellar.harness.planning.plan import Plan, PlanError, replay_command
+from stormcellar.harness.planning.plan import Plan, replay_command
 from stormcellar.harness.planning.plan_file import FORMAT, read_plan_file
 from stormcellar.harness.records import recorded_plan
 from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.runner.signals import SIGNALS
-from stormcellar.harness.simulator.programs import templates
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts_for_ever
-from stormcellar.install_command import EXTRAS, install_command
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 POLL_S: Final = 0.5
 AT_ONCE: Final = 32
@@ -182,22 +182,6 @@ def processes(number: int, method: str = "spawn") -> ProcessPoolExecutor:
     """Processes that end with this one, and leave ctrl-C and other signals to it. `method` is the start
     method of `multiprocessing`."""
     return ProcessPoolExecutor(number, get_context(method), _prepare)
-
-
-@contextmanager
-def on_dask(address: str) -> Iterator[Executor]:
-    """The workers of a Dask cluster. A run whose worker dies is repeated by another one."""
-    try:
-        from distributed import Client
-    except ImportError:
-        raise PlanError(f"--dask needs the library distributed: {install_command(EXTRAS['dask'])}") from None
-    try:
-        client: Any = Client(address)  # type: ignore[no-untyped-call]
-    except (OSError, ValueError) as error:
-        raise PlanError(f"--dask {address}: {error}") from None
-    with client:
-        client.run(templates.forget)  # the workers may still have the prepared data of an earlier search
-        yield client.get_executor()
 
 
 def _prepare() -> None:

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.harness.analysis.evidence import AllEvidence, Evidence
-from stormcellar.harness.fuzz.campaign import Campaign, InThisProcess, on_dask, processes
+from stormcellar.harness.fuzz.campaign import Campaign, InThisProcess, processes
 from stormcellar.harness.fuzz.draw import space_of
 from stormcellar.harness.one_run.run_plan import prepare
 from stormcellar.harness.one_run.trial import Trial, play
@@ -114,7 +114,11 @@ class Search:
         self.was_interrupted = stop.requested
 
     def _executor(self, jobs: int) -> AbstractContextManager[Executor]:
-        return on_dask(self._limits.dask) if self._limits.dask else processes(jobs, self._start_method)
+        if not self._limits.dask:
+            return processes(jobs, self._start_method)
+        from stormcellar.harness.fuzz.remote.executor import on_dask  # few searches need it
+
+        return on_dask(self._limits.dask, self.campaign.given, self.campaign.definition)
 
     def _is_spent(self) -> bool:
         trials = self.campaign.results.values()

@@ -116,6 +116,7 @@ ATTRIBUTES = {
         "summarized": "harness.one_run.trial",
         "violation": "harness.one_run.trial",
     },
+    "harness.fuzz.campaign": {"on_dask": "harness.fuzz.remote.executor"},
     "harness.maelstrom.operations": {"Operation": "harness.maelstrom.operations:RequestKind"},
     "harness.one_run.trial": {"Result": "harness.one_run.trial:Trial"},
     "harness.plugin.fixtures": {
