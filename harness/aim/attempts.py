@@ -18,14 +18,17 @@ class Rank(IntEnum):
     FIRST_LOOK = 0
     LIKELY = 1
     """Twins, jobs that overtake their request, and the failures of steps with a lasting effect."""
-    SECOND_LOOK = 2
-    PAIR = 3
+    DELIVERY = 2
+    """The loss of a job on its way to the worker. Many brokers allow that, which would hide the application's
+    own bugs if it came first."""
+    SECOND_LOOK = 3
     OTHER_STEP = 4
-    LONG_HOLD = 5
-    IDLE = 6
-    AT_ONCE = 7
-    """Late, because it needs a fresh start."""
-    VARIATION = 8
+    PAIR = 5
+    LONG_HOLD = 6
+    IDLE = 7
+    AT_ONCE = 8
+    """These two are late because they need a fresh start."""
+    VARIATION = 9
 
 
 class Attempt(NamedTuple):

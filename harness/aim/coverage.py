@@ -49,9 +49,10 @@ def covered(attempts: Iterable[Attempt], done: Collection[str]) -> str:
         holds = counted(sum(it.digest in done for it in held), "hold")
         parts.append(f"{len(whole)} of {counted(len(pairs), 'conflicting pair')} ({holds})")
     if steps:
-        failures = "failure of a single step" if len(steps) == 1 else "failures of single steps"
-        parts.append(f"{sum(it.digest in done for it in steps)} of {len(steps)} {failures}")
-    if any(it.digest in done and not it.is_calm for it in planned):
+        kinds = {it.subject for it in steps}
+        failures = "failure of a single step" if len(kinds) == 1 else "failures of single steps"
+        parts.append(f"{len({it.subject for it in steps if it.digest in done})} of {len(kinds)} {failures}")
+    if any(it.digest in done and it.rank == Rank.AT_ONCE for it in planned):
         parts.append("each operation twice at once")
     for idle in [it for it in planned if it.part == "idle" and it.digest in done]:
         parts.append(f"{sum(turn.pause_ns for turn in idle.draft.turns) / 1e9:.0f} s of idle time")

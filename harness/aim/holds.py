@@ -52,9 +52,18 @@ def races(first: Observation, *others: Observation) -> Iterator[Attempt]:
 
 def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:
     """Holds an operation while the job that it has just queued runs, which finds a task that is sent before
-    its commit."""
+    its commit. The hold ends once the job has looked at the operation's data, so that the client does not
+    give up and send the task again."""
     if not (seen.of_jobs and seen.own):
         return
+    last = next(
+        (
+            it
+            for it in seen.of_jobs
+            if it.meets(seen.own) and it.name.receiver != seen.of_jobs[0].name.receiver
+        ),
+        seen.of_jobs[-1],
+    )
     queues = {step.name.receiver for step in seen.of_jobs[:1]}
     queued = next((at for at, it in enumerate(seen.own) if it.changes and it.name.receiver in queues), None)
     for held in () if queued is None else seen.own[queued + 1 :]:
@@ -62,7 +71,7 @@ def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:
             draft = seen.prepared()
             own = draft.start(seen.op)
             draft.reach("sent", held.of(own), held.wait_ns)
-            draft.pause(seen.pause_ns)
+            draft.reach("answered", last.of(own), seen.pause_ns)
             draft.reach("request", held.of(own))
             _finish(draft, own, seen.pause_ns)
             yield Attempt("holds", Rank.LIKELY, (seen.signature, held.name), draft, (seen.op.f, "its job"))

@@ -30,10 +30,17 @@ Kind = tuple[str, str, str]
 
 class Pace(NamedTuple):
     """`pause_ns` is the time that jobs get after each operation. `cold_ns` is how much longer an operation
-    may take after a fresh start, when it has to open connections and load modules."""
+    may take after a fresh start, when it has to open connections and load modules. Workers get `lead_ns` to
+    finish their own start."""
 
     pause_ns: int = 0
     cold_ns: int = 0
+    lead_ns: int = 0
+
+    def draft(self) -> Draft:
+        draft = Draft()
+        draft.pause(self.lead_ns)
+        return draft
 
 
 class Seen(NamedTuple):
@@ -116,7 +123,7 @@ class Observation:
 
     def prepared(self) -> Draft:
         """A draft in which the operation can start."""
-        return one_by_one(self.before, self.pause_ns)
+        return one_by_one(self.before, self.pause_ns, self.pace.draft())
 
     @staticmethod
     def _is_request(seen: Seen) -> bool:

@@ -129,7 +129,7 @@ class Planner:
             for _ in range(IDLE_ROUNDS):
                 draft.pause(idle_ns // IDLE_ROUNDS)
                 one_by_one([Op(process=0, f=name) for name in self.invariants], 0, draft)
-            self.add(Attempt("idle", Rank.IDLE, (), draft))
+            self.add(Attempt("idle", Rank.IDLE, (), draft, is_calm=False))
 
     def _add_all(self, attempts: Iterable[Attempt], look: Look, position: int = 0) -> None:
         """`position` is that of the operation in its sequence."""

@@ -189,6 +189,7 @@ class AimedSearch:
             not self._is_near
             and "variations" in self._planner.allowed.parts
             and self._tries.is_restoring
+            and any(step.changes for each in self._planner.observed for seen in each for step in seen.own)
             and self._varied < VARIATIONS_MAX
         )
 
@@ -223,7 +224,7 @@ class AimedSearch:
         return min(IDLE_NS, lead_ns * IDLE_STEPS_MAX // max(sent, 1))
 
     def _observe(self, look: Look) -> Iterator[Tried]:
-        tried = self._play(one_by_one(look.operations, self._pace.pause_ns))
+        tried = self._play(one_by_one(look.operations, self._pace.pause_ns, self._pace.draft()))
         if not tried.trial.is_failure:
             self._planner.learn(look, list(observations_of(tried, self._pace, self._background)))
             self._variations.note(look, tried)
@@ -302,14 +303,22 @@ def _pace_of(cold: Sequence[Observation], warm: Sequence[Observation], jobs: Col
     cold_ns = max(
         [first.took_ns - again.took_ns for first, again in zip(cold, warm, strict=False)], default=0
     )
-    if max(late_ns, default=0) >= PROMPT_NS:
-        return Pace(WATCH_NS, max(0, cold_ns))
-    return Pace(2 * max(0, *late_ns) + SLACK_NS if late_ns else 0, max(0, cold_ns))
+    if not late_ns:
+        return Pace(0, max(0, cold_ns))
+    pause_ns = WATCH_NS if max(late_ns) >= PROMPT_NS else 2 * max(0, *late_ns) + SLACK_NS
+    return Pace(pause_ns, max(0, cold_ns), WATCH_NS)
 
 
 def _changes(seen: Sequence[Observation]) -> list[object]:
-    """Reads are left out, because a harmless cache saves some of them."""
-    return [(each.outcome, {step.kind for step in each.own if step.changes}) for each in seen]
+    """Reads are left out, because a harmless cache saves some of them. So does a library that declares its
+    queues only once, and so outside of SQL, only the receivers of the changes count."""
+    return [
+        (
+            each.outcome,
+            {it.kind if it.step.protocol == "sql" else it.name.receiver for it in each.own if it.changes},
+        )
+        for each in seen
+    ]
 
 
 def _passed(tried: Tried) -> Tried:

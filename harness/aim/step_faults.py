@@ -19,6 +19,9 @@ def step_faults(seen: Observation, faults: Collection[str], is_retried: bool) ->
     """`faults` are the names of those that the test allows. `is_retried` says whether a client sends the
     operation again if it gets no response."""
     steps = (*seen.own, *seen.of_jobs, *(seen.requests if is_retried else ()))
+    # A read that mistakes an error for a missing value only does harm once something has been written.
+    is_read = not any(step.changes for step in steps if not step.is_job and step not in seen.requests)
+    context = next((op.f for op in reversed(seen.before) if op.f != seen.op.f), "") if is_read else ""
     for failure in FAULTS:
         for step in sorted(steps, key=lambda step: not _is_decisive(step)):
             if FAULTS[failure] in faults and failure in failures_of(step, step in seen.requests):
@@ -27,9 +30,15 @@ def step_faults(seen: Observation, faults: Collection[str], is_retried: bool) ->
                 fail(draft, step.of(own), failure, step.wait_ns)
                 draft.finish(own, FINISH_NS)
                 draft.pause(seen.pause_ns)
-                identity = "" if step.is_job else seen.op.f, step.kind, step.step.is_empty, failure
-                rank = Rank.LIKELY if _is_decisive(step) else Rank.OTHER_STEP
-                yield Attempt("steps", rank, identity, draft, identity)
+                subject = "" if step.is_job else seen.op.f, step.kind, step.step.is_empty, failure
+                rank = (
+                    Rank.DELIVERY
+                    if step.name.finds
+                    else Rank.LIKELY
+                    if _is_decisive(step)
+                    else Rank.OTHER_STEP
+                )
+                yield Attempt("steps", rank, (*subject, context), draft, subject)
 
 
 def failures_of(step: Seen, is_request: bool = False) -> tuple[Failure, ...]:
