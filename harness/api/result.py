@@ -171,6 +171,7 @@ class Result:
             say(*as_text(shown._explanation, width).splitlines())
             for part in deciding(Status.INVALID, shown.verdict.parts):
                 if "rule" not in part.details and part.details.get("operations"):
+                    say("")
                     render_check(console, part.checker, part)
                 elif part.summary.partition(": ")[2] not in shown._explanation.headline:
                     say(f"{part.status.value}  {part.checker}  {part.summary}")

@@ -164,9 +164,11 @@ class _Builder:
                 yield step
 
     def build(self, headline: str) -> Explanation:
-        events = sorted(self._events(), key=lambda event: (event.time_ns, not self._precedes_retry(event)))
+        events = sorted(self._events(), key=lambda event: (event.time_ns, not self._precedes_start(event)))
         rows = [self._row(event) for event in events]
         shown = _unfolded(events, rows)
+        self._lanes.put_first({rows[at].lane for at in shown})
+        rows = [self._row(event) for event in events]
         pattern = self._pattern
         diagnosis = pattern and Diagnosis(pattern.name, pattern.account(self._lanes.letter), pattern.remedy)
         subjects = [event.subject for position, event in enumerate(events) if position in shown]
@@ -188,6 +190,7 @@ class _Builder:
         yield from (Event(request.start_ns, weights[request.operation], request) for request in requests)
         for step, weight in self._weights.items():
             is_call = step.operation is not None and self._calls.get(step.operation) is step
+            is_call |= (step.sender, step.protocol) == (CLIENTS, "other") and not weight  # of an object
             if not is_call and self._lanes.of_step(step) is not None and (weight or not step.is_chatter):
                 yield Event(time_of(step), weight, step)
         yield from (Event(stop.time_ns, self._weight_of_stop(stop), stop) for stop in self._stops)
@@ -207,17 +210,10 @@ class _Builder:
         is_marked = any(step.operation in [it.operation for it in attempts] for step in self._marks)
         return Weight.ESSENTIAL if is_marked or request.is_check or not self._marks else Weight.RELATED
 
-    def _precedes_retry(self, event: Event) -> bool:
-        """Whether it is the end of an attempt, and the next one begins at the same time."""
-        ended = event.subject
-        return (
-            event.is_end
-            and isinstance(ended, Request)
-            and any(
-                it.lane == ended.lane and it.operation > ended.operation
-                for it in self._scene.requests.values()
-            )
-        )
+    def _precedes_start(self, event: Event) -> bool:
+        """Whether it is the end of a request, and another one begins at that very time."""
+        ended, starts = event.subject, [request.start_ns for request in self._scene.requests.values()]
+        return event.is_end and isinstance(ended, Request) and ended.start_ns < event.time_ns in starts
 
     def _weight_of_stop(self, stop: ThreadStop) -> Weight:
         """A stop matters if another operation got ahead meanwhile. Without contested rows to show for it, the

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable
+from collections.abc import Collection, Hashable, Iterable
 from itertools import combinations
 from string import ascii_uppercase
 
@@ -34,6 +34,12 @@ class Lanes:
         for _, key, title in sorted(events, key=lambda event: event[0]):
             if self._positions.setdefault(key, len(self.all)) == len(self.all):
                 self.all.append(Lane(_letter(len(self.all)), title))
+
+    def put_first(self, positions: Collection[int | None]) -> None:
+        """Gives the first letters to these lanes, so that lanes without a visible row leave no gaps."""
+        keys = sorted(self._positions, key=lambda key: self._positions[key] not in positions)
+        self.all = [Lane(_letter(at), self.all[self._positions[key]].title) for at, key in enumerate(keys)]
+        self._positions = {key: at for at, key in enumerate(keys)}
 
     def of_request(self, request: Request) -> int:
         return self._positions[request.lane]
