@@ -65,7 +65,9 @@ class Aiming:
             named = own.faults if "faults" in given else STEP_FAULTS
             faults = [name for name in STEP_FAULTS if name in named and name not in definition.skip_faults]
             allowed = Allowed(parts, faults, min(THREADS, own.concurrency))
-            plan = msgspec.structs.replace(own, test=caller.test, call=caller.calls, schedule="")
+            plan = msgspec.structs.replace(
+                own, test=caller.test, call=caller.calls, schedule="", min_operations=0
+            )
             self.search = AimedSearch(plan, pieces.workload.declared, allowed, self._tries, done)
 
     def failures(

@@ -70,6 +70,7 @@ class RunOptions(_OldOptions, total=False):
     world: Mapping[str, object] | Names
     faults: Names
     time_limit: Time
+    min_operations: int
     concurrency: int
     rate: float
     op_timeout: Time

@@ -1,8 +1,8 @@
-"""The faults and the length of each run in a search of a user's programs.
+"""The random runs of a search of a user's programs, which find what no plan foresees.
 
 A run of real programs costs far more than one of the bundled store, and a test has time for only a few dozen.
-So the first runs are not left to chance: they are short, and go through all faults that apply, beginning with
-those that break services most often. Later runs grow, and every second one has a random mix of faults.
+So the first round has a short run for each fault that applies. Later runs grow, and every second one has a
+random mix of faults.
 """
 
 from __future__ import annotations
@@ -26,40 +26,26 @@ from stormcellar.harness.scenario.declarations import class_of, is_scenario
 from stormcellar.harness.service.description import Service
 
 
-class Stage(NamedTuple):
-    """The faults of a run, and the operations per second. Faults that must outlast a timeout come with a low
-    rate, because waiting costs nothing in the simulator, and operations do. `world` has the conditions that
-    the run needs. `size` multiplies the number of operations, for faults that seldom strike where it matters.
-    """
+class Load(NamedTuple):
+    """The operations per second. `size` multiplies the number of operations, and `world` has the conditions
+    that the run needs."""
 
-    faults: tuple[str, ...]
     rate: float
-    world: tuple[str, ...] = ()
     size: int = 1
+    world: tuple[str, ...] = ()
 
 
-EACH_DATABASE: Final = Stage(("kill",), 20, size=2)
-"""Stands for one stage for each `Postgres` or `Redis`, which crashes while the other nodes keep running. A
-random target seldom does that in a short run, but it is what tests a service's reconnections."""
-STAGES: Final = (
-    Stage((), 2000),
-    Stage(("power",), 30),
-    Stage(("reset:response=0.5",), 30),
-    Stage(("kill",), 30),
-    EACH_DATABASE,
-    Stage(("worker",), 100),
-    Stage(("cancel:all=0.5", "disconnect:all=0.2"), 1000, size=9),
-    Stage(("cancel:all=0.5",), 200, ("lag=10", "latency=3"), size=6),
-    Stage(("slow:response",), 10),
-    Stage(("partition",), 8),
-    Stage(("pause",), 8),
-    Stage((), 100, ("lag=20",), size=3),
-    Stage(("disk:full",), 30),
-    Stage(("slow:request", "reset:request=0.5"), 10),
-    Stage(("clock", "restart"), 15),
-    Stage(("clients", "packets", "disk:slow"), 15),
-    Stage(("strobe", "drift"), 15),
-)
+CROWDED: Final = Load(2000)
+STEADY: Final = Load(30)
+PATIENT: Final = Load(10)
+"""For faults that must outlast a timeout, because waiting costs nothing in the simulator, and operations
+do."""
+BUSY: Final = Load(1000, 9)
+LAGGING: Final = Load(200, 6, ("lag=10", "latency=3"))
+"""For faults that strike an operation in progress, and seldom at the moment that matters."""
+
+Mix = tuple[tuple[str, ...], Load]
+"""The faults of a run, with its load."""
 FIRST_OPERATIONS: Final = 30
 MORE_OPERATIONS: Final = 5
 """Each run has this many more than the one before it, up to `OPERATIONS_MAX`."""
@@ -70,12 +56,16 @@ CONCURRENCIES: Final = (3, 5, 10)
 LAGS: Final = ((), ("lag=5",), ("lag=50",))
 MIXED_MAX: Final = 4
 """The most faults in a random mix."""
+MILD: Final = ("disk", "clock", "restart", "clients", "packets", "strobe", "drift")
+"""The faults that break few services, and so share their runs of the first round."""
+ROUND_RUNS: Final = 17
+"""The length of a first round in which all faults apply."""
 
 
 class ProgramSpace(Space):
     """What a search tries on a system whose nodes are programs."""
 
-    first_runs = len(STAGES)
+    first_runs = ROUND_RUNS
 
     @property
     def owed_faults(self) -> Sequence[str]:
@@ -87,7 +77,7 @@ class ProgramSpace(Space):
         own = {name: getattr(self.usual, name) for name in (self.fixed - {"faults"}) | self.given.keys()}
         names = applicable(self.supported, replace(self.usual, **{**options, **self.given}), self.definition)
         mix = partial(some_faults, names, fork(seed, "faults"))
-        growing = settings_of_run(number, seed, stages_for(names, self.definition), mix, own)
+        growing = settings_of_run(number, seed, first_round(names, self.definition), mix, own)
         world = {text.partition("=")[0]: text for text in (*options.get("world", ()), *growing["world"])}
         growing["world"] = tuple(world.values())
         return options | {name: value for name, value in growing.items() if name not in own}
@@ -112,17 +102,26 @@ def applicable(supported: Collection[str], plan: Plan, definition: Definition) -
     return [name for name in supported if name not in useless]
 
 
-def stages_for(faults: Collection[str], definition: Definition) -> list[Stage]:
-    """The first runs of a search. `faults` are the names of those that apply."""
+def first_round(faults: Collection[str], definition: Definition) -> list[Mix]:
+    """A run without faults, and one for each of these, beginning with the faults that lose something. Each
+    database also crashes by itself, which a random target seldom does in a short run."""
     databases = definition.system.servers if isinstance(definition.system, Service) else ()
-    stages = []
-    for stage in STAGES:
-        kept = tuple([fault for fault in stage.faults if FaultSpec.parse(fault).name in faults])
-        if stage is EACH_DATABASE:
-            stages += [stage._replace(faults=(f"{fault}:{name}",)) for name in databases for fault in kept]
-        elif kept or not stage.faults:
-            stages.append(stage._replace(faults=kept))
-    return stages
+    losing = [name for name in ("power", "reset", "kill") if name in faults]
+    cutting = tuple([f"{name}:all=0.5" for name in ("cancel", "disconnect") if name in faults])
+    waiting = [name for name in faults if name not in (*losing, *MILD, "cancel", "disconnect", "worker")]
+    mild = [name for name in MILD if name in faults]
+    return [
+        ((), CROWDED),
+        *[((f"{name}:response=0.5" if name == "reset" else name,), STEADY) for name in losing],
+        *[((f"kill:{name}",), STEADY._replace(size=2)) for name in databases if "kill" in faults],
+        *[(("worker",), LAGGING._replace(size=1, world=()))] * ("worker" in faults),
+        *[(cutting, BUSY)] * bool(cutting),
+        *[(cutting[:1], LAGGING)] * ("cancel" in faults),
+        *[((name,), PATIENT) for name in waiting],
+        ((), LAGGING._replace(size=3)),
+        *[(("reset:request=0.5",), PATIENT)] * ("reset" in faults),
+        *[(tuple(mild[first::3]), STEADY) for first in range(min(3, len(mild)))],
+    ]
 
 
 def _has_async_operations(node_class: type | None, definition: Definition) -> bool:
@@ -132,43 +131,47 @@ def _has_async_operations(node_class: type | None, definition: Definition) -> bo
 
 
 def settings_of_run(
-    number: int, seed: int, stages: Sequence[Stage], mix: Callable[[], Sequence[str]], fixed: dict[str, Any]
+    number: int, seed: int, first: Sequence[Mix], mix: Callable[[], Sequence[str]], fixed: dict[str, Any]
 ) -> dict[str, Any]:
-    """The settings of a search's run, counted from 0. `stages` are its first runs, `mix` chooses some of the
-    faults that apply, and `fixed` has the settings that the user has chosen."""
-    stage = _stage(number, seed, stages, mix, fixed.get("faults"))
-    operations = min(stage.size * (FIRST_OPERATIONS + MORE_OPERATIONS * number), OPERATIONS_MAX)
+    """The settings of a search's run, counted from 0. `first` is its first round, `mix` chooses some of the
+    faults that apply, and `fixed` has the settings that the user has chosen.
+
+    A crowded run would be over before a slow service had responded once. So a run without faults is measured
+    in operations."""
+    faults, load = _mix_of(number, seed, first, mix, fixed.get("faults"))
+    operations = min(load.size * (FIRST_OPERATIONS + MORE_OPERATIONS * number), OPERATIONS_MAX)
     time_limit_s = fixed.get("time_limit_s") or min(
-        max(0.01, round(operations / fixed.get("rate", stage.rate), 2)), TIME_LIMIT_MAX_S
+        max(0.01, round(operations / fixed.get("rate", load.rate), 2)), TIME_LIMIT_MAX_S
     )
-    is_early = number < len(STAGES)
+    is_early = number < ROUND_RUNS
     return {
-        "faults": tuple(sorted(stage.faults)),
+        "faults": tuple(sorted(faults)),
         "time_limit_s": time_limit_s,
-        "rate": float(stage.rate),
-        "world": stage.world,
+        "min_operations": 0 if faults or fixed.keys() & {"time_limit_s", "rate"} else operations,
+        "rate": float(load.rate),
+        "world": load.world,
         "fault_interval_s": max(0.01, round(time_limit_s / (2 if is_early else choice(seed, (2, 4, 8))), 2)),
         "concurrency": choice(fork(seed, "clients"), CONCURRENCIES[1:] if is_early else CONCURRENCIES),
     }
 
 
-def _stage(
+def _mix_of(
     number: int,
     seed: int,
-    stages: Sequence[Stage],
+    first: Sequence[Mix],
     mix: Callable[[], Sequence[str]],
     fixed: tuple[str, ...] | None,
-) -> Stage:
+) -> Mix:
     if fixed is not None:
         rates = (100, 10, 300, 30) if fixed else (2000, 300, 30)
-        return Stage(fixed, rates[number % len(rates)], LAGS[number // len(rates) % len(LAGS)])
-    if number < len(stages):
-        return stages[number]
-    turn, is_mixed = divmod(number - len(stages), 2)
+        return fixed, Load(rates[number % len(rates)], 1, LAGS[number // len(rates) % len(LAGS)])
+    if number < len(first):
+        return first[number]
+    turn, is_mixed = divmod(number - len(first), 2)
     if is_mixed:
         faults = tuple(map(_within_max_skew, mix()[:MIXED_MAX]))
-        return Stage(faults, choice(fork(seed, "rate"), RATES), choice(fork(seed, "lag"), LAGS))
-    return stages[turn % len(stages)]
+        return faults, Load(choice(fork(seed, "rate"), RATES), 1, choice(fork(seed, "lag"), LAGS))
+    return first[turn % len(first)]
 
 
 def _within_max_skew(fault: str) -> str:

@@ -95,6 +95,27 @@ class TimeLimit(Wrapper, frozen=True):
         return op, None if rest is None else TimeLimit(rest, self.duration, self.end)
 
 
+class AtLeast(Wrapper, frozen=True):
+    left: int
+    end: int
+
+    def op(self, ctx: Context) -> Answer:
+        answer = None if self.left <= 0 and ctx.time >= self.end else super().op(ctx)
+        return (
+            Pending(self.end)
+            if self.left <= 0 and isinstance(answer, tuple) and answer[0].time >= self.end
+            else answer
+        )
+
+    def emit(self, ctx: Context, op: Op, rest: Generator | None) -> Answer:
+        return op, None if rest is None else AtLeast(rest, self.left - 1, self.end)
+
+
+def at_least(count: int, until_s: float, source: Source) -> Generator:
+    """Ends once it has emitted `count` operations, but not before the run is `until_s` old."""
+    return AtLeast(as_generator(source), count, _ns("at_least", until_s))
+
+
 def stagger(interval_s: float, source: Source, seed: int) -> Generator:
     """Operations of all threads together, `interval_s` apart on average: each wait is uniform in 0 .. 2
     interval_s. The first comes at once."""

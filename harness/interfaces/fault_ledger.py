@@ -44,7 +44,7 @@ class FaultEntry(Struct, frozen=True):
     @property
     def skipped(self) -> bool:
         """The cluster did nothing, so the fault was over at once."""
-        return self.applied_s is not None and self.healed_s == self.applied_s
+        return self.applied_s is not None and self.healed_s == self.applied_s and not self.observed
 
 
 def ledger(history: Iterable[Op], requested: Sequence[RequestedFault]) -> list[FaultEntry]:

@@ -33,4 +33,6 @@ class Case(NamedTuple):
 def without_chance(plan: Plan) -> Plan:
     """The plan for a script. It keeps the latency, which is no matter of chance."""
     latency = [condition for condition in plan.world if condition.startswith(("latency=", "unsynced="))]
-    return replace(plan, world=(*latency, *SCRIPTED_WORLD), stop_on_violation=False, traces=False)
+    return replace(
+        plan, world=(*latency, *SCRIPTED_WORLD), min_operations=0, stop_on_violation=False, traces=False
+    )

@@ -293,6 +293,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         ),
     ] = DEFAULT_FAULTS
     time_limit_s: Annotated[float, number("how long clients and faults run", "seconds", DAY_S)] = 60.0
+    min_operations: Annotated[
+        int,
+        whole("let a run without faults continue past its time limit until it has this many", 0, 1_000_000),
+    ] = 0
     concurrency: Annotated[int, whole("the number of concurrent clients", 1, 1000)] = 10
     rate: Annotated[
         float, number("operations per second, for all clients together", "operations per second", 1_000_000)
@@ -435,6 +439,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         for name, setting in SETTINGS.items():
             setting.check(name, getattr(self, name))
         demand(self.repair in ("all", "majority"), "--repair", repr(self.repair), "all or majority")
+        if self.min_operations and self.faults:
+            raise PlanError(
+                "--min-operations is only for runs with --faults none; raise --time-limit instead"
+            )
         _check_expected(self.expect)
         self._check_level()
         _check_faults(self.faults)

@@ -28,6 +28,7 @@ from stormcellar.harness.generators.final import Later
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.recorded import Recorded
 from stormcellar.harness.generators.seeded import fork
+from stormcellar.harness.generators.timing import at_least
 from stormcellar.harness.generators.transform import AtLevels
 from stormcellar.harness.generators.warm_up import WarmUp
 from stormcellar.harness.interfaces.fault import RequestedFault
@@ -185,6 +186,8 @@ def _storm(plan: Plan, requests: Generator, faults: Faults, seed: int, in_bursts
     """Clients and faults until the time limit, and until each fault had its chance. An interval longer than
     half the time limit is shortened to that, as otherwise a fault might not occur at all."""
     injections = faults.generator(min(plan.fault_interval_s, plan.time_limit_s / 2), seed)
+    if plan.min_operations:
+        return at_least(plan.min_operations, plan.time_limit_s, requests)
     if not (plan.faults and isinstance(faults, Retrying)):
         return time_limit(plan.time_limit_s, rush(RUSH_S, requests, nemesis(injections)))
     again = partial(faults.again, seed)

@@ -163,7 +163,11 @@ class Gate:
     def _release(self, key: Key) -> None:
         held = self._held.pop(key)
         self._occurred.add(key)
-        if self._clock is not None and (held_ns := self._clock.now - held.since_ns) >= SHOWN_NS:
+        if (
+            self._clock is not None
+            and not held.step.mishap
+            and (held_ns := self._clock.now - held.since_ns) >= SHOWN_NS
+        ):
             what = "held" if key[0] == "request" else "the response was held"
             held.step.interference = f"{what} for {held_ns / 1e6:,.0f} ms"
         held.release()

@@ -349,7 +349,8 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
                 serving += [name] if await self._answers(name, limit_s) else []
         self._deaths.recovered(host.name for host in self._running(nodes))
         back = [name for name in down if name in serving]
-        return Evidence(bool(down) and back == down, f"{', '.join(back) or 'no node'} responded again")
+        said = f"{', '.join(back) or 'no node'} responded again" if down else "no node was down"
+        return Evidence(bool(down) and back == down, said)
 
     def _died(self, node: str, why: str) -> None:
         """A program may exit when its disk is full, so that counts like a kill."""

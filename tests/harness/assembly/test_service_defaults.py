@@ -8,7 +8,7 @@ from stormcellar import Service
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.assembly.plan_defaults import complete
-from stormcellar.harness.fuzz.services import settings_of_run, stages_for
+from stormcellar.harness.fuzz.services import first_round, settings_of_run
 from stormcellar.harness.planning.plan_file import read_plan_file
 from stormcellar.nemesis.targets import Target
 
@@ -34,7 +34,7 @@ def test_amount_beats_max_skew():
 
 
 def test_random_mix_keeps_to_max_skew():
-    stages, mix = stages_for([], SERVICE), ["clock:one=+86400000", "reset:request=0.5"]
+    stages, mix = first_round([], SERVICE), ["clock:one=+86400000", "reset:request=0.5"]
     faults = settings_of_run(len(stages) + 1, 0, stages, lambda: mix, {})["faults"]
     assert faults == ("clock:one", "reset:request=0.5")
 

@@ -19,7 +19,7 @@ CASE = Case(
 
 
 def test_remaining_clients_ask_the_same_nodes() -> None:
-    plan, operations = with_nodes(CASE, ["n1", "n3"])
+    plan, operations, _ = with_nodes(CASE, ["n1", "n3"])
     assert operations[0].value["grudge"] == {"n1": ["n3"], "n3": ["n1"]}
     asked = [plan.nodes[op.process % 2] for op in operations if isinstance(op.process, int)]
     assert asked == [op.node for op in operations[1:]] == ["n1", "n3", "n3"]
