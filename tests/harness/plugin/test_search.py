@@ -43,7 +43,7 @@ def test_failure_to_fix(project):
     (command,) = re.findall(r"^harness (replay \S+)$", first.stdout.str(), re.MULTILINE)
     replayed = harness(project, *command.split())
     assert replayed.ret == 1
-    replayed.stdout.fnmatch_lines(["*clients -> n1*order*", "same history as *"])
+    replayed.stdout.fnmatch_lines(["* order * begins", "same history as *"])
     again = project.runpytest_subprocess(*OURS, "--chaos", "--chaos-sim")
     again.stdout.fnmatch_lines(["this is the failure of an earlier search*"])
     (project.path / "bug").write_text("")
