@@ -52,6 +52,7 @@ class Seen(NamedTuple):
     step: Step
     footprint: Footprint
     after_ns: int
+    commits_changes: bool = False
 
     @property
     def kind(self) -> Kind:
@@ -59,7 +60,7 @@ class Seen(NamedTuple):
 
     @property
     def changes(self) -> bool:
-        return self.footprint.is_commit or any(access.changes for access in self.footprint.accesses)
+        return self.commits_changes or any(access.changes for access in self.footprint.accesses)
 
     @property
     def wait_ns(self) -> int:
@@ -180,7 +181,24 @@ def observations_of(tried: Tried, pace: Pace, background: Background) -> Iterato
             Seen(name, step.operation is None, step, footprint(step), at_ns - began_ns)
             for at_ns, step, name in sorted([*own, *of_jobs], key=lambda it: it[0])
         ]
-        yield Observation(operations[:position], op, event.outcome, ended_ns - began_ns, steps, pace)
+        yield Observation(
+            operations[:position], op, event.outcome, ended_ns - began_ns, _with_commits(steps), pace
+        )
+
+
+def _with_commits(steps: Sequence[Seen]) -> list[Seen]:
+    """Tells the commits of changes from those of transactions that only read."""
+    changed: set[int] = set()
+    marked = []
+    for seen in steps:
+        if seen.changes:
+            changed.add(seen.step.connection)
+        marked.append(
+            seen._replace(commits_changes=seen.footprint.is_commit and seen.step.connection in changed)
+        )
+        if not seen.step.is_in_transaction:
+            changed.discard(seen.step.connection)
+    return marked
 
 
 def _of_jobs(

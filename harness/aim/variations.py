@@ -73,7 +73,9 @@ class Variations:
         last = max([at for at, it in enumerate(turns) if it.step or it.operation in faults], default=None)
         if last is None or any(turn.step == named.name for turn in turns):
             return
-        for failure in failures_of(Seen(named.name, named.operation is None, step, footprint(step), 0)):
+        for failure in failures_of(
+            Seen(named.name, named.operation is None, step, footprint(step), 0, footprint(step).is_commit)
+        ):
             draft = Draft(attempt.draft.operations, turns[: last + 1])
             draft.faults |= attempt.draft.faults
             fail(draft, named, failure, 5 * WAIT_NS)

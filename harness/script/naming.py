@@ -8,7 +8,8 @@ from typing import Final, NamedTuple
 from stormcellar.harness.script.turns import StepName
 from stormcellar.harness.traces.steps import Step
 
-BEGINNINGS: Final = ("BEGIN", "START TRANSACTION", "SAVEPOINT", "RELEASE", "ROLLBACK")
+COMMITS: Final = ("COMMIT", "EXEC")
+BEGINNINGS: Final = ("BEGIN", "START TRANSACTION", "SAVEPOINT", "RELEASE", "ROLLBACK", "MULTI")
 """The statements that neither read nor write, and whose loss is no different from that of the next one."""
 
 
@@ -42,8 +43,8 @@ class Names:
         shape = step.shape
         if _is_frame(step):
             return None
-        if shape.upper() == "COMMIT":  # all commits look alike, and a worker's polls have them, too
-            shape = f"COMMIT after {self._latest.pop(step.connection, 'nothing')}"
+        if shape.upper() in COMMITS:  # all commits look alike, and a worker's polls have them, too
+            shape = f"{shape} after {self._latest.pop(step.connection, 'nothing')}"
         else:
             self._latest[step.connection] = shape
         named = self.of_requests[step] = self._counted(step, shape, finds=False)
@@ -52,7 +53,12 @@ class Names:
     def response(self, step: Step) -> list[Named]:
         """Returns all names of a step that has just been answered."""
         is_find = step.operation is None and not (step.is_chatter or step.has_failed or step.is_empty)
-        if is_find and step not in self.of_finds and not _is_frame(step) and step.shape.upper() != "COMMIT":
+        if (
+            is_find
+            and step not in self.of_finds
+            and not _is_frame(step)
+            and step.shape.upper() not in COMMITS
+        ):
             self.of_finds[step] = self._counted(step, step.shape, finds=True)
         return [names[step] for names in (self.of_requests, self.of_finds) if step in names]
 
@@ -64,4 +70,4 @@ class Names:
 
 
 def _is_frame(step: Step) -> bool:
-    return step.protocol == "sql" and step.shape.upper().startswith(BEGINNINGS)
+    return step.protocol in ("sql", "redis") and step.shape.upper().startswith(BEGINNINGS)

@@ -390,16 +390,17 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         return Evidence(bool(struck) and not late, f"ended after SIGTERM: {listed(ended)}")
 
     async def kill(self, nodes: tuple[str, ...]) -> Evidence:
-        """Ends the processes while they handle a message, or at the latest after `DOOM_NS`."""
+        """Ends the processes while they handle a message, or at the latest after `DOOM_NS`. In a calm run, a
+        script has chosen the moment, so they end at once."""
         struck = self._running(nodes)
         self._deaths.strike(host.name for host in struck)
         processes = [process for host in struck for process in host.processes.values()]
-        for process in processes:
+        for process in () if self.is_calm else processes:
             if self._dooms.random() < 0.5:
                 process.doom(0, int(2 ** self._dooms.uniform(0, CALLS_EXPONENT)))
             else:
                 process.doom(int(2 ** self._dooms.uniform(0, LINES_EXPONENT)), 0)
-        await until_ended(self.world, processes, DOOM_NS)
+        await until_ended(self.world, processes, 0 if self.is_calm else DOOM_NS)
         working = [process.name for process in processes if not process.is_running]
         for host in struck:
             host.kill()
