@@ -364,7 +364,9 @@ class Socket:
                 raise error(end.take_error())
             if end.state in ("new", "listening"):
                 raise error(errno.ENOTCONN)
-        if end.other is None:  # what this task or thread sends from now on belongs to the same operation
+        # What this task or thread sends from now on belongs to the same operation. A server's greeting has
+        # none, and must not make a client forget its own.
+        if end.other is None and (end.traceparent or end.number < 0):
             traceparent.set(end.traceparent)
         data = bytes(end.received[:size])
         if data and not flags & PEEK:
