@@ -72,8 +72,8 @@ def serve(control: socket, journal_fd: int) -> None:
             link.send(os.waitstatus_to_exitcode(real_waitpid(value, 0)[1]))
         elif kind == "import":
             names, services, variables = value
-            watched_imports.share(names, services, variables, journal_fd)
-            link.send(forking.real_getpid())
+            shortcut = watched_imports.share(names, services, variables, journal_fd)
+            link.send((forking.real_getpid(), shortcut))
         else:
             raise ProtocolError(f"{kind!r} is not a request to the fork server")
 

@@ -69,11 +69,17 @@ class Unshareable(BaseException):
     """Ends the import of a module that cannot be shared. `except Exception` does not catch it."""
 
 
-def share(names: list[str], services: list[str], variables: list[str], journal_fd: int) -> None:
+def share(
+    names: list[str], services: list[str], variables: list[str], journal_fd: int
+) -> tuple[list[str], list[str]]:
     """Imports as many of these modules as processes can share, and returns in the process that has them.
-    `services` are the top-level packages of the user's, and `variables` may differ between processes."""
+    `services` are the top-level packages of the user's, and `variables` may differ between processes.
+
+    The result is the `names` and `services` with which another server gets the same modules at its first
+    try."""
     refused.update(services, _installed_from_source(), AFTER_IMPORT)
     while names:
+        before = sorted(refused)
         reading, writing = _pipe()
         if not (child := forking.real_fork()):
             os.close(reading)
@@ -92,9 +98,12 @@ def share(names: list[str], services: list[str], variables: list[str], journal_f
         if not is_spoiled:
             real_exit(0)
         refused.update(found)
+    else:
+        before = sorted(refused)
     inherited.update(sys.modules.keys() - {"__main__"})
     gc.collect()
     gc.freeze()
+    return names, before
 
 
 def _pipe() -> tuple[int, int]:
@@ -158,6 +167,7 @@ class Watch:
         self._queue: dict[str, None] = {}
         self._scanned: set[str] = set()
         self._used = self._consumption()
+        self._maps = _shared_memory()
 
     def shareable(self) -> list[str]:
         return [name for name in self._begun if name in sys.modules and not is_refused(name)]
@@ -174,11 +184,11 @@ class Watch:
                         self._import(name)
 
     def _import(self, name: str) -> None:
-        before, maps = len(self._begun), _shared_memory()
+        before = len(self._begun)
         with suppress(BaseException):
             importlib.import_module(name)
-        if len(self._begun) > before and _shared_memory() > maps:  # all processes would write to it
-            self.is_spoiled = True
+        if len(self._begun) > before and _shared_memory() > self._maps:  # all processes would write to it
+            self.is_spoiled, self._maps = True, _shared_memory()
             refused.update(name for name in self._begun[before:] if not _is_standard(top_of(name)))
 
     @contextmanager

@@ -21,6 +21,7 @@ from typing import Final
 import msgspec
 
 from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.simulator.programs.fork_server import Shortcuts
 from stormcellar.harness.simulator.programs.inputs import Inputs, are_unchanged
 
 LIMIT_VARIABLE: Final = "STORMCELLAR_CACHE_MB"
@@ -37,6 +38,7 @@ class Record(msgspec.Struct, frozen=True):
     duration_ns: int
     size: int
     inputs: Inputs
+    shortcuts: Shortcuts
 
 
 class DataCache:
@@ -70,11 +72,11 @@ class DataCache:
         shutil.rmtree(target, ignore_errors=True)
         return None
 
-    def store(self, place: Path, duration_ns: int, inputs: Inputs) -> None:
+    def store(self, place: Path, duration_ns: int, inputs: Inputs, shortcuts: Shortcuts = {}) -> None:
         """Adds a copy of `place`, and removes the entries that have not been used for the longest time. The
         record is written last, so an entry without one was left by a process that was killed."""
         with suppress(OSError, UnicodeError):
-            record = Record(str(place), duration_ns, _size(place), inputs)
+            record = Record(str(place), duration_ns, _size(place), inputs, shortcuts)
             text = msgspec.json.encode(record)
             if record.size > self._limit:
                 return

@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Collection, Mapping, Sequence
+from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Final, Protocol
@@ -27,6 +28,10 @@ START: Final = (
 hide those of the program's interpreter."""
 STUCK_S: Final = 60.0
 """The real time within which a process must wait or exit. After that, it counts as stuck."""
+
+Shortcuts = dict[str, tuple[list[str], list[str]]]
+"""The results of `watched_imports.share`, by a digest of all that a server had been asked to import. They
+spare the next server the search for what it can share, and lead to the same modules."""
 
 
 class Starter(Protocol):
@@ -50,7 +55,11 @@ class ForkServer:
     False where the system does not allow it, so that programs may iterate over sets of objects in another
     order each time."""
 
-    def __init__(self, python: str = sys.executable, env: Mapping[str, str] = {}) -> None:
+    def __init__(
+        self, python: str = sys.executable, env: Mapping[str, str] = {}, shortcuts: Shortcuts | None = None
+    ) -> None:
+        self._shortcuts = {} if shortcuts is None else shortcuts
+        self._asked = python
         ours, theirs = socket.socketpair()
         self._journal = TemporaryFile()  # noqa: SIM115 -- `close` closes it
         fds = theirs.fileno(), self._journal.fileno()
@@ -85,14 +94,18 @@ class ForkServer:
                     raise not_loaded(why)
                 self._is_checked = True
             while self._pending:
-                self._link.send(("import", self._pending.pop(0)))
-                if (pid := self._link.receive()) not in self.pids:
-                    self.pids.append(pid)
+                self._import(*self._pending.pop(0))
             self._link.send(("start", tuple(order)), fds)
             pid = self._link.receive()
         except (EOFError, ConnectionError):
             raise ClusterError("the interpreter of the simulated programs has ended") from None
         return pid, link_at(*self._link.take_fds())
+
+    def _import(self, names: list[str], services: list[str], variables: list[str]) -> None:
+        self._asked = sha256(ascii((self._asked, names, services, variables)).encode()).hexdigest()
+        self._link.send(("import", (*self._shortcuts.get(self._asked, (names, services)), variables)))
+        pid, self._shortcuts[self._asked] = self._link.receive()
+        self.pids += [pid] * (pid not in self.pids)
 
     def status(self, pid: int) -> int:
         """The exit status of a process that has ended; negative for a signal."""

@@ -28,7 +28,12 @@ GEVENT: Final = "gevent"
 IMPORTED_LATER: Final = {
     "django": (
         *("django.core.management.commands.migrate", "django.core.cache.backends.locmem"),
-        *("django.template.defaulttags", "django.templatetags.i18n", "django.views.defaults"),
+        *(
+            "django.template.defaulttags",
+            "django.templatetags.i18n",
+            "django.views.defaults",
+            "django.utils.translation.trans_real",
+        ),
     ),
     "fastapi": ("anyio._backends._asyncio", "pydantic.v1"),
     "gunicorn": (
@@ -36,6 +41,12 @@ IMPORTED_LATER: Final = {
         "gunicorn.glogging",
         "gunicorn.workers.gthread",
         "gunicorn.workers.sync",
+    ),
+    "pydantic": (
+        "pydantic.main",
+        "pydantic.fields",
+        "pydantic.functional_validators",
+        "pydantic.type_adapter",
     ),
     "starlette": ("anyio._backends._asyncio",),
     "httpx": ("httpcore", "stormcellar.harness.simulator.inside.certificates"),

@@ -39,13 +39,14 @@ def _cached_or_made(
 ) -> templates.Prepared:
     cache = DataCache(_key(starts))
     if cache.is_on and (record := cache.load(result)):
+        templates.shortcuts.update(record.shortcuts)
         return templates.Prepared(Path(record.place), record.duration_ns)
     began_ns = time.time_ns()
     duration_ns = make(place)
     others = starts.logs, starts.scratch
     is_known = cache.is_on and starts.journal.exists()
     if is_known and (used := inputs.of_journal(starts.journal.read_bytes(), place, others, began_ns)):
-        cache.store(place, duration_ns, used)
+        cache.store(place, duration_ns, used, templates.shortcuts)
     place.rename(result)
     return templates.Prepared(place, duration_ns)
 

@@ -21,6 +21,7 @@ from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.records.janitor import Janitor
 from stormcellar.harness.simulator.inside.durable import listing
 from stormcellar.harness.simulator.programs.data_cache import copy_tree
+from stormcellar.harness.simulator.programs.fork_server import Shortcuts
 
 
 class Prepared(NamedTuple):
@@ -42,6 +43,8 @@ class Template(NamedTuple):
 
 
 _latest: list[Template] = []
+shortcuts: Shortcuts = {}
+"""Those of the test's fork servers. They depend on the same files as its data, and are kept with it."""
 
 
 def copy(key: Hashable, make: Callable[[Path, Path], Prepared], target: Path) -> Prepared:
@@ -81,6 +84,7 @@ def _made(key: Hashable, make: Callable[[Path, Path], Prepared]) -> Template:
 @atexit.register
 def forget() -> None:
     """Makes the next run prepare its data again."""
+    shortcuts.clear()
     while _latest:
         if (template := _latest.pop()).owner == os.getpid():
             template.janitor.clean_up()

@@ -40,7 +40,7 @@ class KeptServer(ForkServer):
     """A server with fixed modules. `missing` collects those that processes imported besides."""
 
     def __init__(self, python: str, preload: Env, wanted: Wanted) -> None:
-        super().__init__(python, preload)
+        super().__init__(python, preload, None if _own_pool() is None else templates.shortcuts)
         for modules in wanted.groups:
             self.share(modules, wanted.services, wanted.variables)
         self.wanted = wanted

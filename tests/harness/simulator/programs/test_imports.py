@@ -83,6 +83,23 @@ def test_refused_module_leaves_no_trace(tmp_path):
         assert machine.run(code) == "True ['plugin']\n"
 
 
+def test_shortcut_leads_to_the_same_modules(tmp_path):
+    python = environment(tmp_path, plain="", plugin="import time; time.time()\nimport plain")
+    shortcuts, outputs = {}, []
+    for _ in range(2):
+        with Machine(tmp_path, python=python) as machine:
+            machine.server._shortcuts = shortcuts
+            machine.server.share(["plugin"], (), ())
+            outputs.append(
+                (
+                    machine.run(IS_SHARED + "print(sorted(inherited))"),
+                    b"plugin.py" in machine.server.journal(),
+                )
+            )
+    assert "'plain'" in outputs[0][0]
+    assert outputs == [(outputs[0][0], True), (outputs[0][0], False)]
+
+
 def test_changes_before_the_import_count(tmp_path):
     low = "import os; from time import sleep\ntry: from extra import MODE\n"
     low += "except ImportError: MODE = os.getenv('MODE')"
