@@ -15,8 +15,8 @@ from stormcellar.harness.traces.steps import Origin, Step, StepMishap
 from stormcellar.harness.traces.wire import Content, ProtocolName
 
 FORMAT: Final = 1
-SOURCE_LINES: Final = 4
-"""The lines that are kept from each place on, because a call may take several."""
+SOURCE_LINES: Final = range(-2, 4)
+"""The lines that are kept around each place, because a call may take several."""
 
 
 class ThreadStop(NamedTuple):
@@ -117,7 +117,9 @@ def _records(recording: Recording) -> Iterator[msgspec.Struct]:
     places = {step.origin[:2] for step in recording.steps if step.origin}
     places |= {(stop.file, stop.line) for stop in recording.stops}
     linecache.checkcache()
-    for file, line in sorted({(file, line + more) for file, line in places for more in range(SOURCE_LINES)}):
+    for file, line in sorted(
+        {(file, line + more) for file, line in places for more in SOURCE_LINES if line + more > 0}
+    ):
         yield _Source(file, line, recording.source(file, line))
     yield from map(_Stop, recording.stops)
     for step in recording.steps:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Sequence
-from itertools import accumulate, takewhile
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 from stormcellar.harness.analysis.node_errors import short_path
@@ -13,11 +13,12 @@ from stormcellar.harness.report.explanation.jobs import jobs_in
 from stormcellar.harness.report.explanation.lanes import Lanes
 from stormcellar.harness.report.explanation.patterns import find_pattern
 from stormcellar.harness.report.explanation.scene import Request, Scene, is_blocking, time_of
+from stormcellar.harness.report.explanation.source import source
 from stormcellar.harness.report.explanation.value import Diagnosis, Excerpt, Explanation, Mark, Row
 from stormcellar.harness.report.explanation.weights import Weight, is_idle, mentions, weigh
 from stormcellar.harness.traces.footprints import footprint
 from stormcellar.harness.traces.recorder import CLIENTS
-from stormcellar.harness.traces.recording import SOURCE_LINES, Recording, ThreadStop
+from stormcellar.harness.traces.recording import Recording, ThreadStop
 from stormcellar.harness.traces.steps import Step
 
 LINES_MAX: Final = 23
@@ -196,9 +197,10 @@ class _Builder:
         yield from (Event(stop.time_ns, self._weight_of_stop(stop), stop) for stop in self._stops)
         for request in requests:
             if request.end_ns is not None:
-                lighter = 2 if weights[request.operation] == Weight.ESSENTIAL else 1
-                weight = Weight(max(0, weights[request.operation] - lighter + bool(request.reason)))
-                yield Event(request.end_ns, min(weight, weights[request.operation]), request, is_end=True)
+                weight = min(
+                    weights[request.operation], Weight.CONTESTED if request.reason else Weight.RELATED
+                )
+                yield Event(request.end_ns, weight, request, is_end=True)
         yield from (Event(fault.time_ns, Weight.ESSENTIAL, fault) for fault in self._faults)
 
     def _weight_of_request(self, request: Request) -> Weight:
@@ -265,7 +267,11 @@ class _Builder:
 
     def _addressed(self, step: Step) -> str:
         """The text with its receiver, unless that is the only one with this protocol."""
-        alike = {it.receiver for it in self._scene.steps if it.protocol == step.protocol}
+        alike = {
+            it.receiver
+            for it in self._scene.steps
+            if it.protocol == step.protocol and (it.sender == CLIENTS) == (step.sender == CLIENTS)
+        }
         is_call = step.protocol in ("http", "other") and step.sender != CLIENTS
         return f"{f'to {step.receiver}: ' * (is_call or len(alike) > 1)}{wording.short(step)}"
 
@@ -323,9 +329,10 @@ class _Builder:
         others = set(range(len(self._lanes.all))) - checks
         is_narrowed = self._pattern or self._contests or (marked and len(others) > NAMED_MAX)
         named = marked if is_narrowed else others
+        work = "a job" if self._jobs else "the background work"
         of_requests = {self._lanes.of_request(request) for request in self._scene.requests.values()}
         lanes = [
-            lane.title if position in of_requests else f"a job of {lane.title}"
+            lane.title if position in of_requests else f"{work} of {lane.title}"
             for position, lane in enumerate(self._lanes.all)
             if position in named
         ]
@@ -335,7 +342,7 @@ class _Builder:
             parties = f"{self._pattern.phrase} {self._pattern.subject} by {parties}"
         elif contested := self._contested():
             parties = f"a race of {parties} for {wording.enumerated(list(contested[:2]))}"
-        causes = [fault.name for fault in self._faults[:NAMED_MAX]]
+        causes = list(dict.fromkeys(fault.name for fault in self._faults))[:NAMED_MAX]
         for each in () if causes else shown:
             if isinstance(each, Step) and self._is_struck(each):
                 causes = [f"a fault at {wording.fitted(wording.short(each), 40)} ({_harm(each)})"]
@@ -344,7 +351,7 @@ class _Builder:
         return ", with ".join(filter(None, [parties, wording.enumerated(causes)]))
 
     def _excerpts(self, shown: Sequence[object]) -> Iterator[Excerpt]:
-        """After a crash, the following lines show what was left undone."""
+        """After a crash or a loss, the following lines show what was left undone, or how it was handled."""
         steps = [each for each in shown if isinstance(each, Step) and each.origin and each.sender != CLIENTS]
         marked = [step for step in steps if step in self._marks] or [
             step for step in steps if self._weights[step] >= Weight.RELATED
@@ -357,10 +364,10 @@ class _Builder:
             marked, key=lambda step: (self._marks.get(step) != "struck", not footprint(step).writes)
         ):
             assert step.origin is not None
-            is_last = step in self._before_crash or "crash" in step.interference
+            is_last = step in self._before_crash or (self._is_struck(step) and step.delivered_ns is None)
             places.setdefault(step.origin[:2], (f" in {step.origin.function}", is_last))
         for (file, line), (function, is_last) in sorted(list(places.items())[:EXCERPTS_MAX]):
-            if lines := _source(self._recording, file, line, is_last):
+            if lines := source(self._recording, file, line, is_last):
                 yield Excerpt(f"{short_path(file)}:{line}{function}", lines)
 
 
@@ -385,17 +392,3 @@ def _unfolded(events: Sequence[Event], rows: Sequence[Row]) -> set[int]:
         for at, used in zip(ranked, sums, strict=True)
         if used <= LINES_MAX and events[at].weight > Weight.CONTEXT
     }
-
-
-def _source(recording: Recording, file: str, line: int, with_following: bool) -> tuple[str, ...]:
-    """The statement that begins at a line, as one line, and perhaps the next lines of its block."""
-    lines = [recording.source(file, line + more) for more in range(SOURCE_LINES)]
-    own, indent = lines[0].strip(), len(lines[0]) - len(lines[0].lstrip())
-    rest = lines[1:]
-    while rest and sum(map(own.count, "([{")) > sum(map(own.count, ")]}")):
-        more = rest.pop(0).strip()
-        own += more if own.endswith(("(", "[", "{")) or more.startswith((")", "]", "}")) else f" {more}"
-    following = [
-        each[indent:] for each in takewhile(lambda it: not it[:indent].strip(), rest) if each.strip()
-    ]
-    return (own, *(following if with_following else ())) if own else ()

@@ -200,7 +200,9 @@ def _faults(
         is_void = entry.skipped and not entry.observed
         if entry.applied_s is None or is_void or begin_ns > last_ns or end_ns < first_ns:
             continue
-        is_met = any(it.start_ns <= end_ns and begin_ns <= (it.end_ns or last_ns) for it in requests)
+        is_met = any(
+            it.start_ns <= end_ns and begin_ns <= (it.end_ns or last_ns) for it in requests if not it.is_check
+        )
         nodes = entry.value.get("nodes", ()) if isinstance(entry.value, dict) else ()
         until = "" if entry.healed_s is None or entry.skipped else f", until {entry.healed_s:.3f} s"
         kind = NAMES.get(entry.fault, f"the {entry.fault} fault of")

@@ -122,7 +122,7 @@ def _excerpts(explanation: Explanation, width: int) -> Iterator[Line]:
     margin = max(map(len, places), default=0) + 3
     for place, excerpt in zip(places, explanation.excerpts, strict=True):
         lines = list(map(one_line, excerpt.lines))
-        if margin + len(lines[0]) <= width or margin <= width // 4:
+        if margin + len(lines[0]) <= width:
             yield Line(_clipped(f"{place}:".ljust(margin) + lines.pop(0), width))
             yield from (Line(_clipped(" " * margin + line, width)) for line in lines)
         else:

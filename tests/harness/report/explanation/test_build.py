@@ -8,6 +8,7 @@ import pytest
 from stormcellar.harness.report import statements
 from stormcellar.harness.report.explanation.build import Fault, explain
 from stormcellar.harness.report.explanation.scene import Request
+from stormcellar.harness.report.explanation.source import source
 from stormcellar.harness.report.explanation.text import as_text
 from stormcellar.harness.report.html.explanation import section
 from stormcellar.harness.traces.recording import Recording, ThreadStop
@@ -189,6 +190,14 @@ def test_crash_shows_what_was_left():
     assert "outside of a transaction" in struck.note
     assert found.excerpts[0].lines[:2] == ("line(1)", "line(2)")
     assert found.circumstances == "order 0, with the kill of app"
+
+
+def test_call_over_several_lines():
+    lines = ["try:", "    rows.filter(", "        a=1).update(", "        b=2)", "except Lost:", ""]
+    recording = Recording(sources={f"a.py:{number}": line for number, line in enumerate(lines, 1)})
+    assert source(recording, "a.py", 3, False) == ("rows.filter(a=1).update(b=2)",)
+    assert source(recording, "a.py", 3, True) == ("    rows.filter(a=1).update(b=2)", "except Lost:")
+    assert source(recording, "missing.py", 3, True) == ()
 
 
 def test_stop_is_shown_if_overtaken():
