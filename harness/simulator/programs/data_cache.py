@@ -72,7 +72,7 @@ class DataCache:
         shutil.rmtree(target, ignore_errors=True)
         return None
 
-    def store(self, place: Path, duration_ns: int, inputs: Inputs, shortcuts: Shortcuts = {}) -> None:
+    def store(self, place: Path, duration_ns: int, inputs: Inputs, shortcuts: Shortcuts) -> None:
         """Adds a copy of `place`, and removes the entries that have not been used for the longest time. The
         record is written last, so an entry without one was left by a process that was killed."""
         with suppress(OSError, UnicodeError):

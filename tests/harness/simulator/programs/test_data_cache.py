@@ -71,20 +71,20 @@ class TestCache:
 
     def test_least_recently_used_is_removed(self, tmp_path, place):
         for age, key in enumerate("ab"):
-            DataCache(key).store(place, 7, {})
+            DataCache(key).store(place, 7, {}, {})
             os.utime(next(tmp_path.glob(f"cache/*/*/{key}-*")), (age, age))
         assert DataCache("a").load(tmp_path / "first").duration_ns == 7
-        DataCache("c").store(place, 7, {})
+        DataCache("c").store(place, 7, {}, {})
         assert [key for key in "abc" if DataCache(key).load(tmp_path / key)] == ["a", "c"]
         assert (tmp_path / "c/db").stat().st_size == 400_000
 
     @pytest.mark.parametrize("file", ["record.json", "data/db"])
     def test_damaged_entry_is_replaced(self, tmp_path, place, file):
         cache = DataCache("a")
-        cache.store(place, 7, {})
+        cache.store(place, 7, {}, {})
         next(tmp_path.glob(f"cache/*/*/a-*/{file}")).write_text("")
         assert cache.load(tmp_path / "copy") is None
-        cache.store(place, 8, {})
+        cache.store(place, 8, {}, {})
         assert cache.load(tmp_path / "copy").duration_ns == 8
         assert len(list(tmp_path.glob("cache/*/*/a-*"))) == 1
 
