@@ -98,7 +98,14 @@ class _Builder:
         self._stops = [stop for stop in recording.stops if stop.operation in scene.requests]
         self._jobs = {job.take: job for job in jobs_in(scene.steps)}
         self._pattern = find_pattern(scene, list(self._jobs.values()))
-        queues = {*self._jobs, *(push for job in self._jobs.values() for push in job.pushes)}
+        self._acknowledgements = {
+            step: job for job in self._jobs.values() for step in scene.steps if job.is_acknowledged_by(step)
+        }
+        queues = {
+            *self._jobs,
+            *self._acknowledgements,
+            *(push for job in self._jobs.values() for push in job.pushes),
+        }
         self._contests = [
             (first, second)
             for first, second in scene.contests()
@@ -130,7 +137,7 @@ class _Builder:
             )
         given |= dict.fromkeys(struck, Weight.ESSENTIAL)
         at_most = Weight.CONTEXT if self._pattern else Weight.CONTESTED  # a pattern needs no more to be told
-        self._weights = weigh(scene, list(self._jobs.values()), given, values, at_most)
+        self._weights = weigh(scene, given, values, at_most)
         shown = [step for step, weight in self._weights.items() if weight]
         self._lanes = Lanes(scene, requests, shown)
 
@@ -142,15 +149,19 @@ class _Builder:
                 calls.setdefault(step.operation, []).append(step)
         return {operation: own[0] for operation, own in calls.items() if len(own) == 1}
 
+    def _is_of_interest(self, step: Step) -> bool:
+        """False for what a framework does by itself, unless it takes or acknowledges a job."""
+        is_own = step.operation is not None or step.origin is not None
+        return is_own or step in self._jobs or step in self._acknowledgements
+
     def _is_struck(self, step: Step) -> bool:
-        is_of_interest = step.operation is not None or step.origin is not None or step in self._jobs
-        return is_of_interest and bool(_harm(step))
+        return self._is_of_interest(step) and bool(_harm(step))
 
     def _last_steps(self, fault: Fault) -> Iterator[Step]:
         """The last thing that each unfinished request or job of a node did before the node crashed."""
         last: dict[object, Step] = {}
         for step in self._scene.steps:
-            is_own = step.operation is not None or step.origin is not None or step in self._jobs
+            is_own = self._is_of_interest(step)
             if (
                 step.sender in fault.crashed
                 and step.sent_ns <= fault.time_ns
@@ -279,6 +290,14 @@ class _Builder:
         if job := self._jobs.get(step):
             senders = sorted({self._lanes.letter(push) for push in job.pushes})
             yield f"the job that {' or '.join(senders)} queued"
+        if job := self._acknowledgements.get(step):
+            has_worked = any(
+                (it.sender, it.operation) == (step.sender, None)
+                and it.origin
+                and job.take.sent_ns < it.sent_ns < step.sent_ns
+                for it in self._scene.steps
+            )
+            yield "acknowledges the job" + " before it has sent any statement" * (not has_worked)
         if harm := _harm(step):
             yield harm
         elif step.arrived_ns is None:

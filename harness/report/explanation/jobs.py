@@ -28,10 +28,11 @@ class Job(NamedTuple):
     take: Step
     pushes: Sequence[Step]
 
-    @property
-    def ids(self) -> set[str]:
-        """The UUIDs in its message, by which a framework acknowledges it."""
-        return set(_ID.findall(self.take.result))
+    def is_acknowledged_by(self, step: Step) -> bool:
+        """Whether the worker removes the job from those in progress, by one of the UUIDs in its message."""
+        is_removal = step.protocol == "redis" and step.shape.startswith(("ZREM ", "LREM "))
+        is_later = step.sender == self.take.sender and step.sent_ns >= (self.take.answered_ns or 0)
+        return is_removal and is_later and any(id in self.take.result for id in _ID.findall(step.text))
 
 
 def jobs_in(steps: Sequence[Step]) -> list[Job]:

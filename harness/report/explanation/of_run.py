@@ -204,7 +204,10 @@ def _faults(
             it.start_ns <= end_ns and begin_ns <= (it.end_ns or last_ns) for it in requests if not it.is_check
         )
         nodes = entry.value.get("nodes", ()) if isinstance(entry.value, dict) else ()
-        until = "" if entry.healed_s is None or entry.skipped else f", until {entry.healed_s:.3f} s"
+        is_lasting = (
+            entry.healed_s is not None and entry.healed_s - entry.intended_s >= 0.001 and not entry.skipped
+        )
+        until = f", until {entry.healed_s:.3f} s" if is_lasting else ""
         kind = NAMES.get(entry.fault, f"the {entry.fault} fault of")
         name = f"{kind} {enumerated(list(nodes))}" if nodes else kind.removesuffix(" of").removesuffix(" at")
         others = (

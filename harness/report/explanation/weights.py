@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 from enum import IntEnum
 from typing import Final
 
-from stormcellar.harness.report.explanation.jobs import Job
 from stormcellar.harness.report.explanation.scene import Scene, is_blocking
 from stormcellar.harness.traces.footprints import footprint
 from stormcellar.harness.traces.steps import Step
@@ -46,15 +45,14 @@ def is_idle(step: Step) -> bool:
 
 
 def weigh(
-    scene: Scene, jobs: Sequence[Job], given: dict[Step, Weight], values: Collection[str], at_most: Weight
+    scene: Scene, given: dict[Step, Weight], values: Collection[str], at_most: Weight
 ) -> dict[Step, Weight]:
     """`given` has the weights that are known, and `values` are the words of the assertion. The other
     steps weigh `at_most` this."""
-    ids = {each for job in jobs for each in job.ids}
     weights: dict[Step, Weight] = {}
     seen: set[object] = set()
     for step in scene.steps:
-        own = max(given.get(step, Weight.NONE), min(at_most, _weight(scene, step, ids, values)))
+        own = max(given.get(step, Weight.NONE), min(at_most, _weight(scene, step, values)))
         alike = scene.actor(step), step.text, step.result, step.interference
         is_repeated = alike in seen and (step.has_failed or step.is_empty or not footprint(step).writes)
         weights[step] = min(own, Weight.CONTEXT) if is_repeated and own < Weight.ESSENTIAL else own
@@ -64,12 +62,9 @@ def weigh(
     return weights
 
 
-def _weight(scene: Scene, step: Step, ids: Iterable[str], values: Collection[str]) -> Weight:
+def _weight(scene: Scene, step: Step, values: Collection[str]) -> Weight:
     if step.operation is None and step.origin is None:  # a framework's own work, such as a heartbeat
-        is_acknowledgement = step.shape.startswith(("ZREM ", "LREM ", "XACK ")) and any(
-            it in step.text for it in ids
-        )
-        return Weight.RELATED if is_acknowledgement else Weight.NONE
+        return Weight.NONE
     if step.is_chatter or (step.sender == "clients" and step.protocol == "other"):
         return Weight.RELATED if step.has_failed and step.protocol == "sql" else Weight.NONE
     found = footprint(step)

@@ -192,6 +192,17 @@ def test_crash_shows_what_was_left():
     assert found.circumstances == "order 0, with the kill of app"
 
 
+def test_early_acknowledgement_is_noted():
+    tag = "88ee5128-df85-4b20-8cf7-458d883f5ae2"
+    steps = play(
+        f"A redis: LPUSH q {tag} => 1\nW redis: BRPOP q 1 => [q, {tag}]\nW redis: ZREM unacked {tag} => 1"
+    )
+    steps[1].origin = steps[2].origin = None
+    found = explain("It broke", Recording(steps), faults=[Fault("the kill", "the kill", 4 * MS, ["worker"])])
+    notes = [row.note for row in found.rows if row.mark == "struck"]
+    assert notes == ["acknowledges the job before it has sent any statement"]
+
+
 def test_call_over_several_lines():
     lines = ["try:", "    rows.filter(", "        a=1).update(", "        b=2)", "except Lost:", ""]
     recording = Recording(sources={f"a.py:{number}": line for number, line in enumerate(lines, 1)})
