@@ -76,7 +76,8 @@ _ordered: list[events.Stop] = []
 
 
 def begin() -> None:
-    """Turns on preemption for all threads that start from now on."""
+    """Turns on preemption for all threads that start from now on, with a trace function. `monitoring.py` is
+    faster."""
     sys._getframe().f_trace_opcodes = True  # Python 3.12 traces none unless a frame asks before `settrace`
     scheduler.retrace = _retrace
 
@@ -96,7 +97,7 @@ def order_stop(*fields: Any) -> None:
 
 def _refresh() -> None:
     scheduler.may_preempt = bool(priorities.seed or _ordered)
-    _lines.until = 0
+    lines.until = 0
 
 
 def _retrace(me: Strand) -> None:
@@ -110,16 +111,23 @@ def _retrace(me: Strand) -> None:
 
 def trace(frame: FrameType, event: str, value: Any) -> Any:
     """The global trace function, as `sys.settrace` takes it."""
-    known = _tracers.get(id(frame.f_code))
-    if known is None:
-        known = _tracers[id(frame.f_code)] = frame.f_code, _tracer_of(frame)
+    if (file := frame.f_globals.get("__file__")) in _untraced:
+        return None
+    code = frame.f_code
+    if (known := _tracers.get(key := id(code))) is None:
+        calls = places_in(frame)
+        if calls is None and file == code.co_filename:
+            _untraced.add(file)
+        known = _tracers[key] = code, None if calls is None else _tracer(calls) if calls else _trace_lines
     tracer = known[1]
     if tracer is not _trace_lines and tracer is not None:
         frame.f_trace_opcodes = True
     return tracer
 
 
-def _tracer_of(frame: FrameType) -> Callable[..., Any] | None:
+def places_in(frame: FrameType) -> dict[int, int] | None:
+    """The places within the lines of a frame's code, as `_calls` returns them. None if a thread stops nowhere
+    in it, not even before a line."""
     file = frame.f_code.co_filename
     is_standard = file.startswith(_STANDARD) and not file.startswith(_LIBRARIES)
     if is_standard or file.startswith(_SIMULATION):
@@ -130,9 +138,8 @@ def _tracer_of(frame: FrameType) -> Callable[..., Any] | None:
     if module.startswith(_PER_REQUEST):
         return None
     if module.partition(".")[0] in KNOWN_LIBRARIES or module.startswith(_BY_LINES):
-        return _trace_lines
-    calls = _calls(frame.f_code)
-    return _tracer(calls) if calls else _trace_lines
+        return {}
+    return _calls(frame.f_code)
 
 
 def _calls(code: CodeType) -> dict[int, int]:
@@ -165,7 +172,7 @@ class Lines(dict[int, bool]):
         return may_stop
 
 
-_lines = Lines()
+lines = Lines()
 
 
 def _tracer(calls: dict[int, int]) -> Callable[..., Any]:
@@ -173,10 +180,10 @@ def _tracer(calls: dict[int, int]) -> Callable[..., Any]:
 
     def trace_code(frame: FrameType, event: str, value: Any) -> Any:
         if event == "line":
-            if kernel.now >= _lines.until or _lines[frame.f_lineno]:
-                _reach(frame, frame.f_lineno)
+            if kernel.now >= lines.until or lines[frame.f_lineno]:
+                reach(frame, frame.f_lineno)
         elif event == "opcode" and frame.f_lasti in calls:
-            _reach(frame, calls[frame.f_lasti])
+            reach(frame, calls[frame.f_lasti])
         return trace_code
 
     return trace_code
@@ -185,33 +192,37 @@ def _tracer(calls: dict[int, int]) -> Callable[..., Any]:
 _trace_lines = _tracer({})
 _tracers: dict[int, tuple[CodeType, Callable[..., Any] | None]] = {}
 """The trace functions by the identity of their code, because hashing a code object is slow."""
+_untraced: set[object] = set()
+"""The files in which no thread stops. Asking a frame for its code is slow, because it runs audit hooks."""
 
 
-def _reach(frame: FrameType, place: int) -> None:
+def reach(where: FrameType | CodeType, place: int) -> None:
+    """Stops the current thread if this place is one of its stops."""
     span, me = kernel.now // SPAN_NS, scheduler.current
-    if kernel.now >= _lines.until:
-        _lines.clear()
-        _lines.until = (span + 1) * SPAN_NS
-    if _ordered and _stop_as_ordered(frame, place):
+    if kernel.now >= lines.until:
+        lines.clear()
+        lines.until = (span + 1) * SPAN_NS
+    if _ordered and _stop_as_ordered(where, place):
         return
     if me.stopped_in == span:
         return
     draw = priority_of(_LINES + place, kernel.now)
     if draw % LINES_ONE_IN == 1 and draw % _one_in(me.number) == 1:
         me.stopped_in = span
-        if not _is_importing(frame):
-            scheduler.stop(STOP_MAX_S * draw / (1 << 32), *_named(frame, place))
+        if not _is_importing():
+            scheduler.stop(STOP_MAX_S * draw / (1 << 32), *_named(where, place))
 
 
-def _named(frame: FrameType, place: int) -> tuple[str, int, int]:
-    return frame.f_code.co_filename, place % _CALL, place // _CALL
+def _named(where: FrameType | CodeType, place: int) -> tuple[str, int, int]:
+    code = where if isinstance(where, CodeType) else where.f_code
+    return code.co_filename, place % _CALL, place // _CALL
 
 
-def _stop_as_ordered(frame: FrameType, place: int) -> bool:
-    named, own = _named(frame, place), _trace_id(traceparent.get())
+def _stop_as_ordered(where: FrameType | CodeType, place: int) -> bool:
+    named, own = _named(where, place), _trace_id(traceparent.get())
     for stop in _ordered:
         is_meant = (stop.file, stop.line, stop.call) == named and _trace_id(stop.traceparent) in ("", own)
-        if is_meant and not _is_importing(frame):
+        if is_meant and not _is_importing():
             _ordered.remove(stop)
             _refresh()
             scheduler.stop(stop.duration_s, *named)
@@ -223,8 +234,9 @@ def _trace_id(header: str) -> str:
     return context.trace_id if (context := parse(header)) else header
 
 
-def _is_importing(frame: FrameType | None) -> bool:
+def _is_importing() -> bool:
     """Whether the thread holds the lock of a module: a real one, for which others would wait for ever."""
+    frame: FrameType | None = sys._getframe()
     while frame is not None and frame.f_code.co_filename != "<frozen importlib._bootstrap>":
         frame = frame.f_back
     return frame is not None

@@ -35,6 +35,7 @@ class Strand:
     __slots__ = (
         "at_end",
         "gate",
+        "ident",
         "is_gone",
         "is_ready",
         "is_traced",
@@ -53,6 +54,8 @@ class Strand:
         """True for a thread of the parent process, because a fork does not copy other threads."""
         self.is_traced = False
         """The value of `Scheduler.may_preempt` when the thread last looked."""
+        self.ident = 0
+        """The id of its real thread while `monitoring.py` may stop it."""
         self.waits = 0
         self.stopped_in = -1
         """The last span of time in which `preemption.py` stopped it."""
@@ -110,12 +113,12 @@ class Scheduler:
         self._count = 0
         self.started = 1
         """The number of threads so far."""
-        self._living = {self.main: None}
+        self.living = {self.main: None}
 
     def after_fork(self) -> None:
         """Only the thread that has forked exists in the child, and it is the main thread there."""
-        gone = [strand for strand in self._living if strand is not self.current]
-        self.main, self._living = self.current, {self.current: None}
+        gone = [strand for strand in self.living if strand is not self.current]
+        self.main, self.living = self.current, {self.current: None}
         self._ready, self._timers, self.interruptions, self.alarm = [], [], [], None
         self.main.is_ready = False
         for strand in gone:
@@ -208,7 +211,7 @@ class Scheduler:
         """Starts a thread that calls `run`."""
         strand = Strand(self.started)
         self.started += 1
-        self._living[strand] = None
+        self.living[strand] = None
 
         def body() -> None:
             strand.gate.acquire()
@@ -220,6 +223,7 @@ class Scheduler:
                 Context().run(run)
             finally:
                 sys.settrace(None)
+                strand.ident = 0
                 _last.ending, _first.ending.act = _first.ending, partial(self._end, strand)
 
         self.wake(strand)
@@ -233,8 +237,8 @@ class Scheduler:
         if strand.is_ready:
             self._ready.remove(strand)
         strand.is_ready = True
-        del self._living[strand]
-        if not self._living:  # the last thread of a child that was forked by a thread
+        del self.living[strand]
+        if not self.living:  # the last thread of a child that was forked by a thread
             os._exit(0)
         self._hand_over(None)
 

@@ -23,6 +23,7 @@ from stormcellar.harness.simulator.inside import (
     files,
     forking,
     garbage,
+    monitoring,
     preemption,
     program,
     randomness,
@@ -148,11 +149,13 @@ def _open_streams() -> None:
 
 
 def _write_stacks() -> None:
-    """Writes the stacks of all threads. It turns off the trace function, which could preempt it halfway."""
-    trace = sys.gettrace()
+    """Writes the stacks of all threads. It turns off preemption, which could stop it halfway."""
+    me, trace = scheduler.current, sys.gettrace()
+    ident, me.ident = me.ident, 0
     sys.settrace(None)
     write_stacks()
     sys.settrace(trace)
+    me.ident = ident
 
 
 def _run(order: Order) -> int:
@@ -163,7 +166,8 @@ def _run(order: Order) -> int:
 
             clients.serve()
         else:
-            preemption.begin()
+            if not monitoring.begin():
+                preemption.begin()
             program.run(order.argv)
         return 0
     except SystemExit as end:
