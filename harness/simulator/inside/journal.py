@@ -24,5 +24,6 @@ class _NotedEnvironment(os._Environ):  # type: ignore[type-arg]
 
 
 def note_variables(is_on: bool) -> None:
+    environment: Any
     for environment in (os.environ, os.environb):
         environment.__class__ = _NotedEnvironment if is_on else os._Environ

@@ -13,9 +13,11 @@ import builtins
 import ctypes
 import gc
 import importlib
+import logging
 import marshal
 import os
 import random
+import socket
 import sys
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -142,12 +144,18 @@ class Running:
         """The modules of other packages that it imports, each with a copy of its names from that moment."""
 
     def has_left_traces(self) -> bool:
-        """Whether it has changed the process, or has replaced a public function of another package."""
-        return self.settings != _settings() or any(
-            names.get(key) is not value and key[0] != "_" and callable(value)
-            for name, before in self.foreign.items()
-            if (names := _names_of(name))
-            for key, value in before.items()
+        """Whether it has changed the process, holds the server's `sys.argv`, or has replaced a public
+        function of another package."""
+        holds_arguments = any(value is sys.argv for value in _names_of(self.name).values())
+        return (
+            holds_arguments
+            or self.settings != _settings()
+            or any(
+                names.get(key) is not value and key[0] != "_" and callable(value)
+                for name, before in self.foreign.items()
+                if (names := _names_of(name))
+                for key, value in before.items()
+            )
         )
 
 
@@ -390,7 +398,8 @@ def _settings() -> object:
     """What a module may change in the process, if it restores it before the end of its import."""
     os.close(free_fd := os.dup(0))
     handlers = list(map(_signal.getsignal, range(1, 32)))
-    return dict(os.environ._data), list(sys.path), handlers, free_fd, len(open_files)  # type: ignore[attr-defined]
+    of_modules = list(logging.root.handlers), logging.root.level, socket.getdefaulttimeout()
+    return dict(os.environ._data), list(sys.path), handlers, free_fd, len(open_files), of_modules  # type: ignore[attr-defined]
 
 
 def _shared_memory() -> int:

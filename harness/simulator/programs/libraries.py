@@ -179,8 +179,8 @@ class Libraries:
             else:
                 self._module(each, folders)
         for name in source.mentioned if self._follows_strings else ():
-            for each in (name, name.rpartition(".")[0], *(f"{name}.{inner}" for inner in BY_CONVENTION)):
-                self._module(Import(each), folders)
+            for module in (name, name.rpartition(".")[0], *(f"{name}.{inner}" for inner in BY_CONVENTION)):
+                self._module(Import(module), folders)
 
     def _module(self, imported: Import, folders: tuple[str, ...]) -> None:
         name = imported.name

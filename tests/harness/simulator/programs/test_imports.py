@@ -22,6 +22,8 @@ DEPENDENT = {
     "absolute_file": "import os; os.path.exists('/var/lib/service/data')",
     "directory": "import os; os.getcwd()",
     "arguments": "import sys; '--debug' in sys.argv",
+    "kept_arguments": "from sys import argv",
+    "logging": "import logging; logging.basicConfig()",
     "clock": "import datetime; datetime.datetime.now()",
     "uptime": "import time; time.monotonic()",
     "identifier": "import uuid; uuid.uuid4()",
