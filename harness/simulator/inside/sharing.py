@@ -11,6 +11,7 @@ from __future__ import annotations
 import os
 import site
 import sys
+from collections.abc import Callable
 from importlib import _bootstrap
 from importlib.machinery import ExtensionFileLoader, PathFinder
 from pathlib import Path
@@ -20,6 +21,29 @@ from typing import Any, Final
 OURS: Final = "stormcellar"
 PATCHED: Final = (("socket", "socket"), ("select", "select"), ("time", "sleep"), ("threading", "local"))
 """What monkey patching replaces. A library that was imported before may still hold the originals."""
+
+
+def _renew_billiard(module: Any) -> None:
+    module.ORIGINAL_DIR = os.getcwd()
+    module.current_process().authkey = os.urandom(32)
+
+
+_WITH_RANDOM_KEYS: Final = (
+    *("fastapi.telemetry._api", "opentelemetry.baggage", "opentelemetry.context"),
+    *("opentelemetry.trace.propagation", "rich.style"),
+)
+"""Their keys only have to be unique within a process."""
+_ASKING_PROC: Final = ("psutil", "psutil._pslinux")
+"""They find out what this kernel's /proc offers."""
+RENEWED: Final[dict[str, Callable[[Any], None]]] = {
+    "billiard.process": _renew_billiard,
+    "dateutil.parser._parser": lambda module: module.DEFAULTPARSER.info.__init__(),  # it has the current year
+    **dict.fromkeys([*_WITH_RANDOM_KEYS, *_ASKING_PROC], lambda module: None),
+    "rich": lambda module: setattr(module, "_IMPORT_CWD", os.getcwd()),
+    "urllib3.util.connection": lambda module: None,  # it tries a socket for IPv6, which every host has
+}
+"""Modules that look at their process, and without which Celery, FastAPI, httpx, redis and requests could not
+be shared. Each has the function that repeats its look when a process imports it."""
 
 
 def targets_of_pip(python_path: str) -> list[str]:
@@ -138,7 +162,9 @@ class Hiding:
                 file=sys.stderr,
             )
         for name in hidden:
-            sys.modules.update(self._hidden.pop(name).modules)
+            sys.modules.update(modules := self._hidden.pop(name).modules)
+            for each in sorted(RENEWED.keys() & modules.keys()):
+                RENEWED[each](modules[each])
         return True
 
     def _is_any_replaced(self, names: list[str]) -> bool:

@@ -37,6 +37,7 @@ from stormcellar.harness.simulator.inside.polling import open_files
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 from stormcellar.harness.simulator.inside.sharing import (
     OURS,
+    RENEWED,
     Package,
     inherited,
     is_refused,
@@ -201,17 +202,17 @@ class Watch:
 
     @contextmanager
     def _watching(self) -> Iterator[None]:
-        library, depend, argv = preloaded(), self._depend, sys.argv
+        library, look, argv = preloaded(), self._look, sys.argv
 
         class WatchedKernel(Kernel):
             def __getattribute__(self, name: str) -> Any:
                 if name in OF_A_PROCESS:
-                    depend()
+                    look()
                 return super().__getattribute__(name)
 
         class Arguments(list[str]):
             def __getitem__(self, index: Any) -> Any:
-                depend()
+                look()
                 return argv[index]
 
             def __len__(self) -> int:
@@ -288,7 +289,9 @@ class Watch:
             self._account()
             running = Running(spec)
             location = next(iter(spec.submodule_search_locations or ()), spec.origin or "")
-            is_library = location.startswith(self._libraries)
+            is_library = (location or running.package.location).startswith(
+                self._libraries
+            )  # six.moves has none
             if is_refused(spec.name) or not (is_library or running.is_trusted):
                 self._refuse_running()
                 self._look_behind(spec if is_library and running.top not in refused else None)
@@ -334,6 +337,11 @@ class Watch:
         if self._stack and not self._stack[-1].is_trusted:
             self._refuse_running()
 
+    def _look(self) -> None:
+        """Like `_depend`, for what `RENEWED` can make up for."""
+        if self._stack and self._stack[-1].name not in RENEWED:
+            self._depend()
+
     def _refuse_running(self) -> None:
         self.is_spoiled |= bool(self._stack)
         refused.update(running.name for running in self._stack)
@@ -347,7 +355,7 @@ class Watch:
         """Charges all that has happened since the last call to the innermost module."""
         used, self._used = self._used, self._consumption()
         if used != self._used:
-            self._depend()
+            self._look()
         size = os.fstat(self._journal_fd).st_size
         data, self._read_bytes = os.pread(self._journal_fd, size - self._read_bytes, self._read_bytes), size
         if not self._stack or self._stack[-1].is_trusted:
@@ -355,7 +363,8 @@ class Watch:
         for kind, name in journal.entries(data):
             if kind != journal.VARIABLE:
                 if not self._is_constant(name) or (kind == journal.CHANGED and name != os.devnull):
-                    self._depend()
+                    is_look = name.endswith(f"{journal.RELATIVE}.") or name.startswith("/proc/")
+                    self._look() if is_look else self._depend()
                 elif name.startswith("/etc/"):
                     self._stack[-1].package.files.add(name)
             elif name in self._variables:

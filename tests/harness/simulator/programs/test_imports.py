@@ -77,6 +77,27 @@ def test_only_independent_modules_are_shared(tmp_path):
     assert not list(libraries_in(tmp_path).glob("*.log"))
 
 
+@pytest.mark.slow
+def test_usual_libraries_are_shared(tmp_path):
+    """A new version of one may begin to look at its process, which would make every start slower."""
+    names = [
+        "celery.app.base",
+        "django.db.models",
+        "fastapi",
+        "flask",
+        "httpx",
+        "psycopg",
+        "redis",
+        "sqlalchemy.orm",
+    ]
+    code = (
+        f"import os, billiard; print(set({names}) - inherited, billiard.process.ORIGINAL_DIR == os.getcwd())"
+    )
+    with Machine(tmp_path) as machine:
+        machine.server.share(names, (), ())
+        assert machine.run(IS_SHARED + code) == "set() True\n"
+
+
 def test_refused_module_leaves_no_trace(tmp_path):
     plugin = "import registry, time; registry.names.append('plugin'); time.time()"
     with Machine(tmp_path, python=environment(tmp_path, registry="names = []", plugin=plugin)) as machine:
