@@ -27,6 +27,8 @@ LINES_MAX: Final = 23
 CONTEXT_LINES_MAX: Final = 18
 ROW_CHARS: Final = 66
 """The characters that usually fit into one line, beside the time, the lane and the place."""
+ANALYZED_MAX: Final = 500
+"""Of more steps than this, only the marked ones are compared with all others."""
 EXCERPTS_MAX: Final = 4
 NAMED_MAX: Final = 3
 SLOW_NS: Final = 5_000_000
@@ -122,6 +124,9 @@ class _Builder:
         ]
         self._before_crash = {step for fault in faults for step in self._last_steps(fault)}
         self._calls = self._only_calls()
+        self._receivers: dict[tuple[str, bool], set[str]] = {}
+        for step in steps:
+            self._receivers.setdefault((step.protocol, step.sender == CLIENTS), set()).add(step.receiver)
         contested = (
             self._pattern.steps if self._pattern else [it.step for pair in self._contests for it in pair]
         )
@@ -278,11 +283,7 @@ class _Builder:
 
     def _addressed(self, step: Step) -> str:
         """The text with its receiver, unless that is the only one with this protocol."""
-        alike = {
-            it.receiver
-            for it in self._scene.steps
-            if it.protocol == step.protocol and (it.sender == CLIENTS) == (step.sender == CLIENTS)
-        }
+        alike = self._receivers[step.protocol, step.sender == CLIENTS]
         is_call = step.protocol in ("http", "other") and step.sender != CLIENTS
         return f"{f'to {step.receiver}: ' * (is_call or len(alike) > 1)}{wording.short(step)}"
 
@@ -306,6 +307,11 @@ class _Builder:
             yield "no response" if step.answered_ns is None else "the response never arrived"
         elif step.interference:
             yield step.interference
+        if step in self._marks or len(self._scene.steps) <= ANALYZED_MAX:
+            yield from self._consequences(step)
+
+    def _consequences(self, step: Step) -> Iterator[str]:
+        """The notes that follow from other steps."""
         if self._is_left_behind(step):
             yield "outside of a transaction, so it was not undone"
         if step.arrived_ns is None or step.answered_ns is None or is_blocking(step):

@@ -60,7 +60,7 @@ def _reads_before_writes(scene: Scene, touches: Sequence[Touch]) -> list[tuple[T
     """The pairs of a plain read and a later write, which one actor has sent."""
     return [
         (read, write)
-        for read, write in combinations(touches, 2)
+        for read, write in combinations(scene.compared(touches), 2)
         if read.access.use == "read" and write.access.changes and not read.step.has_failed
         if scene.actor(read.step) == scene.actor(write.step) and scene.precedes(read.step, write.step)
     ]
@@ -70,17 +70,19 @@ def _lost_updates(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pattern]:
     for read, write in _reads_before_writes(scene, touches):
         if not (write.changes and read.is_same(write) and scene.commit(write.step)):
             continue
-        for other in touches:
+        for other in scene.compared(touches):
             commit = scene.commit(other.step)
             if commit is None or scene.actor(other.step) == scene.actor(read.step) or not other.changes:
                 continue
             is_between = scene.misses(read.step, other.step) and _is_answered_first(other.step, write.step)
+            if not (is_between and other.is_same(write) and _overwrites(read, other, write)):
+                continue
             is_read_again = any(
                 scene.actor(it.step) == scene.actor(read.step) and it.access.use in ("read", "lock")
                 for it in touches
                 if scene.precedes(it.step, write.step) and not scene.misses(it.step, other.step)
             )
-            if is_between and not is_read_again and other.is_same(write) and _overwrites(read, other, write):
+            if not is_read_again:
                 yield _lost_update(read, other, write)
 
 
@@ -199,7 +201,7 @@ def _write_skew(read: Touch, write: Touch, other_read: Touch, other_write: Touch
 def _early_tasks(scene: Scene, touches: Sequence[Touch], jobs: Sequence[Job]) -> Iterator[Pattern]:
     for job in jobs:
         push = job.pushes[-1]
-        for write, read in combinations(touches, 2):
+        for write, read in combinations(scene.compared(touches), 2):
             last = scene.ending(write.step)
             is_open = write.step.is_in_transaction and (last is None or last.sent_ns >= push.sent_ns)
             is_own = write.step.operation == push.operation and write.step.sent_ns <= push.sent_ns
@@ -250,7 +252,7 @@ def _repeated_changes(scene: Scene, touches: Sequence[Touch], jobs: Sequence[Job
         or (touch.access.use == "update" and re.search(r"=\s*\(?[\w.\"]+ [-+] \?", touch.step.shape))
         or (touch.step.protocol == "redis" and _ADDING.match(touch.step.shape))
     ]
-    for first, second in combinations(adding, 2):
+    for first, second in combinations(scene.compared(adding), 2):
         if _is_retry(scene, first.step, second.step, jobs):
             remedy = "Store the id of the request or job with its effect, under a unique index."
             yield _repetition(first.step, second.step, "a repeated change of", first.describe(second), remedy)

@@ -6,11 +6,14 @@ import re
 from collections.abc import Hashable, Iterator, Sequence
 from functools import cached_property
 from itertools import combinations
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from stormcellar.harness.traces.accesses import EVERYTHING, Access, common_rows, may_meet
 from stormcellar.harness.traces.footprints import footprint
 from stormcellar.harness.traces.steps import Step
+
+COMPARED_MAX: Final = 48
+"""The touches of one table that are compared with each other. Some patterns take four of them."""
 
 
 class Request(NamedTuple):
@@ -160,12 +163,20 @@ class Scene:
             found.setdefault((touch.step.receiver, touch.access.name), []).append(touch)
         return found
 
+    def compared(self, touches: Sequence[Touch]) -> list[Touch]:
+        """All of them if they are few. Of a statement in a long loop, only the first and the last ones."""
+        alike: dict[tuple[Hashable, str], list[Step]] = {}
+        for step, _ in touches if len(touches) > COMPARED_MAX else ():
+            alike.setdefault((self.actor(step), step.shape), []).append(step)
+        skipped = {step for steps in alike.values() for step in steps[2:-2]}
+        return [touch for touch in touches if touch.step not in skipped][-COMPARED_MAX:]
+
     def contests(self) -> Iterator[tuple[Touch, Touch]]:
         """The pairs in which one actor changed what another one used at the time. The work that a node does
         for no operation is only compared where it comes from the application, and not from a framework."""
         for touches in self.by_name.values():
             own = [it for it in touches if it.step.operation is not None or it.step.origin is not None]
-            for first, second in combinations(own, 2):
+            for first, second in combinations(self.compared(own), 2):
                 is_near = first.is_same(second) or _is_covered(first, second) or _is_covered(second, first)
                 if is_near and (first.changes or second.changes) and self._overlap(first.step, second.step):
                     yield first, second

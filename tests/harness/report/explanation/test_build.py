@@ -4,8 +4,11 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from stormcellar.harness.report import statements
+from stormcellar.harness.report.explanation import patterns
 from stormcellar.harness.report.explanation.build import Fault, explain
 from stormcellar.harness.report.explanation.scene import Request
 from stormcellar.harness.report.explanation.source import source
@@ -183,6 +186,14 @@ def test_long_story_fits_fifty_lines():
     assert section(found).count('class="step folded"') == sum(row.is_folded for row in found.rows) > 100
 
 
+def test_long_loops_are_not_compared(monkeypatch):
+    calls = []
+    monkeypatch.setattr(patterns, "_affects", lambda *touches: calls.append(touches))
+    rounds = "{0} SELECT n FROM t WHERE id = {1} => (1)\n{0} UPDATE t SET n = 2 WHERE id = {1} => 1 row\n"
+    explained("".join(rounds.format(who, number) for number in range(30) for who in "AB"))
+    assert 0 < len(calls) < 200
+
+
 def test_crash_shows_what_was_left():
     fault = Fault("the kill of app", "the kill of app", 2 * MS, ["app"])
     found = explained("A UPDATE t SET n = n + 1 => 1 row", faults=[fault])
@@ -244,3 +255,29 @@ def test_list_folds_only_idle_polls():
     assert len(lines) == 5
     assert lines[-1].endswith("UPDATE t SET a = 'x  y' /* reset */ WHERE id = 1  => ok")
     assert "2 repeated polls" in left_out
+
+
+STORIES = (
+    LOST_UPDATE,
+    CHECK_THEN_INSERT,
+    WRITE_SKEW,
+    EARLY_TASK,
+    RETRIED_CALL,
+    RETRIED_JOB,
+    DEADLOCK,
+    IN_REDIS,
+)
+LINES = [line for story in STORIES for line in story.strip().splitlines()]
+
+
+@given(st.lists(st.tuples(st.sampled_from(LINES), st.integers(0, 6)), min_size=1, max_size=25))
+def test_any_steps_can_be_explained(chosen):
+    steps = play("\n".join(line for line, _ in chosen))
+    for each, (_, fate) in zip(steps, chosen, strict=True):
+        for name in ("delivered_ns", "answered_ns", "arrived_ns")[: max(0, fate - 3)]:
+            setattr(each, name, None)
+    found = explain(
+        "It broke", Recording(steps), faults=[Fault("a kill", "a kill", 9 * MS, ["app", "worker"])]
+    )
+    assert len(as_text(found).splitlines()) <= 50
+    assert section(found).count("<tr class=") == len(found.rows)
