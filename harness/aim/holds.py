@@ -24,10 +24,10 @@ def races(first: Observation, *others: Observation) -> Iterator[Attempt]:
     """Holds `first` or its job while the `others`, which followed it, run one after another."""
     if any(first.op.key in earlier_of(other.op).values() for other in others):
         return
-    is_twin = all(other.op.f == first.op.f for other in others)
+    is_twin = all(other.label == first.label for other in others)
     part: Part = "variations" if len(others) > 1 else "twins" if is_twin else "holds"
     rank = Rank.VARIATION if len(others) > 1 else Rank.LIKELY if is_twin else Rank.PAIR
-    subject = tuple(sorted([first.op.f, *(other.op.f for other in others)]))
+    subject = tuple(sorted([first.label, *(other.label for other in others)]))
     theirs = [step for other in others for step in (*other.own, *other.of_jobs)]
     if is_twin:  # which will take the same path if it does not see the changes of the first
         theirs += first.own
@@ -74,7 +74,7 @@ def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:
             draft.reach("answered", last.of(own), seen.pause_ns)
             draft.reach("request", held.of(own))
             _finish(draft, own, seen.pause_ns)
-            yield Attempt("holds", Rank.LIKELY, (seen.signature, held.name), draft, (seen.op.f, "its job"))
+            yield Attempt("holds", Rank.LIKELY, (seen.signature, held.name), draft, (seen.label, "its job"))
 
 
 def long_holds(first: Observation, other: Observation) -> Iterator[Attempt]:
@@ -95,8 +95,8 @@ def long_holds(first: Observation, other: Observation) -> Iterator[Attempt]:
             draft.pause(expired_ns)
             _run_beside(draft, first.op, [other], held)
             _finish(draft, own, first.pause_ns)
-            identity = first.op.f, other.op.f, setting.kind, held.kind
-            yield Attempt("holds", Rank.LONG_HOLD, identity, draft, tuple(sorted([first.op.f, other.op.f])))
+            identity = first.label, other.label, setting.kind, held.kind
+            yield Attempt("holds", Rank.LONG_HOLD, identity, draft, tuple(sorted([first.label, other.label])))
 
 
 def on_thread(op: Op, thread: int) -> Op:

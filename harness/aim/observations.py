@@ -94,6 +94,8 @@ class Observation:
     took_ns: int
     steps: Sequence[Seen]
     pace: Pace
+    label: str
+    """What the coverage calls the operation."""
 
     @property
     def pause_ns(self) -> int:
@@ -182,7 +184,7 @@ def observations_of(tried: Tried, pace: Pace, background: Background) -> Iterato
             for at_ns, step, name in sorted([*own, *of_jobs], key=lambda it: it[0])
         ]
         yield Observation(
-            operations[:position], op, event.outcome, ended_ns - began_ns, _with_commits(steps), pace
+            operations[:position], op, event.outcome, ended_ns - began_ns, _with_commits(steps), pace, op.f
         )
 
 
@@ -211,6 +213,8 @@ def _of_jobs(
             or step.answered_ns is None
             or not from_ns <= step.answered_ns < until_ns
         ):
+            continue
+        if step.sender == CLIENTS:  # which only read or restore the databases
             continue
         asked, found = names.of_requests.get(step), names.of_finds.get(step)
         if asked is not None and step.sent_ns >= from_ns and _kind(asked.name) not in background.kinds:

@@ -8,7 +8,8 @@ from stormcellar.checkers.history import NEMESIS
 from stormcellar.harness.aim import holds
 from stormcellar.harness.aim.attempts import Attempt, Rank
 from stormcellar.harness.aim.observations import CLIENTS, Seen
-from stormcellar.harness.aim.planner import Look, Planner
+from stormcellar.harness.aim.planner import Look
+from stormcellar.harness.aim.scenarios import ScenarioPlanner
 from stormcellar.harness.aim.step_faults import fail, failures_of
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried
@@ -24,7 +25,7 @@ class Variations:
     """Something is new if no earlier try had that statement with that error from that line of the
     application."""
 
-    def __init__(self, planner: Planner) -> None:
+    def __init__(self, planner: ScenarioPlanner) -> None:
         self._planner = planner
         self._reached: set[tuple[object, ...]] = set()
         self._promising: list[list[str]] = []
@@ -39,6 +40,12 @@ class Variations:
         elif isinstance(task, Attempt) and task.is_calm and task.part != "idle":
             for step in [step for step in new if step.sender != CLIENTS][:NEW_STEPS_MAX]:
                 self._fail_too(task, tried, step)
+
+    @property
+    def are_possible(self) -> bool:
+        """Operations that only read cannot race."""
+        seen = (step for each in self._planner.observed for it in each for step in it.own)
+        return "variations" in self._planner.allowed.parts and any(step.changes for step in seen)
 
     def add_one(self) -> None:
         """Plans three operations that overlap, or else a changed sequence with other random choices."""

@@ -39,6 +39,11 @@ def accepted_in(verdict: Verdict) -> list[str]:
     return [part.summary for part in verdict.parts if part.summary.startswith(ACCEPTED)]
 
 
+def accepting_text(remark: str, texts: Sequence[str]) -> str | None:
+    """The text that has accepted a violation, if the remark is about that."""
+    return next((text for text in texts if remark.startswith(f"{ACCEPTED}{text!r}")), None)
+
+
 def needless(texts: Sequence[str], remarks: Iterable[str]) -> list[str]:
     """The notes for the texts that have accepted nothing in a whole search."""
     said = "\n".join(remarks)

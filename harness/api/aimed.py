@@ -4,27 +4,30 @@ it."""
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Generator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Mapping
 from contextlib import closing
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.aim.attempts import PARTS
-from stormcellar.harness.aim.planner import Allowed
+from stormcellar.harness.aim.journeys import JourneyPlanner
+from stormcellar.harness.aim.planner import Allowed, Planner
+from stormcellar.harness.aim.scenarios import ScenarioPlanner
 from stormcellar.harness.aim.search import THREADS, AimedSearch, Budget
 from stormcellar.harness.aim.sequences import joined
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.result import Result, with_notes
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import Definition
-from stormcellar.harness.one_run.case import SCRIPTED_WORLD, Case
+from stormcellar.harness.interfaces import progress
+from stormcellar.harness.journey.workload import JourneyWorkload
+from stormcellar.harness.one_run.case import Case, is_without_chance
 from stormcellar.harness.one_run.tries import Tried, Tries
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.runner.signals import StopRequest
-from stormcellar.harness.runner.virtual import FollowsScripts
 from stormcellar.harness.scenario.workload import ScenarioWorkload
 from stormcellar.harness.script.turns import LEFT_SCRIPT
 from stormcellar.harness.shrink.smallest import Interrupted, Reason, Shrinking, record_case, smallest_script
@@ -35,9 +38,19 @@ JOINED_MAX: Final = 30
 """The most tries that are repeated as one run."""
 
 
+class Suspect(NamedTuple):
+    """The failure of the try with this `number`, before it has been repeated."""
+
+    tried: Tried
+    reason: Reason
+    smallest: Case | None
+    number: int
+
+
 class Aiming:
     """`own` has the test's settings, of which the user has chosen those in `given`. `done` is as for
-    `AimedSearch`."""
+    `AimedSearch`. `search` is None if the test has nothing to aim at, and `seconds` is the time that its
+    tries have taken."""
 
     def __init__(
         self,
@@ -47,52 +60,52 @@ class Aiming:
         caller: Caller,
         done: Collection[str] = (),
     ) -> None:
+        self.search: AimedSearch | None = None
+        self.seconds = 0.0
         self._definition = definition
         self._caller = caller
-        self._tries = Tries(definition)
+        self._tries = Tries(definition, is_simulated=own.cluster in SIMULATED)
         self._unrepeated = 0
-        self.seconds = 0.0
-        """The time that the tries have taken."""
-        self.search: AimedSearch | None = None
-        """None if the test has nothing to aim at."""
-        pieces = catalog.assemble(own, definition)
-        parts = [part for part in PARTS if part not in definition.skip_aims]
-        if (
-            parts
-            and isinstance(pieces.workload, ScenarioWorkload)
-            and isinstance(pieces.cluster, FollowsScripts)
-        ):
-            named = own.faults if "faults" in given else STEP_FAULTS
-            faults = [name for name in STEP_FAULTS if name in named and name not in definition.skip_faults]
-            allowed = Allowed(parts, faults, min(THREADS, own.concurrency))
+        self._planner = _planner(own, given, definition)
+        if self._planner is not None:
             plan = msgspec.structs.replace(
                 own, test=caller.test, call=caller.calls, schedule="", min_operations=0
             )
-            self.search = AimedSearch(plan, pieces.workload.declared, allowed, self._tries, done)
+            self.search = AimedSearch(plan, self._planner, self._tries, done)
 
     def failures(
-        self, budget: Budget, shrink_s: float | None, shrunk: Callable[[Result], Result]
+        self, budget: Budget, shrink_s: float | None, shrunk: Callable[[Result], Result], most: int = 1
     ) -> Generator[Result, None, None]:
-        """`shrunk` adds the smallest run to a result. Raises KeyboardInterrupt."""
+        """Yields up to `most` different failures. A try is shrunk at once, because its simulation is still
+        running, but several are only repeated at the end. `shrunk` adds the smallest run to a result. Raises
+        KeyboardInterrupt."""
         if (search := self.search) is None:
             return
-        began_s = time.monotonic()
+        began_s, how = (
+            time.monotonic(),
+            Shrinking(self._definition, 1, shrink_s or 0, self._caller.new_directory),
+        )
+        waiting: list[Suspect] = []
         with self._tries, StopRequest() as stop:
             for tried in search.failures(budget, lambda: stop.requested):
-                if (result := self._repeated(tried, shrink_s, shrunk, lambda: stop.requested)) is not None:
-                    yield with_notes(result, f"aimed try {search.count:,} found this failure")
-                else:
-                    self._unrepeated += 1
-                    search.was_misled()
-        self.seconds = time.monotonic() - began_s
+                reason, smallest = Reason.of(tried.trial), None
+                if shrink_s and is_without_chance(tried.case.plan):
+                    smallest = smallest_script(tried.case, reason, self._tries, how, lambda: stop.requested)
+                suspect = Suspect(tried, reason, smallest, search.count)
+                if most > 1 and tried.trial.status == "invalid":
+                    waiting.append(suspect)
+                    search.accept(str(reason.cause))
+                    if len(waiting) >= most:
+                        break
+                elif (result := self._repeated(suspect, how, shrunk, stop)) is not None:
+                    yield result
+                    break
+            self.seconds = time.monotonic() - began_s
+            for suspect in sorted(waiting, key=_rank):
+                if (result := self._repeated(suspect, how, shrunk, stop)) is not None:
+                    yield result
         if stop.requested:
             raise KeyboardInterrupt
-
-    def accept(self, *texts: str) -> tuple[str, ...]:
-        """Lets the remaining tries accept these violations, and returns them."""
-        if self.search is not None:
-            self.search.plan = msgspec.structs.replace(self.search.plan, accept=texts)
-        return texts
 
     def notes(self) -> list[str]:
         unrepeated = (
@@ -102,35 +115,52 @@ class Aiming:
         return [*(self.search.notes() if self.search else ()), *[unrepeated] * bool(self._unrepeated)]
 
     def _repeated(
-        self,
-        tried: Tried,
-        shrink_s: float | None,
-        shrunk: Callable[[Result], Result],
-        is_stopped: Callable[[], bool],
+        self, suspect: Suspect, how: Shrinking, shrunk: Callable[[Result], Result], stop: StopRequest
     ) -> Result | None:
-        """Shrinks first, because the simulation is still running. If the try only fails after those before
-        it, they are repeated together, without a restore between them."""
-        reason = Reason.of(tried.trial)
-        how = Shrinking(self._definition, 1, shrink_s or 0, self._caller.new_directory)
-        is_shrinkable = shrink_s and set(SCRIPTED_WORLD) <= set(tried.case.plan.world)
-        smallest = (
-            smallest_script(tried.case, reason, self._tries, how, is_stopped) if is_shrinkable else None
-        )
+        """If the try only fails after those before it, they are repeated together, without a restore between
+        them."""
+        tried, reason, smallest, number = suspect
         self._tries.close()
-        if smallest is not None and (summary := record_case(smallest, reason, how)) is not None:
-            if is_stopped():
+        cases = [*[smallest] * (smallest is not None), *[tried.case] * (tried.case != smallest)]
+        if tried.before and isinstance(self._planner, ScenarioPlanner):
+            cases.append(joined(self._planner.declared, tried.before[-JOINED_MAX:], tried.case))
+        progress.show("repeating a failure from a fresh start")
+        for case in filter(None, cases):
+            if (summary := record_case(case, reason, how)) is None:
+                continue
+            if stop.requested:
                 raise Interrupted(summary)
             result = Result.of(summary, self._definition, self._caller)
-            return replace(result, smallest=replace(result, _is_smallest=True))
-        for case in self._wholes(tried):
-            if case != smallest and (summary := record_case(case, reason, how)) is not None:
-                return shrunk(Result.of(summary, self._definition, self._caller))
+            if case is smallest:
+                result = replace(result, smallest=replace(result, _is_smallest=True))
+            return with_notes(
+                result if case is smallest else shrunk(result), f"aimed try {number:,} found this failure"
+            )
+        assert self.search is not None
+        self._unrepeated += 1
+        self.search.was_misled()
         return None
 
-    def _wholes(self, tried: Tried) -> Sequence[Case]:
-        assert self.search is not None
-        before = tried.before[-JOINED_MAX:]
-        return [tried.case, *([joined(self.search.declared, before, tried.case)] if before else [])]
+
+def _planner(own: Plan, given: Mapping[str, Any], definition: Definition) -> Planner | None:
+    pieces = catalog.assemble(own, definition)
+    parts = [part for part in PARTS if part not in definition.skip_aims]
+    named = own.faults if "faults" in given else STEP_FAULTS
+    faults = [name for name in STEP_FAULTS if name in named and name not in definition.skip_faults]
+    allowed = Allowed(parts, faults, min(THREADS, own.concurrency))
+    if isinstance(pieces.workload, JourneyWorkload):
+        return JourneyPlanner(allowed)
+    if parts and isinstance(pieces.workload, ScenarioWorkload) and own.cluster in SIMULATED:
+        return ScenarioPlanner(pieces.workload.declared, allowed, own.seed)
+    return None
+
+
+def _rank(suspect: Suspect) -> int:
+    """A journey's lasting wrong data come first, races before crashes, and then its server errors."""
+    name = "".join(suspect.reason.cause.kinds)
+    return next(
+        (at for at, start in enumerate(("race:", "crash:", "retry:", "5")) if name.startswith(start)), 4
+    )
 
 
 def searched_near(result: Result, given: Mapping[str, Any], definition: Definition, caller: Caller) -> Result:
@@ -138,6 +168,7 @@ def searched_near(result: Result, given: Mapping[str, Any], definition: Definiti
     steps are tried anew for its operations, and the first one that fails replaces the result."""
     if not (result.valid and any(note.startswith(LEFT_SCRIPT) for note in result.notes)):
         return result
+    given = {name: value for name, value in given.items() if name != "faults"}  # those of the recorded plan
     aiming = Aiming(result.plan, given, definition, caller)
     if aiming.search is not None:
         aiming.search.begin_with([op for op in result.history if op.type == "invoke"], is_all=True)

@@ -24,7 +24,7 @@ from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.result import Result, with_notes
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.assembly.plan_defaults import complete
-from stormcellar.harness.one_run.case import SCRIPTED_WORLD
+from stormcellar.harness.one_run.case import is_without_chance
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.planning.plan_file import SCHEDULE, read_plan_file
 from stormcellar.harness.script.turns import LEFT_SCRIPT
@@ -74,7 +74,7 @@ class Memory:
             return None
         try:
             plan = complete(read_plan_file(str(self._failure)).settings, (), definition)
-            is_scripted = bool(plan.schedule) and set(SCRIPTED_WORLD) <= set(plan.world)
+            is_scripted = bool(plan.schedule) and is_without_chance(plan)
             for seed in range(plan.seed, plan.seed + 1 + OTHER_SEEDS * (not is_scripted)):
                 if (result := record(msgspec.structs.replace(plan, seed=seed), False)).status == "invalid":
                     return with_notes(result, f"this is {EARLIER}, which was tried first")

@@ -10,7 +10,6 @@ from collections import Counter
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
-from itertools import chain
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -31,6 +30,8 @@ from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.search import Limits, Search
 from stormcellar.harness.interfaces import progress
+from stormcellar.harness.journey.accepted import advice_on
+from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import FAILURES, Trial
 from stormcellar.harness.planning.plan import Plan
@@ -43,6 +44,7 @@ busy machine would otherwise pass after a few runs."""
 AIMED_S: Final = 30.0
 VARYING_S: Final = 10.0
 """The processor time for the plan of aimed tries, and the time within which variations follow it."""
+JOURNEY_S: Final = 60.0
 FAILURES_MAX: Final = 10
 """The most failures that a search looks for if it keeps going."""
 RUNS_ALONE: Final = 5
@@ -83,9 +85,9 @@ class RecordedSearch:
         if first.status == "invalid":
             memory.keep((first.smallest or first).path)
         failures = tuple([other for other in others if other.status in FAILURES])
-        return (
-            with_notes(replace(first, others=failures), *memory.notes) if failures or memory.notes else first
-        )
+        covered = aiming.notes() if self.keeps_going and first.status == "invalid" else []
+        advice = advice_on(self.definition.workload, [it.cause for it in (first, *failures)])
+        return with_notes(replace(first, others=failures), *covered, *memory.notes, *advice)
 
     @property
     def _is_new(self) -> bool:
@@ -105,22 +107,28 @@ class RecordedSearch:
             return shrunk(result, shrink_s)
 
         again = memory.try_again(self.definition, self.record, aiming.search) if self._is_new else None
-        with closing(aiming.failures(self._budget(), shrink_s, shrink)) as aimed:
-            for result in chain([again] if again is not None else [], aimed):
+        if again is not None:
+            yield again
+            known += (str(again.cause),)
+            if aiming.search is not None:
+                aiming.search.accept(*known)
+        most = FAILURES_MAX if self.keeps_going else 1
+        with closing(aiming.failures(self._budget(), shrink_s, shrink, most)) as aimed:
+            for result in aimed:
                 yield result
-                if result.cause is None or len(known) >= len(own.accept) + FAILURES_MAX:
+                if result.cause is None:
                     return
-                known = aiming.accept(*known, str(result.cause))
+                known += (str(result.cause),)
+        if self._is_journey:
+            if known == own.accept:  # a run that only records it says whether the journey can show anything
+                yield self._with_coverage(self.record(own, True), own, aiming, ())
+            return
         limits = replace(self.limits, seconds=self.limits.seconds - aiming.seconds)
         for _ in range(FAILURES_MAX):
             began_s = time.monotonic()
             result = self._explored(msgspec.structs.replace(own, accept=known), limits, made)
             if result.status not in FAILURES:
-                remarks = [
-                    *aiming.notes(),
-                    *(it for trial in made[-1].trials for it in trial.evidence.remarks),
-                ]
-                yield with_notes(result, *aiming.notes(), *needless(own.accept, [*remarks, *result.notes]))
+                yield self._with_coverage(result, own, aiming, made[-1].trials)
                 return
             yield shrink(result)
             if result.cause is None:
@@ -128,9 +136,27 @@ class RecordedSearch:
             known += (str(result.cause),)
             limits = replace(limits, seconds=limits.seconds - (time.monotonic() - began_s))
 
+    @staticmethod
+    def _with_coverage(result: Result, own: Plan, aiming: Aiming, trials: Sequence[Trial]) -> Result:
+        """Only a finished plan can show that an acceptance is no longer needed."""
+        remarks = [*result.notes, *(remark for trial in trials for remark in trial.evidence.remarks)]
+        search = aiming.search
+        unused = needless(own.accept, [*remarks, *(search.remarks if search else ())])
+        return with_notes(
+            result, *aiming.notes(), *unused * (result.valid and (search is None or search.is_finished))
+        )
+
+    @property
+    def _is_journey(self) -> bool:
+        return isinstance(self.definition.workload, Journey)
+
     def _budget(self) -> Budget:
         """The aimed tries get as much as the random runs, and leave them the time that they do not need."""
         limits = self.limits
+        if self._is_journey:  # which has no random runs
+            is_default = math.isfinite(limits.processor_s)
+            runs = math.inf if is_default or limits.runs is None else limits.runs
+            return Budget(runs, limits.seconds, JOURNEY_S if is_default else math.inf)
         if math.isfinite(limits.processor_s):
             return Budget(processor_s=AIMED_S, varying_s=VARYING_S)
         runs = math.inf if limits.runs is None else limits.runs - 1

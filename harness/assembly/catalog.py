@@ -322,7 +322,10 @@ def _simulated(plan: Plan, system: Any, definition: Definition) -> Cluster:
     ready_s, conditions = definition.ready_s or READY_S, parse_conditions(plan.world)
     cluster = ProgramCluster(system, plan.nodes, plan.seed, ready_s, definition.cwd, conditions, plan.clients)
     cluster.abilities = abilities(plan.fault_specs)
-    cluster.objects = [definition.workload, *(system.classes.values() if isinstance(system, Service) else ())]
+    cluster.objects = [
+        getattr(definition.workload, "function", definition.workload),
+        *(system.classes.values() if isinstance(system, Service) else ()),
+    ]
     return cluster
 
 

@@ -21,11 +21,14 @@ from stormcellar.harness.assembly.client_functions import (
 from stormcellar.harness.assembly.definition import Definition, as_name
 from stormcellar.harness.interfaces.calls import ALIASES, named_in
 from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.journey.declaration import Journey, Parts, made
+from stormcellar.harness.journey.workload import JourneyWorkload
 from stormcellar.harness.planning.plan import Plan, PlanError
 from stormcellar.harness.scenario.declarations import class_of, is_scenario
 from stormcellar.harness.scenario.workload import ScenarioWorkload
 from stormcellar.harness.service import object_calls
 from stormcellar.harness.service.description import Service
+from stormcellar.harness.service.servers import Postgres
 from stormcellar.harness.systems.function_session import Function
 
 OWN = "functions"
@@ -78,7 +81,9 @@ def defined_workload(plan: Plan, definition: Definition, by_name: Callable[[Plan
         if own is None and plan.workload == OWN:
             workload: Workload = _of_operations(plan, definition, functions)
         else:
-            if is_scenario(own):
+            if isinstance(own, Journey):
+                workload = JourneyWorkload(_placed(own, plan, definition), plan.concurrency, plan.nodes)
+            elif is_scenario(own):
                 remote = object_calls.perform if definition.workload is None else None
                 workload = ScenarioWorkload(own, plan.concurrency, plan.nodes, remote)
             else:
@@ -91,6 +96,24 @@ def defined_workload(plan: Plan, definition: Definition, by_name: Callable[[Plan
         raise PlanError(str(error)) from None
     workload.level = plan.levels[0]
     return workload
+
+
+def _placed(journey: Journey, plan: Plan, definition: Definition) -> Journey:
+    """Tells a journey of its service. Raises ValueError if it cannot test that service."""
+    service = definition.system
+    if not (isinstance(service, Service) and service.queried):
+        raise ValueError(
+            "a journey compares the contents of databases, so it needs a Service with a Postgres() or a "
+            "Redis(). It cannot see the statements of SQLite, which runs inside the application; give the "
+            "application PostgreSQL for this test, or write a Scenario with rules"
+        )
+    if unknown := [name for name in journey.options.compare if name not in service.servers]:
+        raise ValueError(f"compare has {unknown[0]!r}; allowed: {', '.join(service.servers)}")
+    lasting = [name for name, server in service.servers.items() if isinstance(server, Postgres)]
+    compared = dict.fromkeys([*(lasting or service.servers), *journey.options.compare, *service.fakes])
+    has_workers = any(name not in (*service.clients, *service.servers) for name in plan.nodes)
+    parts = Parts(service.servers, tuple(service.fakes), tuple(compared), has_workers)
+    return made(journey.function, journey.options, parts)
 
 
 def _node_class(definition: Definition) -> type | None:

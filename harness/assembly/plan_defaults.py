@@ -13,9 +13,12 @@ from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.defined_workload import describe_workload
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.cluster.local.command_line import CommandLine
+from stormcellar.harness.journey.accepted import read_accepted
+from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.planning import plan as plans
 from stormcellar.harness.planning.plan import Plan, PlanError
 from stormcellar.harness.planning.plan_file import read_settings
+from stormcellar.harness.planning.settings import flag
 from stormcellar.harness.scenario.declarations import is_scenario
 from stormcellar.harness.systems import lookup
 from stormcellar.harness.systems.running_database import name_of
@@ -28,6 +31,17 @@ OF_SERVICES: Final[Mapping[str, Any]] = {"op_timeout_s": 10.0, "max_skew_s": 0.5
 """The defaults for a user's service. Our timeout is longer than the 5 s of httpx and redis-py, so that the
 client's own comes first. Its clocks are as wrong as those of a badly synchronized host, which a lock with a
 TTL of some seconds survives."""
+OF_JOURNEYS: Final[Mapping[str, Any]] = {
+    "faults": (),
+    "op_timeout_s": 3600.0,
+    "recovery_limit_s": 0.0,
+    "concurrency": 2,
+}
+"""A journey's requests have a timeout of their own, and its comparison may take much longer."""
+NOT_FOR_JOURNEYS: Final = (
+    *("faults", "time_limit_s", "min_operations", "rate", "concurrency", "op_timeout_s", "fault_interval_s"),
+    *("max_skew_s", "repair", "recovery_limit_s", "min_ok", "stop_on_violation"),
+)
 FAULT_INTERVAL_MAX_S: Final = 3.33
 
 
@@ -43,6 +57,8 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
         usual = {**SHORT_RUN, **LIGHT_LOAD}
         third_s = round(given.get("time_limit_s", usual["time_limit_s"]) / 3, 2)
         usual["fault_interval_s"] = max(0.01, min(third_s, FAULT_INTERVAL_MAX_S))
+    if isinstance(definition.workload, Journey):
+        given, own = _of_journey(definition.workload, given), own | OF_JOURNEYS
     options = Plan(**{**usual, **own, **given})
     if own and "cluster" not in given and not definition.given and not _can_make_faults(options):
         own["cluster"] = "netns"
@@ -67,6 +83,18 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
     return replace(
         plan, faults=tuple([text for text, spec in specs if spec.name not in definition.skip_faults])
     )
+
+
+def _of_journey(journey: Journey, given: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Adds the findings that its file accepts. Raises `PlanError` for the options of random runs, unless they
+    come with a recorded schedule."""
+    if not given.get("schedule") and (unused := [name for name in NOT_FOR_JOURNEYS if name in given]):
+        raise PlanError(
+            f"{flag(unused[0])} is for random runs, and a journey has none; to leave out its crashes, use "
+            'skip_faults=["kill"]'
+        )
+    accepted = tuple(dict.fromkeys((*given.get("accept", ()), *read_accepted(journey.options.accepted))))
+    return {**given, "accept": accepted} if accepted else given
 
 
 def _with_services(given: Mapping[str, Any]) -> Mapping[str, Any]:

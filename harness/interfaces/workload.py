@@ -148,6 +148,10 @@ class Workload(ABC):
     def checkers(self) -> list[Checker]:
         """The checkers that judge the whole history, the most important one first."""
 
+    def steps_end_ns(self, history: Sequence[Op]) -> int | None:
+        """The time from which on the steps of nodes only serve the workload's own checks, if there is one."""
+        return None
+
     def broken_after(self, history: Sequence[Op], quiet: Sequence[Op]) -> Verdict | None:
         """A violation that shows only in the quiet phase, whose events the checkers do not get."""
         return None

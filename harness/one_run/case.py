@@ -8,7 +8,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.script.turns import Turn
 
 SCRIPTED_WORLD = ("jitter=0", "preemption=off")
@@ -34,5 +34,14 @@ def without_chance(plan: Plan) -> Plan:
     """The plan for a script. It keeps the latency, which is no matter of chance."""
     latency = [condition for condition in plan.world if condition.startswith(("latency=", "unsynced="))]
     return replace(
-        plan, world=(*latency, *SCRIPTED_WORLD), min_operations=0, stop_on_violation=False, traces=False
+        plan,
+        world=(*latency, *SCRIPTED_WORLD) if plan.cluster in SIMULATED else (),
+        min_operations=0,
+        stop_on_violation=False,
+        traces=False,
     )
+
+
+def is_without_chance(plan: Plan) -> bool:
+    """Whether `without_chance` has made the plan, so that its script decides the run."""
+    return plan.cluster not in SIMULATED or set(SCRIPTED_WORLD) <= set(plan.world)

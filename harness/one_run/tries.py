@@ -45,8 +45,9 @@ class Tried(NamedTuple):
 class Tries:
     """With `restores` set to False, every try has a fresh start."""
 
-    def __init__(self, definition: Definition, restores: bool = True) -> None:
+    def __init__(self, definition: Definition, restores: bool = True, is_simulated: bool = True) -> None:
         self.restores = restores
+        self.is_simulated = is_simulated
         self.starts = 0
         """The number of fresh starts."""
         self._definition = definition

@@ -40,14 +40,17 @@ def simulate(
     early_end: Callable[[], Generator],
     on_progress: Callable[[int], None] | None = None,
     gate: Gate | None = None,
+    own_clients: Callable[[int, Op, float], Awaitable[Op]] | None = None,
 ) -> None:
     """Runs until the scheduler has finished, on a cluster that is set up.
 
     Once `should_stop` is true, `early_end()` replaces the generator. `on_progress` gets the time since the
-    start in ns. `gate` has the run's script.
+    start in ns. `gate` has the run's script. `own_clients` is the cluster's performer, if the workload's
+    set-up has run already.
     """
     world = cluster.world
-    own_clients = world.complete(cluster.performer(workload)) if isinstance(cluster, HasClients) else None
+    if own_clients is None and isinstance(cluster, HasClients):
+        own_clients = world.complete(cluster.performer(workload))
     start = world.now
     connections: dict[Thread, _Connection] = {}
     finished: list[tuple[Thread, Op] | None] = []

@@ -6,6 +6,7 @@ history until then is kept for `harness/analysis/analyze.py`.
 
 from __future__ import annotations
 
+import dataclasses
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -207,7 +208,8 @@ class _Run:
     traces: TraceRecorder | None = None
 
     def simulated(self, cluster: VirtualCluster) -> None:
-        world = cluster.world
+        world, own_clients = cluster.world, None
+        was_up = False
 
         def on_progress(now: int) -> None:
             if self.traces is not None:
@@ -218,7 +220,12 @@ class _Run:
 
         try:
             world.complete(cluster.setup(self.run_dir.path))
+            was_up = True
+            if isinstance(cluster, HasClients):
+                own_clients = world.complete(cluster.performer(self.pieces.workload))
         except ClusterError:
+            if was_up:  # a node that has exited may be why the set-up failed
+                self._conclude(cluster)
             world.complete(cluster.teardown())
             raise
         start = world.now
@@ -236,6 +243,7 @@ class _Run:
                 ),
                 early_end=self._early_end,
                 on_progress=on_progress,
+                own_clients=own_clients,
                 gate=self.recorded.gate if self.pieces.turns else None,
             )
             self.recorded.gate.end()
@@ -243,7 +251,7 @@ class _Run:
             world.complete(self._check_service(cluster, 0.0))
         finally:
             if isinstance(cluster, RecordsSteps):
-                self.recorded.recording = cluster.recording(start)
+                self._keep_steps(cluster.recording(start))
             self._conclude(cluster)
             world.complete(cluster.teardown())
 
@@ -371,6 +379,11 @@ class _Run:
                 # A job that is meant to finish, such as `rq worker --burst`, if a rule awaits its work.
                 is_job = last.status == 0 and self.pieces.awaits_work
                 (self.recorded.notes if is_job else self.recorded.failures).append(last.describe(node))
+
+    def _keep_steps(self, recording: Recording) -> None:
+        end_ns = self.pieces.workload.steps_end_ns(self.recorded.history)
+        steps = [it for it in recording.steps if end_ns is None or it.sent_ns < recording.start_ns + end_ns]
+        self.recorded.recording = dataclasses.replace(recording, steps=steps)
 
     def _conclude(self, cluster: Cluster) -> None:
         """Records what the cluster knows at the end."""

@@ -63,6 +63,7 @@ class ScenarioWorkload(Workload):
 
     functions: Mapping[str, Callable[..., Any]] | None = {}
     repeats_final = False
+    result_bytes_max = RESULT_BYTES_MAX
     how_to_read = "add an @invariant or an @eventually rule, or mark a read with @operation(reads=True)"
 
     def __init__(
@@ -212,7 +213,7 @@ class ScenarioWorkload(Workload):
 
         def value_of(result: Any) -> dict[str, Any]:
             note(result=result)
-            return {} if result is None else {"result": _for_history(result)}
+            return {} if result is None else {"result": _for_history(result, self.result_bytes_max)}
 
         async def later(result: Awaitable[Any]) -> dict[str, Any]:
             return value_of(await result)
@@ -268,10 +269,10 @@ def _is_evaluated(event: Op) -> bool:
     return event.type == "ok" or event.assertion is not None or str(event.error).startswith(ends)
 
 
-def _for_history(value: Any) -> Any:
+def _for_history(value: Any, bytes_max: int = RESULT_BYTES_MAX) -> Any:
     """Returns the value as JSON would give it back, or an abbreviation if that is too large or impossible."""
     try:
         data = msgspec.json.encode(value, enc_hook=abbreviated, order="deterministic")
     except (TypeError, ValueError, RecursionError):
         return abbreviated(value)
-    return msgspec.json.decode(data) if len(data) <= RESULT_BYTES_MAX else abbreviated(value)
+    return msgspec.json.decode(data) if len(data) <= bytes_max else abbreviated(value)

@@ -18,7 +18,7 @@ from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.generators.recorded import read_invocations
 from stormcellar.harness.interfaces import progress
-from stormcellar.harness.one_run.case import SCRIPTED_WORLD
+from stormcellar.harness.one_run.case import is_without_chance
 from stormcellar.harness.one_run.run_plan import run_plan
 from stormcellar.harness.one_run.trial import NOT_COMPLETED, Trial, cause_of
 from stormcellar.harness.one_run.tries import Tries
@@ -151,7 +151,7 @@ def _by_script(
     end_s = processor_time_s() + how.limit_s
     cases, suspects = _scripts_of(run, plan, how.definition, {step.start for step in steps})
     for restores in (True, False):
-        with Tries(how.definition, restores) as tries:
+        with Tries(how.definition, restores, plan.cluster in SIMULATED) as tries:
             shrinker = _script_shrinker(reason, tries, end_s, is_stopped)
             found = next(filter(None, (shrinker.first_failing(case, suspects) for case in cases)), None)
             case = found and shrinker.smallest(found)
@@ -168,12 +168,12 @@ def _scripts_of(
 ) -> tuple[list[Case], list[set[int]]]:
     """The run as scripts that may repeat it, and the groups of operations that its failure most likely
     depends on. `named` are those of the counterexample."""
-    if plan.schedule and (run.path / SCHEDULE).is_file() and set(SCRIPTED_WORLD) <= set(plan.world):
+    if plan.schedule and (run.path / SCHEDULE).is_file() and is_without_chance(plan):
         own = catalog.assemble(replace(plan, schedule=str(run.path / SCHEDULE)), definition)
         if own.recorded and own.turns:
             return [Case(replace(plan, schedule=""), own.recorded, own.turns)], []
     history, recording = read_lines(run.history, Op), read_recording(run.steps)
-    if not (history and recording.steps):
+    if not (history and recording.steps and plan.cluster in SIMULATED):
         return [], []
     ways = (False, True) if recording.stops else (False,)
     cases = [pinned(replace(plan, schedule=""), history, recording, with_stops) for with_stops in ways]

@@ -14,11 +14,25 @@ from stormcellar.harness.state.errors import NotRestorable
 
 TIMEOUT_S: Final = 30.0
 _ALL_KEYS: Final = b"""
+local function text(key)
+    local kind, items = redis.call('TYPE', key).ok, {}
+    if kind == 'string' then return redis.call('GET', key)
+    elseif kind == 'list' then items = redis.call('LRANGE', key, 0, -1)
+    elseif kind == 'zset' then items = redis.call('ZRANGE', key, 0, -1, 'WITHSCORES')
+    elseif kind == 'set' then items = redis.call('SMEMBERS', key) table.sort(items)
+    elseif kind == 'stream' then return redis.call('XLEN', key) .. ' entries'
+    elseif kind == 'hash' then
+        local flat = redis.call('HGETALL', key)
+        for at = 1, #flat, 2 do items[#items + 1] = flat[at] .. '=' .. flat[at + 1] end
+        table.sort(items)
+    end
+    return table.concat(items, ', ')
+end
 local all = {}
 for db in string.gmatch(redis.call('INFO', 'keyspace'), 'db(%d+):') do
     redis.call('SELECT', db)
     for _, key in ipairs(redis.call('KEYS', '*')) do
-        all[#all + 1] = {tonumber(db), key, redis.call('DUMP', key), redis.call('PTTL', key)}
+        all[#all + 1] = {tonumber(db), key, redis.call('DUMP', key), redis.call('PTTL', key), text(key)}
     end
 end
 return all
@@ -26,10 +40,12 @@ return all
 
 
 class Value(NamedTuple):
-    """`dump` is the value as `DUMP` gives it. `ttl_ms` is 0 for a key that does not expire."""
+    """`dump` is the value as `DUMP` gives it. `ttl_ms` is 0 for a key that does not expire. `text` is the
+    value for people, in an order that does not depend on its past."""
 
     dump: bytes
     ttl_ms: int
+    text: str
 
 
 RedisContents = Mapping[tuple[int, bytes], Value]
@@ -44,7 +60,10 @@ class RedisState:
 
     def read(self) -> RedisContents:
         [found] = self._run([(b"EVAL", _ALL_KEYS, 0)])
-        return {(db, key): Value(dump, max(ttl_ms, 0)) for db, key, dump, ttl_ms in sorted(found)}
+        return {
+            (db, key): Value(dump, max(ttl_ms, 0), text.decode(errors="backslashreplace"))
+            for db, key, dump, ttl_ms, text in sorted(found)
+        }
 
     def restore(self, saved: RedisContents) -> None:
         """A key that expires gets back the time that it had left."""

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from stormcellar.harness.api.run import run
     from stormcellar.harness.generators import numbered
     from stormcellar.harness.interfaces.calls import Answer, Refused
+    from stormcellar.harness.journey.declaration import journey
     from stormcellar.harness.scenario.declarations import (
         Scenario,
         eventually,
@@ -67,6 +68,7 @@ __all__ = [
     "check",
     "eventually",
     "invariant",
+    "journey",
     "numbered",
     "operation",
     "run",
@@ -104,6 +106,7 @@ _HOMES = {
     "check": "harness.analysis.check",
     "eventually": "harness.scenario.declarations",
     "invariant": "harness.scenario.declarations",
+    "journey": "harness.journey.declaration",
     "numbered": "harness.generators",
     "operation": "harness.scenario.declarations",
     "run": "harness.api.run",

@@ -1,0 +1,143 @@
+"""The planner of a journey: each request against itself and against those that it conflicts with, and a crash
+after each of its steps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from itertools import combinations
+from typing import Final
+
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.operations import counted
+from stormcellar.harness.aim import holds
+from stormcellar.harness.aim.attempts import Rank
+from stormcellar.harness.aim.observations import SLACK_NS, Observation, Pace, one_by_one
+from stormcellar.harness.aim.planner import Allowed, Look, Planner
+from stormcellar.harness.aim.step_faults import step_faults
+from stormcellar.harness.journey.recording import Survey
+from stormcellar.harness.journey.workload import SURVEY, survey_in
+from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.one_run.tries import Tried, Tries
+from stormcellar.harness.planning.plan import SIMULATED
+
+LEAD_NS: Final = {True: 2_500_000_000, False: 1_200_000_000}
+"""The time for which idle workers are watched, in the simulator and on real processes."""
+COLD_NS: Final = 200_000_000
+BETWEEN_MAX: Final = 6
+"""The most requests that are sent again to reach the contents before a request, with an earlier one left
+out."""
+NAMED_MAX: Final = 3
+
+
+class JourneyPlanner(Planner):
+    """Requests are given by their numbers in the journey, which count from 1."""
+
+    def __init__(self, allowed: Allowed) -> None:
+        super().__init__(allowed._replace(faults=[name for name in allowed.faults if name == "kill"]))
+        self._survey = Survey([], 0.0, False, [], [])
+        self._alone: dict[int, Observation] = {}
+        self._near: list[Sequence[Op]] = []
+
+    def watch(self, play: Callable[[Draft], Tried], tries: Tries) -> Iterator[Tried]:
+        draft = Draft()
+        draft.pause(LEAD_NS[tries.is_simulated])
+        tried = play(one_by_one([SURVEY], 0, draft))
+        if tried.trial.status == "valid" and (survey := survey_in(tried.history)) is not None:
+            self._survey, self.is_ready = survey, True
+            self.background.learn(tried)
+            lead_ns = LEAD_NS[True] * (survey.has_workers and tried.case.plan.cluster in SIMULATED)
+            pause_ns = round(survey.pause_s * 1e9) + SLACK_NS // 6
+            self.pace = Pace(pause_ns, COLD_NS, lead_ns)
+            for operations in self._near:
+                self.add(Look(operations, max(1, len(operations) - 2)), place=-1)
+            yield tried
+
+    def begin(self) -> None:
+        for number, request in enumerate(self._survey.requests, 1):
+            if request.repeats:
+                self.add(_look(number, [], [number, number][: 1 + request.writes]))
+
+    def begin_near(self, operations: Sequence[Op]) -> None:
+        own = [Op(process=0, f=op.f, key=op.key) for op in operations if op.f in ("restore", "request")]
+        self._near += [own] * (len(own) > 1)
+
+    def learn(self, look: Look, seen: Sequence[Observation]) -> None:
+        own = [replace(each, label=f"request {_number(each.op)}") for each in seen[look.needed :]]
+        if len(own) < len(look.operations) - look.needed:
+            return
+        number = _number(own[0].op)
+        if len({each.label for each in own}) == 1 and number not in self._alone:
+            self._alone[number] = own[0]
+            if self._survey.requests[number - 1].writes:
+                self.add_all(step_faults(own[0], self.allowed.faults, is_retried=False), look)
+                self.add_all(holds.overtaking_jobs(own[0]), look)
+        if len(own) == 2:
+            self._add_holds(look, *own)
+
+    def plan_ends(self) -> None:
+        """Plans each pair that conflicts, the neighbors first. Of pairs that take the same paths through the
+        application, only two are planned."""
+        alike: dict[object, int] = {}
+        for first, second in sorted(combinations(sorted(self._alone), 2), key=lambda pair: pair[1] - pair[0]):
+            one, other = self._alone[first], self._alone[second]
+            paths = one.signature, other.signature
+            theirs = [*other.own, *other.of_jobs]
+            if "holds" not in self.allowed.parts or alike.get(paths, 0) >= 2:
+                continue
+            writers = sum(self._survey.requests[number - 1].writes for number in (first, second))
+            if writers and any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
+                alike[paths] = alike.get(paths, 0) + 1
+                rank = Rank.PAIR if writers == 2 else Rank.LONG_HOLD
+                self._add_pair(first, [], first, second, rank)
+
+    def notes(self) -> list[str]:
+        survey, notes = self._survey, []
+        if unrepeated := [each.title for each in survey.requests if not each.repeats]:
+            notes.append(
+                f"{counted(len(unrepeated), 'request')} got another status when sent again, and so had no tries: "
+                f"{', '.join(unrepeated[:NAMED_MAX])}"
+            )
+        if survey.requests and not any(400 <= each.status < 500 for each in survey.requests):
+            falling = f" ({', '.join(survey.falling[:NAMED_MAX])})" * bool(survey.falling)
+            notes.append(f"no request of the journey was refused, so it has reached no limit{falling}")
+        if failing := [each.title for each in survey.requests if each.status >= 500]:
+            notes.append(f"a server error came even one at a time for {', '.join(failing[:NAMED_MAX])}")
+        if survey.bookkeeping:
+            notes.append(
+                f"not compared, because even a refused request writes them: {', '.join(survey.bookkeeping)}"
+            )
+        return notes
+
+    def _add_pair(self, base: int, between: Sequence[int], first: int, second: int, rank: Rank) -> None:
+        """Behind the holds of the pairs before it, so that each pair gets its likeliest holds early."""
+        for pair in ((first, second), (second, first)):
+            self.add(_look(base, between, pair)._replace(rank=rank), place=2)
+
+    def _add_holds(self, look: Look, first: Observation, second: Observation) -> None:
+        """A pair needs contents in which each of its requests works by itself. If the later one does not work
+        before the earlier one, they meet where the later one was sent: with the earlier one sent again, and
+        with the earlier one left out."""
+        self.add_all(holds.races(first, second), look)
+        late, early, base = _number(first.op), _number(second.op), _number(look.operations[0])
+        if (
+            base == early < late
+            and look.needed == 1
+            and first.signature != self._alone.get(late, first).signature
+        ):
+            self._add_pair(late, [], early, late, look.rank)
+            between = [it for it in range(early + 1, late) if self._survey.requests[it - 1].writes]
+            if 0 < len(between) <= BETWEEN_MAX:
+                self._add_pair(early, between, early, late, look.rank)
+
+
+def _look(base: int, between: Sequence[int], numbers: Sequence[int]) -> Look:
+    """Restores the contents before the request `base`, and sends the others."""
+    sent = [*between, *numbers]
+    keys = [f"{number}{'b' * (number in sent[:at])}" for at, number in enumerate(sent)]
+    requests = [Op(process=0, f="request", key=key) for key in keys]
+    return Look([Op(process=0, f="restore", key=f"{base}h"), *requests], 1 + len(between))
+
+
+def _number(op: Op) -> int:
+    return int((op.key or "").rstrip("abcdefgh"))

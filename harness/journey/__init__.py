@@ -1,0 +1,4 @@
+"""Journeys: ordinary requests without a rule, for which the application is its own specification.
+
+Whatever it does when requests come one at a time counts as correct (docs/design/journeys.md).
+"""

@@ -1,0 +1,31 @@
+"""The file in which a team accepts the known findings of a journey: one name on each line, and comments that
+begin with `#`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from stormcellar.checkers.formats.source import opened
+from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.journey.declaration import Journey
+from stormcellar.harness.journey.workload import NAME
+
+
+def read_accepted(path: Path | None) -> tuple[str, ...]:
+    """The causes that the file accepts. It need not exist yet. Raises `HistoryError` if it cannot be read."""
+    if path is None or not path.exists() or not path.stat().st_size:
+        return ()
+    with opened(path) as source:
+        lines = source.file.read().decode(errors="replace").splitlines()
+    names = [" ".join(line.partition("#")[0].split()) for line in lines]
+    return tuple([str(Cause(NAME, (name,))) for name in names if name])
+
+
+def advice_on(workload: object, causes: Sequence[Cause | None]) -> list[str]:
+    """The note that says how to accept these findings, if the workload is a journey."""
+    names = [cause.kinds[0] for cause in causes if cause is not None and cause.checker == NAME]
+    if not (names and isinstance(workload, Journey)):
+        return []
+    file = workload.options.accepted or 'a file that you name with @journey(accepted="accepted.txt")'
+    return [f"to accept a finding, add its name to {file}:", *[f"  {name}" for name in names]]

@@ -1,0 +1,307 @@
+"""Judges overlapping or interrupted requests by what the same requests do one at a time.
+
+This is linearizability with the application as its own model (Burckhardt and others, Line-Up, PLDI 2010).
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from itertools import combinations
+from typing import Final, Literal, NamedTuple
+
+import msgspec
+
+from stormcellar.harness.journey.differences import Difference, Noise, Play, describe
+from stormcellar.harness.journey.recording import Stop
+from stormcellar.harness.journey.rows import Contents
+from stormcellar.harness.journey.stage import NO_RESPONSE, Stage
+
+NAMES_MAX: Final = 3
+LINES_MAX: Final = 4
+READS_MAX: Final = 6
+NEXT_SECOND_S: Final = 1.1
+"""The pause before an order is played again, so that values which come from the clock differ."""
+
+Order = tuple[int, ...]
+"""Positions of requests in the journey."""
+
+
+class Sent(NamedTuple):
+    """A request of a try. `began` and `ended` count the try's events."""
+
+    position: int
+    status: int
+    began: int
+    ended: int
+
+    @property
+    def has_failed(self) -> bool:
+        return self.status == NO_RESPONSE or self.status >= 400
+
+
+class Finding(msgspec.Struct, frozen=True):
+    """`kind` is `data` for lasting wrong data, `error` for a new server error, and `other` for the rest.
+    `name` is the same for findings with the same cause, and has nothing that depends on a run or on a line of
+    the code. `lines` have the details."""
+
+    kind: Literal["data", "error", "other"]
+    name: str
+    sentence: str
+    lines: list[str] = []
+
+
+class Reference(NamedTuple):
+    """The outcome of an order. `statuses` are in the order of the try's requests, with None for those that
+    were left out."""
+
+    order: Order
+    play: Play
+    after: Contents
+    statuses: Sequence[int | None]
+
+
+class Judge:
+    """Remembers the outcomes of serial orders, by the position of the contents with which they began."""
+
+    def __init__(self, stage: Stage, stops: Sequence[Stop], noise: Noise) -> None:
+        self.stage = stage
+        self.stops = stops
+        self.noise = noise
+        self._played: dict[tuple[int, Order], tuple[Play, Contents]] = {}
+        self._is_steady: dict[tuple[int, Order], bool] = {}
+
+    def finding(self, base: int, sent: Sequence[Sent], began_s: float, has_crashed: bool) -> Finding | None:
+        """Judges the present contents. It changes them afterwards."""
+        after = self.stage.read()
+        changes = self.stage.changes(self.stops[base].before, after)
+        got = Play([each.status for each in sent], changes, began_s, time.time())
+        if not self.is_judged(sent, has_crashed):
+            self._played.setdefault((base, tuple([each.position for each in sent])), (got, after))
+            return None
+        return _Trial(self, base, sent, got, after, has_crashed).finding()
+
+    @staticmethod
+    def is_judged(sent: Sequence[Sent], has_crashed: bool) -> bool:
+        """Requests that came one at a time are right by definition."""
+        return has_crashed or len(list(_orders(sent))) > 1
+
+    def is_explained(self, base: int, sent: Sequence[Sent], began_s: float) -> bool:
+        """Whether an order that is already known gives the present contents. It changes nothing."""
+        got = Play((), self.stage.changes(self.stops[base].before), began_s, time.time())
+        orders = [
+            tuple([each.position for each in order]) for kept in _subsets(sent) for order in _orders(kept)
+        ]
+        known = [self._played[base, it][0] for it in orders if (base, it) in self._played]
+        known += [Play((), (), began_s, began_s)] * (() in orders)
+        return any(not self.noise.differences(got, play) for play in known)
+
+    def played(self, base: int, order: Order) -> tuple[Play, Contents]:
+        if (base, order) not in self._played:
+            requests = [self.stops[position].request for position in order]
+            self._played[base, order] = self.stage.play(self.stops[base].before, requests)
+        return self._played[base, order]
+
+    def learn(self, base: int, orders: Sequence[Order]) -> bool:
+        """Plays the orders a second time, to learn what is generated. Returns False if a status differs then,
+        because the application then depends on something that a restore does not reach."""
+        new = [order for order in dict.fromkeys(orders) if (base, order) not in self._is_steady]
+        firsts = [self.played(base, order)[0] for order in new]
+        time.sleep(NEXT_SECOND_S * bool(new))
+        for order, first in zip(new, firsts, strict=True):
+            requests = [self.stops[position].request for position in order]
+            second, _ = self.stage.play(self.stops[base].before, requests, shifts=True)
+            self._is_steady[base, order] = is_steady = list(first.statuses) == list(second.statuses)
+            if is_steady:
+                self.noise.learn(first, second)
+        return all(self._is_steady[base, order] for order in orders)
+
+
+class _Trial:
+    """The judgement of one try."""
+
+    def __init__(
+        self, judge: Judge, base: int, sent: Sequence[Sent], got: Play, after: Contents, has_crashed: bool
+    ) -> None:
+        self._judge, self._stage, self._noise = judge, judge.stage, judge.noise
+        self._base, self._sent, self._got, self._after = base, sent, got, after
+        self._has_crashed = has_crashed
+        self._whole = [self._reference(order) for order in _orders(sent)]
+
+    def finding(self) -> Finding | None:
+        if not any(self._matches(it) and list(it.statuses) == list(self._got.statuses) for it in self._whole):
+            allowed = [self._reference(order) for kept in _subsets(self._sent) for order in _orders(kept)]
+            if not any(map(self._matches, allowed)) and not self._judge.learn(
+                self._base, [it.order for it in allowed]
+            ):
+                return Finding(
+                    "other", "unsteady", "the same requests in the same order got different statuses"
+                )
+            if not (matching := list(filter(self._matches, allowed))):
+                return self._wrong_data(allowed)
+            if not self._has_crashed:
+                return self._new_error() or self._other_status(matching)
+        return self._repeated_by_retry() if self._has_crashed else None
+
+    def _reference(self, order: Sequence[Sent]) -> Reference:
+        positions = tuple([each.position for each in order])
+        play, after = self._judge.played(self._base, positions)
+        statuses = dict(zip(order, play.statuses, strict=True))
+        return Reference(positions, play, after, [statuses.get(each) for each in self._sent])
+
+    def _matches(self, reference: Reference) -> bool:
+        return not self._differences(self._got, reference)
+
+    def _differences(self, got: Play, reference: Reference) -> list[Difference]:
+        """The rows that only a server error adds are its log."""
+        found = self._noise.differences(got, reference.play)
+        if any(status >= 500 for status in got.statuses):
+            usual = {change.table for each in self._whole for change in each.play.changes}
+            return [it for it in found if it.table in usual or it.key or it.kind != "extra"]
+        return found
+
+    def _wrong_data(self, allowed: Sequence[Reference]) -> Finding:
+        """The nearest order is one that gives the same statuses, if there is one."""
+
+        def distance(reference: Reference) -> tuple[int, int]:
+            size = sum(len(it.columns) or 2 for it in self._differences(self._got, reference))
+            return size, sum(
+                own != other for own, other in zip(self._got.statuses, reference.statuses, strict=True)
+            )
+
+        nearest = min(allowed, key=distance)
+        found = self._differences(self._got, nearest)
+        names = sorted({name for each in found for name in each.names})
+        what = ", ".join(names[:NAMES_MAX]) + " and more" * (len(names) > NAMES_MAX)
+        lines = [describe(each, self._noise.generated) for each in found[:LINES_MAX]]
+        lines = [f"compared with {self._in_words(nearest)}:", *[f"  {line}" for line in lines]]
+        if not self._has_crashed:
+            sentence = f"no order of the requests gives this result: {what}"
+            return Finding("data", f"race: {what}", sentence, [*lines, *self._consequences(nearest)])
+        if not self._unanswered:
+            sentence = f"the client was told that it had worked, but the result is wrong: {what}"
+            return Finding("data", f"crash: {what}", sentence, [*lines, *self._consequences(nearest)])
+        if not self._after_retry():
+            return Finding(
+                "other",
+                f"crash: {what}",
+                f"a crash leaves a half-done change that a retry repairs: {what}",
+                lines,
+            )
+        sentence = f"the request is half done, and a retry does not repair that: {what}"
+        return Finding("data", f"crash: {what}", sentence, [*lines, *self._consequences(nearest)])
+
+    @property
+    def _unanswered(self) -> list[Sent]:
+        return [each for each in self._sent if each.status == NO_RESPONSE or each.status >= 500]
+
+    def _after_retry(self) -> list[Difference]:
+        """How the contents differ from those of a single request, once the client has sent it again."""
+        self._stage.restore(self._after)
+        for each in self._unanswered:
+            self._stage.send(self._judge.stops[each.position].request)
+        got = Play(
+            (), self._stage.changes(self._judge.stops[self._base].before), self._got.began_s, time.time()
+        )
+        if self._differences(got, self._whole[0]):
+            self._judge.learn(self._base, [self._whole[0].order])
+        return self._differences(got, self._whole[0])
+
+    def _repeated_by_retry(self) -> Finding | None:
+        """A second effect is only a finding if the application ignores a repeated request without a crash."""
+        if not self._unanswered or not (found := self._after_retry()):
+            return None
+        once = self._whole[0]
+        twice = (*once.order, *(each.position for each in self._unanswered))
+        if not self._judge.learn(self._base, [twice]) or self._differences(
+            self._judge.played(self._base, twice)[0], once
+        ):
+            return None
+        what = ", ".join(sorted({name for each in found for name in each.names})[:NAMES_MAX])
+        lines = [f"  {describe(each, self._noise.generated)}" for each in found[:LINES_MAX]]
+        sentence = f"a retry after the crash gives another result than a single request: {what}"
+        return Finding("data", f"retry: {what}", sentence, [f"compared with {self._in_words(once)}:", *lines])
+
+    def _new_error(self) -> Finding | None:
+        usual = {
+            each.position
+            for it in self._whole
+            for each, status in zip(self._sent, it.statuses, strict=True)
+            if status == NO_RESPONSE or (status or 0) >= 500
+        }
+        for each in self._unanswered:
+            if each.position not in usual and self._judge.learn(self._base, [it.order for it in self._whole]):
+                request, got = self._judge.stops[each.position].request, each.status or "no response"
+                sentence = f"{request.shape} got {got}, which it gets in no order of the requests"
+                lines = [self._in_words(it) for it in self._whole]
+                return Finding("error", f"{each.status or 'no response'}: {request.shape}", sentence, lines)
+        return None
+
+    def _other_status(self, matching: Sequence[Reference]) -> Finding | None:
+        """A refusal that leaves no trace is allowed."""
+        for reference in matching:
+            if all(
+                each.has_failed or each.status == status
+                for each, status in zip(self._sent, reference.statuses, strict=True)
+            ):
+                return None
+        shapes = " and ".join(
+            dict.fromkeys(self._judge.stops[each.position].request.shape for each in self._racing)
+        )
+        got = " and ".join(str(each.status) for each in self._racing)
+        return Finding(
+            "other",
+            f"status: {shapes}",
+            f"{shapes} got {got} at once, as in no order",
+            [self._in_words(it) for it in self._whole],
+        )
+
+    @property
+    def _racing(self) -> list[Sent]:
+        """The requests that overlap another one, or else the last one."""
+        sent = self._sent
+        return [
+            a for a in sent if any(a is not b and a.began < b.ended and b.began < a.ended for b in sent)
+        ] or [*sent[-1:]]
+
+    def _consequences(self, nearest: Reference) -> list[str]:
+        """Sends the journey's reads and these requests again, here and after the nearest order."""
+        stops = self._judge.stops
+        reads = {stop.request.title: stop.request for stop in stops if stop.request.method == "GET"}
+        again = [
+            *list(reads.values())[:READS_MAX],
+            *dict.fromkeys(stops[each.position].request for each in self._racing),
+        ]
+        lines = []
+        for request in dict.fromkeys(again):
+            got, usual = (
+                self._stage.play(it, [request])[0].statuses[0] for it in (self._after, nearest.after)
+            )
+            if got != usual:
+                lines.append(f"afterwards, {request.title} gets {got or 'no response'} instead of {usual}")
+        return lines[:LINES_MAX]
+
+    def _in_words(self, reference: Reference) -> str:
+        """For example, `request 2 (200), then request 3 (409)`."""
+        steps = [
+            f"request {at + 1} ({status})"
+            for at, status in zip(reference.order, reference.play.statuses, strict=True)
+        ]
+        return ", then ".join(steps) or "no request at all"
+
+
+def _orders(sent: Sequence[Sent]) -> Iterator[Sequence[Sent]]:
+    """The orders in which no request comes before one that had ended when it began."""
+    if not sent:
+        yield ()
+    for first in sent:
+        if not any(other.ended < first.began for other in sent):
+            yield from ((first, *rest) for rest in _orders([other for other in sent if other is not first]))
+
+
+def _subsets(sent: Sequence[Sent]) -> Iterator[Sequence[Sent]]:
+    """All requests, and then those that remain if some of the failed ones have left no trace."""
+    failed = [each for each in sent if each.has_failed][-3:]
+    for count in range(len(failed) + 1):
+        for left_out in combinations(failed, count):
+            yield [each for each in sent if each not in left_out]
