@@ -95,8 +95,8 @@ class JourneyPlanner(Planner):
         survey, notes = self._survey, []
         if unrepeated := [each.title for each in survey.requests if not each.repeats]:
             notes.append(
-                f"{counted(len(unrepeated), 'request')} got another status when sent again, and so had no tries: "
-                f"{', '.join(unrepeated[:NAMED_MAX])}"
+                f"{counted(len(unrepeated), 'request')} got another status when sent again, and so had no "
+                f"tries: {', '.join(unrepeated[:NAMED_MAX])}"
             )
         if survey.requests and not any(400 <= each.status < 500 for each in survey.requests):
             falling = f" ({', '.join(survey.falling[:NAMED_MAX])})" * bool(survey.falling)

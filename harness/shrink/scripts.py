@@ -84,7 +84,7 @@ class ScriptShrinker:
         tried = self._play(case)
         if tried is not None and not self._is_same(tried.trial) and (renumbered := _renumbered(tried)):
             tried = self._play(renumbered)
-        if tried is None or not self._is_same(tried.trial):
+        if tried is None or not self._is_same(tried.trial) or _retries_success(tried.history):
             return None
         self._best = _without_turns(tried.case, tried.missed)
         return self._best
@@ -98,6 +98,18 @@ class ScriptShrinker:
             return self._tries.play(with_needed_faults(case))
         except PlanError:
             return None
+
+
+def _retries_success(history: Sequence[Op]) -> bool:
+    """Whether an operation is sent again after it has succeeded, because the fault that made the client retry
+    has been removed. No client does that."""
+    succeeded: set[tuple[str, str | None]] = set()
+    for op in history:
+        if op.type == "invoke" and op.key is not None and not op.final and (op.f, op.key) in succeeded:
+            return True
+        if op.type == "ok":
+            succeeded.add((op.f, op.key))
+    return False
 
 
 def _without(case: Case, removed: Sequence[Op]) -> Case:
