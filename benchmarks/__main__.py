@@ -7,6 +7,7 @@ import sys
 from rich.console import Console
 
 from benchmarks import (
+    applications,
     bench_store,
     checkers,
     collections,
@@ -33,6 +34,7 @@ BENCHMARKS = {
     "simulator": simulator.table,
     "services": services.table,
     "databases": databases.table,
+    "applications": applications.table,
     "store": bench_store.tables,
     "transfers": transfers.table,
     "gossip": gossip.tables,
