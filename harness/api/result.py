@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import textwrap
 from collections import Counter
 from dataclasses import dataclass, field, replace
 from io import StringIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
 from stormcellar.errors import Failed
 from stormcellar.harness.analysis.evidence import Evidence
@@ -20,7 +21,8 @@ from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.planning.plan import Plan, replay_command
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.checked_file import render_check
-from stormcellar.harness.report.explanation.of_run import explanation_of
+from stormcellar.harness.report.counterexample import counterexamples
+from stormcellar.harness.report.explanation.of_run import explanation_of, is_users
 from stormcellar.harness.report.explanation.text import as_text
 from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.fault_table import ledger_table
@@ -140,14 +142,15 @@ class Result:
     def summary(self) -> str:
         """One line on the evidence behind the verdict: how many operations succeeded, and which faults took
         effect."""
-        ended = Counter(op.type for op in self.history if op.process != NEMESIS)
+        verdict = _unseen(self).verdict
+        ended = Counter(op.type for op in self.history if is_users(op, verdict))
         rests_on = [f"{ended['ok']:,} of {ended['invoke']:,} operations succeeded"]
+        if journey := next((part for part in verdict.parts if part.checker == "journey"), None):
+            rests_on = [journey.summary]
         injected = Counter(entry.asked or entry.fault for entry in self.ledger)
         effective = Counter(entry.asked or entry.fault for entry in self.ledger if entry.observed)
         rests_on += [f"{name} took effect {effective[name]} of {injected[name]} times" for name in injected]
-        rests_on += [
-            words for part in _unseen(self).verdict.parts for words in part.details.get("uncaught", ())
-        ]
+        rests_on += [words for part in verdict.parts for words in part.details.get("uncaught", ())]
         if self.runs.total() > 1:
             statuses = ", ".join(f"{count:,} {status}" for status, count in self.runs.most_common())
             return f"{self.runs.total():,} runs ({statuses}); in this one, {'; '.join(rests_on)}"
@@ -170,7 +173,7 @@ class Result:
         if shown._explanation is not None and not shown.failures:
             say(*as_text(shown._explanation, width).splitlines())
             for part in deciding(Status.INVALID, shown.verdict.parts):
-                if "rule" not in part.details and part.details.get("operations"):
+                if any(not found.needs_steps for found in counterexamples(part)):
                     say("")
                     render_check(console, part.checker, part)
                 elif part.summary.partition(": ")[2] not in shown._explanation.headline:
@@ -182,6 +185,12 @@ class Result:
                     render_check(console, part.checker, part)
             if shown.ledger:
                 console.print("", ledger_table(shown.ledger), sep="\n")
+        for other in self.others:
+            kept = _unseen(other).smallest or other
+            places = [excerpt.place for excerpt in kept._explanation.excerpts] if kept._explanation else []
+            say("", f"Another failure is kept in {kept.path}:")
+            say(*textwrap.wrap(reason_of(other), width, initial_indent="  ", subsequent_indent="  "))
+            say(*[f"  see {', '.join(places)}"] * bool(places))
         shrunk = [f"Shrunk from {_size(self)} to {_size(shown)}."] * (shown.path != self.path)
         say(
             "",
@@ -190,11 +199,6 @@ class Result:
             f"seed {shown.seed}",
             f"kept in {shown.path}; see report.html",
         )
-        for other in self.others:
-            say(
-                f"Another failure is kept in {(_unseen(other).smallest or other).path}:",
-                f"  {reason_of(other)}",
-            )
         assert isinstance(console.file, StringIO)
         return console.file.getvalue()
 
@@ -229,7 +233,8 @@ def _unseen(result: Result) -> Result:
 
 
 def _size(result: Result) -> str:
-    operations = sum(op.type == "invoke" and op.process != NEMESIS and not op.final for op in result.history)
+    verdict = _unseen(result).verdict
+    operations = sum(op.type == "invoke" and is_users(op, verdict) and not op.final for op in result.history)
     faults = len(result.ledger)
     return (
         f"{operations:,} operation{'s' * (operations != 1)} and {faults or 'no'} fault{'s' * (faults != 1)}"

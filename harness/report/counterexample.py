@@ -80,9 +80,9 @@ class Counterexample(NamedTuple):
         return [one_line(line) for line in self.verdict.details.get("assertion", ())]
 
     @property
-    def is_of_rule(self) -> bool:
-        """Whether a scenario's rule or assertion has failed."""
-        return "rule" in self.verdict.details
+    def needs_steps(self) -> bool:
+        """Whether it is that of a scenario's rule or of a journey, whose operations alone explain nothing."""
+        return not self.verdict.details.keys().isdisjoint(("rule", "finding"))
 
     def is_blocked(self, step: Step) -> bool:
         return step.last is not None and step.last == self.blocked_at
@@ -146,8 +146,8 @@ def panels(
 ) -> list[RenderableType]:
     """At most `panels_max` panels of `width` columns, and a reference to the place of the others. The first
     panel leaves out its opening sentences if they are in `said`, the text that stands right above it. An
-    explanation takes the place of a broken rule's panel."""
-    found = [each for each in counterexamples(verdict) if not (is_explained and each.is_of_rule)]
+    explanation takes the place of the panel of a rule or a journey."""
+    found = [each for each in counterexamples(verdict) if not (is_explained and each.needs_steps)]
     shown: list[RenderableType] = [
         _panel(example, width, glyphs, "" if place else said)
         for place, example in enumerate(found[:panels_max])

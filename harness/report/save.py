@@ -8,7 +8,7 @@ from stormcellar.harness.records.atomic_write import write_atomically
 from stormcellar.harness.records.run_dir import ArtifactsError, RunDir, read_lines
 from stormcellar.harness.report import statements
 from stormcellar.harness.report.counterexample import counterexamples
-from stormcellar.harness.report.explanation.of_run import explanation_of
+from stormcellar.harness.report.explanation.of_run import explanation_of, is_users
 from stormcellar.harness.report.explanation.text import STATEMENTS_FILE
 from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.html import page
@@ -46,6 +46,8 @@ def _explained(summary: RunSummary, run_dir: RunDir, recording: Recording | None
     recording = recording or read_recording(run_dir.steps)
     explanation = explanation_of(summary, recording)
     if explanation.rows:
-        listed = statements.lines(recording.steps, summary.history, recording.start_ns)
+        hidden = {op.index for op in summary.history if not is_users(op, summary.verdict)}
+        steps = [step for step in recording.steps if step.operation not in hidden]
+        listed = statements.lines(steps, summary.history, recording.start_ns)
         write_atomically(run_dir.path / STATEMENTS_FILE, "".join(f"{line}\n" for line in listed).encode())
     return explanation

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from itertools import accumulate
 from typing import Final, NamedTuple
@@ -156,8 +157,7 @@ class _Builder:
 
     def _is_of_interest(self, step: Step) -> bool:
         """False for what a framework does by itself, unless it takes or acknowledges a job."""
-        is_own = step.operation is not None or step.origin is not None
-        return is_own or step in self._jobs or step in self._acknowledgements
+        return self._scene.is_applications(step) or step in self._jobs or step in self._acknowledgements
 
     def _is_struck(self, step: Step) -> bool:
         return self._is_of_interest(step) and bool(_harm(step))
@@ -208,7 +208,11 @@ class _Builder:
         for step, weight in self._weights.items():
             is_call = step.operation is not None and self._calls.get(step.operation) is step
             is_call |= (step.sender, step.protocol) == (CLIENTS, "other") and not weight  # of an object
-            if not is_call and self._lanes.of_step(step) is not None and (weight or not step.is_chatter):
+            if (
+                not is_call
+                and self._lanes.of_step(step) is not None
+                and (weight or not (step.is_chatter or is_idle(step)))
+            ):
                 yield Event(time_of(step), weight, step)
         yield from (Event(stop.time_ns, self._weight_of_stop(stop), stop) for stop in self._stops)
         for request in requests:
@@ -361,6 +365,7 @@ class _Builder:
             for position, lane in enumerate(self._lanes.all)
             if position in named
         ]
+        lanes = [name if count == 1 else f"{name} ({count} times)" for name, count in Counter(lanes).items()]
         more = len(lanes) - NAMED_MAX
         parties = wording.enumerated(lanes if more < 2 else [*lanes[:NAMED_MAX], f"{more} others"])
         if self._pattern is not None:

@@ -27,7 +27,7 @@ class Lanes:
             for ((node, _), one), ((other_node, _), other) in combinations(uses.items(), 2)
             if node == other_node and min(one) < max(other) and min(other) < max(one)
         }
-        events = [(request.start_ns, request.lane, request.title) for request in requests]
+        events = [(request.start_ns, request.lane, request.name or request.title) for request in requests]
         events += [(time_of(step), self._key(step), step.sender) for step in jobs]
         self._positions: dict[Hashable, int] = {}
         self.all: list[Lane] = []

@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from stormcellar.checkers.history import NEMESIS, OpPair, pair
+from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.escape import brief
 from stormcellar.harness.analysis.summary import RunSummary
@@ -39,6 +39,8 @@ NAMES: Final = {
     "reset": "connection resets at",
     "slow": "delays at",
 }
+BOOKKEEPING: Final = ("survey", "restore", "settle", "recover", "compare")
+"""The operations with which a journey prepares and judges its requests."""
 CRASHES: Final = ("kill", "power")
 
 
@@ -52,26 +54,50 @@ def explanation_of(run: RunSummary, recording: Recording | None = None) -> Expla
     found = next(counterexamples(verdict), None)
     if not _says_more(recording, verdict):
         return Explanation(run.reason)
-    attempts = [each for each in pair(run.history) if each.process != NEMESIS]
+    attempts = [each for each in pair(run.history) if is_users(each.invoke, run.verdict)]
+    is_journey = _is_journey(run.verdict)
     check = next((each for each in attempts if found and each.start == found.steps[-1].start), None)
     check = check if "rule" in verdict.details else None
     values = _values(check)
-    is_scenario = any(part.checker == "rules" for part in run.verdict.parts)
+    is_scenario = is_journey or any(part.checker == "rules" for part in run.verdict.parts)
     chosen, hidden = _chosen(attempts, check, found, recording.steps, values, is_scenario)
     if not chosen:
         return Explanation(run.reason)
     requests = [_request(each, recording.start_ns, each is check, is_scenario) for each in chosen]
     first_ns = min(request.start_ns for request in requests) if hidden else recording.start_ns
-    last_ns = recording.start_ns + (check.completion if check and check.completion else run.history[-1]).time
+    ends = [op for op in run.history if is_journey and op.f == "compare"] or run.history[-1:]
+    last_ns = recording.start_ns + (check.completion if check and check.completion else ends[0]).time
+    if is_journey:
+        requests = [_of_journey(request, recording.steps) for request in requests]
+    finding = verdict.details.get("finding")
+    evidence = finding["lines"] if finding else found.assertion[:ASSERTION_LINES_MAX] if found else ()
     steps = _steps(recording.steps, requests, first_ns, last_ns, values, 0 if hidden else JOB_STEPS_MAX)
     faults = _faults(run.entries, requests, recording.start_ns, first_ns, last_ns)
     made = explain("", replace(recording, steps=steps), requests, faults, values)
     return replace(
         made,
         headline=_headline(run, verdict, made.circumstances),
-        assertion=tuple(found.assertion[:ASSERTION_LINES_MAX] if found else ()),
+        assertion=tuple(evidence),
         hidden=hidden,
     )
+
+
+def is_users(op: Op, verdict: Verdict) -> bool:
+    """Whether an event is of one of the user's operations, and not of a fault or a journey's bookkeeping."""
+    return op.process != NEMESIS and not (op.f in BOOKKEEPING and _is_journey(verdict))
+
+
+def _is_journey(verdict: Verdict) -> bool:
+    return any(part.checker == "journey" for part in verdict.parts)
+
+
+def _of_journey(request: Request, steps: Sequence[Step]) -> Request:
+    """Names it by its method and path. Its title keeps the number, to which the finding's lines refer."""
+    asked = next((it for it in steps if (it.operation, it.sender) == (request.operation, CLIENTS)), None)
+    if asked is None or not request.title.startswith("request "):
+        return request
+    outcome = "got no response" if asked.delivered_ns is None else "ended"
+    return request._replace(name=" ".join(asked.text.split()[:2]).partition("?")[0], outcome=outcome)
 
 
 def _says_more(recording: Recording, verdict: Verdict) -> bool:
@@ -83,7 +109,7 @@ def _says_more(recording: Recording, verdict: Verdict) -> bool:
 def _headline(run: RunSummary, verdict: Verdict, circumstances: str) -> str:
     after = f", after {circumstances}" if circumstances else ""
     if "rule" not in verdict.details:
-        return f"{run.reason}{after}"
+        return f"{verdict.summary if 'finding' in verdict.details else run.reason}{after}"
     what, _, message = verdict.summary.partition(": ")
     return f"{re.sub(r' at [0-9.]+ s$| after the faults$', '', what)}{after}: {message}"
 

@@ -30,6 +30,8 @@ class Request(NamedTuple):
     group: Hashable = None
     is_check: bool = False
     reason: str = ""
+    name: str = ""
+    """What the headline and the lane call it, if not by its title."""
 
     @property
     def lane(self) -> Hashable:
@@ -80,6 +82,7 @@ class Scene:
         self._positions = {step: position for position, step in enumerate(self.steps)}
         self.transactions: dict[Step, list[Step]] = {}
         """For each SQL step, all steps of its transaction. Without one, that is only the step itself."""
+        self._has_origins = any(step.origin for step in steps)
         self._undone: set[Step] = set()
         self._find_transactions()
 
@@ -98,6 +101,11 @@ class Scene:
             own.append(step)
             if step.answered_ns is not None and not step.is_in_transaction:
                 del open_ones[step.connection]
+
+    def is_applications(self, step: Step) -> bool:
+        """False for what a framework does by itself, such as a heartbeat. Real processes have no origins, so
+        there we cannot tell."""
+        return step.operation is not None or step.origin is not None or not self._has_origins
 
     def ending(self, step: Step) -> Step | None:
         """The step that ended this step's transaction, if the database has carried it out."""
@@ -175,7 +183,7 @@ class Scene:
         """The pairs in which one actor changed what another one used at the time. The work that a node does
         for no operation is only compared where it comes from the application, and not from a framework."""
         for touches in self.by_name.values():
-            own = [it for it in touches if it.step.operation is not None or it.step.origin is not None]
+            own = [it for it in touches if self.is_applications(it.step)]
             for first, second in combinations(self.compared(own), 2):
                 is_near = first.is_same(second) or _is_covered(first, second) or _is_covered(second, first)
                 if is_near and (first.changes or second.changes) and self._overlap(first.step, second.step):

@@ -19,8 +19,13 @@ def source(recording: Recording, file: str, line: int, with_following: bool) -> 
         own = _joined(before.pop(), own)
     while after and _depth(own) > 0:
         own = _joined(own, after.pop(0))
-    following = takewhile(str.strip, after) if with_following else ()
+    following = takewhile(_follows, after) if with_following else ()
     return tuple(dedent("\n".join([own, *following])).splitlines())
+
+
+def _follows(line: str) -> bool:
+    """Whether a line may still run after the ones before it."""
+    return bool(line.strip()) and not line.lstrip().startswith(("else:", "elif ", "def ", "@"))
 
 
 def _depth(text: str) -> int:

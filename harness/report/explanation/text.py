@@ -39,9 +39,7 @@ def body(explanation: Explanation, width: int = WIDTH) -> list[Line]:
     width = max(width, WIDTH_MIN)
     if not explanation.rows:
         return []
-    assertion = [
-        Line(fitted(one_line(line), width), "red" * line.startswith("E")) for line in explanation.assertion
-    ]
+    assertion = [line for text in explanation.assertion for line in _evidence(one_line(text), width)]
     paragraphs = (
         assertion,
         [*_rows(explanation, width), *(Line(it, "dim") for it in _wrapped(legend(explanation), width))],
@@ -49,6 +47,13 @@ def body(explanation: Explanation, width: int = WIDTH) -> list[Line]:
         list(_diagnosis(explanation, width)),
     )
     return [line for lines in paragraphs if lines for line in (Line(""), *lines)]
+
+
+def _evidence(text: str, width: int) -> list[Line]:
+    """The values in an assertion may be huge, so its lines are shortened, whereas sentences are wrapped."""
+    if text.startswith((">  ", "E  ")):
+        return [Line(fitted(text, width), "red" * text.startswith("E"))]
+    return [Line(line) for line in textwrap.wrap(brief(text), width, subsequent_indent="    ")]
 
 
 def legend(explanation: Explanation) -> str:

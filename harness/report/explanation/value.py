@@ -63,7 +63,8 @@ class Explanation:
     """`headline` is one sentence, and `circumstances` is the part of it that names the requests, rows and
     faults. A run that has recorded no steps has only a headline.
 
-    `contested` names the contested rows and keys, and `hidden` counts the operations that have no lane."""
+    `assertion` has the lines of a failed assertion, or those of a journey's finding. `contested` names the
+    contested rows and keys, and `hidden` counts the operations that have no lane."""
 
     headline: str
     circumstances: str = ""

@@ -63,7 +63,7 @@ def weigh(
 
 
 def _weight(scene: Scene, step: Step, values: Collection[str]) -> Weight:
-    if step.operation is None and step.origin is None:  # a framework's own work, such as a heartbeat
+    if not scene.is_applications(step):
         return Weight.NONE
     if step.is_chatter or (step.sender == "clients" and step.protocol == "other"):
         return Weight.RELATED if step.has_failed and step.protocol == "sql" else Weight.NONE

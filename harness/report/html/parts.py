@@ -51,7 +51,9 @@ def counterexamples(
     run: RunSummary, traces: Mapping[int, Sequence[Traced]] = {}, is_explained: bool = False
 ) -> str:
     """`traces`: as for `page`. An explanation takes the place of a broken rule's counterexample."""
-    found = [it for it in counterexample.counterexamples(run.verdict) if not (is_explained and it.is_of_rule)]
+    found = [
+        it for it in counterexample.counterexamples(run.verdict) if not (is_explained and it.needs_steps)
+    ]
     if not found:
         return ""
     drawn = "".join(

@@ -1,0 +1,42 @@
+"""The explanation of a journey's finding shows its requests, and none of its bookkeeping."""
+
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.report.explanation.of_run import explanation_of
+from stormcellar.harness.report.explanation.text import as_text
+from stormcellar.harness.traces.recording import Recording
+from tests.support.sample_run import summary
+from tests.support.steps import step
+
+LINES = ["compared with request 1 (200):", *(f"  difference {number}" for number in range(8))]
+
+
+def test_finding_without_origins():
+    """Real processes record no lines of the application, so a worker's steps must be shown without them."""
+    events = [
+        (f, key, kind)
+        for f, key in (("restore", "h"), ("request", "1"), ("compare", "c"))
+        for kind in ("invoke", "ok")
+    ]
+    history = [Op(at, 10 * at, 0, kind, f, key) for at, (f, key, kind) in enumerate(events)]
+    details = {"finding": {"lines": LINES}}
+    verdict = Verdict(
+        "run", Status.INVALID, "", parts=(Verdict("journey", Status.INVALID, "a row is missing", details),)
+    )
+
+    def at(time, text, result, **fields):
+        return step(
+            text, result, sent_ns=time, arrived_ns=time, answered_ns=time, delivered_ns=time, **fields
+        )
+
+    steps = [
+        at(1, "DELETE FROM restored", "1 row", sender="clients", operation=0),
+        at(21, "http: POST /orders/7?item=book", "200 OK", sender="clients", operation=2),
+        at(35, "DELETE FROM payments", "1 row", sender="worker"),
+        at(45, "DELETE FROM compared", "1 row", sender="worker"),
+    ]
+    found = explanation_of(summary(verdict, history=history, entries=[]), Recording(steps))
+    assert found.headline == "a row is missing, after POST /orders/7 and the background work of worker"
+    assert [row.text for row in found.rows if row.kind == "step"] == ["DELETE FROM payments"]
+    assert "\n".join(LINES) in as_text(found)
+    assert found.hidden == 0
