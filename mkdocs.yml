@@ -64,6 +64,7 @@ nav:
       - concepts/simulator.md
       - concepts/glossary.md
   - How-to:
+      - how-to/journeys.md
       - how-to/scenarios.md
       - how-to/fakes.md
       - how-to/pytest.md
@@ -148,6 +149,8 @@ nav:
       - test-support.md
       - design/debugging.md
       - design/simulator.md
+      - design/search.md
+      - design/journeys.md
       - The checkers:
           - design/linearizability.md
           - design/unique-values.md

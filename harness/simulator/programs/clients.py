@@ -9,6 +9,7 @@ from typing import Any, Final
 import cloudpickle
 
 from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.simulator import WAY_OUT
 from stormcellar.harness.simulator.inside.clients import PORT, complete, framed
 from stormcellar.harness.simulator.inside.endpoints import CREDIT_BYTES
 from stormcellar.harness.simulator.programs.host import Program, ProgramHost, last_line
@@ -92,5 +93,6 @@ def _pickled(request: object, dumps: Callable[[object], bytes]) -> bytes:
     except (TypeError, PicklingError) as error:
         raise ClusterError(
             f"the test cannot be copied to the process of the simulated clients ({error}); define the "
-            "scenario or the client functions at the top level of a module that can be imported"
+            "scenario or the client functions at the top level of a module that can be imported; "
+            f"{WAY_OUT}"
         ) from None

@@ -31,6 +31,7 @@ from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.records.janitor import Janitor
 from stormcellar.harness.script.gate import Gate
 from stormcellar.harness.script.turns import Turn
+from stormcellar.harness.simulator import WAY_OUT
 from stormcellar.harness.simulator.programs.clients import READY_S, ClientsHost, NoAnswer
 from stormcellar.harness.simulator.programs.fakes import place_fakes, stations_of
 from stormcellar.harness.simulator.programs.host import ProgramHost
@@ -131,7 +132,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
 
     async def setup(self, run_dir: Path) -> None:
         if sys.platform != "linux":
-            raise ClusterError("programs are simulated on Linux only; --cluster local runs them here")
+            raise ClusterError(f"programs are simulated on Linux only; {WAY_OUT}")
         self._scheduling.enter_context(on_one_core())
         logs = run_dir.absolute() / "nodes"  # noqa: ASYNC240 -- reads no disk
         self._open(logs, logs / "data")
