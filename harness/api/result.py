@@ -172,11 +172,11 @@ class Result:
             say(f"failed   {sentence}", *[f"         {line}" for line in traceback])
         if shown._explanation is not None and not shown.failures:
             say(*as_text(shown._explanation, width).splitlines())
-            for part in deciding(Status.INVALID, shown.verdict.parts):
+            for place, part in enumerate(deciding(Status.INVALID, shown.verdict.parts)):
                 if any(not found.needs_steps for found in counterexamples(part)):
                     say("")
                     render_check(console, part.checker, part)
-                elif part.summary.partition(": ")[2] not in shown._explanation.headline:
+                elif place:  # the headline has the first one
                     say(f"{part.status.value}  {part.checker}  {part.summary}")
         elif shown.history or not shown.failures:
             is_shrunk = bool(shown.plan.schedule) and shown.status == Status.INVALID.value

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
+from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.escape import brief
 from stormcellar.harness.analysis.summary import RunSummary
@@ -29,7 +30,8 @@ OPERATIONS_MAX: Final = 8
 """Up to this many operations are all shown. Of more, only those that the failure points to."""
 FAULTS_MAX: Final = 4
 JOB_STEPS_MAX: Final = 400
-ASSERTION_LINES_MAX: Final = 4
+_ON_OPERATIONS: Final = re.compile(r"during |history.jsonl has |the \S+ names no operation")
+"""The sentences of a rule's counterexample that the lanes replace. The others are advice."""
 NAMES: Final = {
     "kill": "the kill of",
     "pause": "the pause of",
@@ -69,15 +71,13 @@ def explanation_of(run: RunSummary, recording: Recording | None = None) -> Expla
     last_ns = recording.start_ns + (check.completion if check and check.completion else ends[0]).time
     if is_journey:
         requests = [_of_journey(request, recording.steps) for request in requests]
-    finding = verdict.details.get("finding")
-    evidence = finding["lines"] if finding else found.assertion[:ASSERTION_LINES_MAX] if found else ()
     steps = _steps(recording.steps, requests, first_ns, last_ns, values, 0 if hidden else JOB_STEPS_MAX)
     faults = _faults(run.entries, requests, recording.start_ns, first_ns, last_ns)
     made = explain("", replace(recording, steps=steps), requests, faults, values)
     return replace(
         made,
         headline=_headline(run, verdict, made.circumstances),
-        assertion=tuple(evidence),
+        assertion=tuple(_evidence(verdict, found)),
         hidden=hidden,
     )
 
@@ -98,6 +98,14 @@ def _of_journey(request: Request, steps: Sequence[Step]) -> Request:
         return request
     outcome = "got no response" if asked.delivered_ns is None else "ended"
     return request._replace(name=" ".join(asked.text.split()[:2]).partition("?")[0], outcome=outcome)
+
+
+def _evidence(verdict: Verdict, found: Counterexample | None) -> list[str]:
+    if finding := verdict.details.get("finding"):
+        return list(finding["lines"])
+    if found is None or "rule" not in verdict.details:
+        return []
+    return [*found.assertion, *(sentence(it) for it in found.explanation[1:] if not _ON_OPERATIONS.match(it))]
 
 
 def _says_more(recording: Recording, verdict: Verdict) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.linear.draw.text import sentence
@@ -15,6 +15,9 @@ from stormcellar.harness.report.explanation.wording import enumerated, fitted
 WIDTH: Final = 110
 """The width for files. A narrower terminal gets shorter statements, down to `WIDTH_MIN`."""
 WIDTH_MIN: Final = 80
+BODY_LINES: Final = 30
+ASSERTION_MIN: Final = 4
+"""The assertion gets the lines that the rest of the body leaves, but at least these."""
 INDENT: Final = 3
 INDENTS_MAX: Final = 5
 MARKS: Final = {"": " ", "contested": "*", "struck": "!"}
@@ -39,21 +42,27 @@ def body(explanation: Explanation, width: int = WIDTH) -> list[Line]:
     width = max(width, WIDTH_MIN)
     if not explanation.rows:
         return []
-    assertion = [line for text in explanation.assertion for line in _evidence(one_line(text), width)]
     paragraphs = (
-        assertion,
         [*_rows(explanation, width), *(Line(it, "dim") for it in _wrapped(legend(explanation), width))],
         list(_excerpts(explanation, width)),
         list(_diagnosis(explanation, width)),
     )
-    return [line for lines in paragraphs if lines for line in (Line(""), *lines)]
+    assertion = _evidence(
+        explanation.assertion, width, max(ASSERTION_MIN, BODY_LINES - sum(map(len, paragraphs)))
+    )
+    return [line for lines in (assertion, *paragraphs) if lines for line in (Line(""), *lines)]
 
 
-def _evidence(text: str, width: int) -> list[Line]:
-    """The values in an assertion may be huge, so its lines are shortened, whereas sentences are wrapped."""
-    if text.startswith((">  ", "E  ")):
-        return [Line(fitted(text, width), "red" * text.startswith("E"))]
-    return [Line(line) for line in textwrap.wrap(brief(text), width, subsequent_indent="    ")]
+def _evidence(texts: Sequence[str], width: int, room: int) -> list[Line]:
+    """The values in an assertion may be many and huge, so its lines are shortened, and those that only
+    explain a value get no more than `room`. Sentences are wrapped."""
+    lines: list[Line] = []
+    for text in map(one_line, texts):
+        if not text.startswith((">  ", "E  ")):
+            lines += map(Line, textwrap.wrap(brief(text), width, subsequent_indent="    "))
+        elif len(lines) < room or not text.startswith("E    +"):
+            lines.append(Line(fitted(text, width), "red" * text.startswith("E")))
+    return lines
 
 
 def legend(explanation: Explanation) -> str:

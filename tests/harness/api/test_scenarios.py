@@ -50,7 +50,7 @@ def test_double_charge_is_shrunk():
     result = run(shop("double"), Shop, **SHORT)
     assert str(result.cause) == "rules: each_order_is_charged_once"
     assert "E   assert 2 == 1" in result.text
-    assert "(attempt " in result.text
+    assert " is retried" in result.text
     small = result.shrink()
     assert small.cause == result.cause
     assert len([op for op in small.history if op.type == "invoke" and not op.final]) <= 4

@@ -179,7 +179,7 @@ def test_long_story_fits_fifty_lines():
         for n in range(60)
         for who in "AB"
     )
-    found = explained(noise + LOST_UPDATE)
+    found = replace(explained(noise + LOST_UPDATE), assertion=(">   assert a", *["E    +  where a"] * 60))
     assert len(as_text(found).splitlines()) <= 40
     assert max(map(len, as_text(found, 80).splitlines())) <= 80
     assert [row.place for row in found.rows if row.mark] == ["shop.py:123", "shop.py:124", "shop.py:125"]
