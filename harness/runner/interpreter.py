@@ -26,6 +26,8 @@ from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.runner.connection import CLOSE_S
 from stormcellar.harness.runner.scheduler import Dispatch, Finished, Scheduler
+from stormcellar.harness.runner.virtual import FollowsScripts
+from stormcellar.harness.script.gate import Gate
 
 GRACE_S: Final = 1.0
 """The time after its timeout in which an operation may still complete by itself."""
@@ -47,16 +49,22 @@ async def interpret(
     early_end: Callable[[], Generator],
     tick: Callable[[], None],
     clients: ClientThreads | None = None,
+    gate: Gate | None = None,
+    start_s: float | None = None,
 ) -> None:
     """Runs until the scheduler has finished, or for `hard_deadline_s`, on a cluster that is set up.
 
     `nemesis` carries out one fault operation and returns its completion. `tick` and `should_stop` are called
     every `CHECK_S`; once `should_stop` is true, `early_end()` replaces the generator. Raises the errors of
     the generator and the recorder, and `CompletionError`. `clients` are those that have run the set-up steps.
+    `gate` has the run's script. The times of the history count from `start_s` on trio's clock, or from now.
     """
-    run = _Run(
-        scheduler, clients or ClientThreads(cluster, workload), nemesis, op_timeout_s, nemesis_timeout_s
-    )
+    clients = clients or ClientThreads(cluster, workload)
+    start_s = trio.current_time() if start_s is None else start_s
+    run = _Run(scheduler, clients, nemesis, op_timeout_s, nemesis_timeout_s, start_s)
+    if gate is not None and isinstance(cluster, FollowsScripts):
+        gate.on_cue = run.wake
+        cluster.follow(gate)
     hard_deadline = run.start + hard_deadline_s
     check_at = run.start
     stopping = False
@@ -104,12 +112,12 @@ class _Run:
     _nemesis: Callable[[Op], Awaitable[Op]]
     _op_timeout_s: float
     _nemesis_timeout_s: float
-    start: float = field(default_factory=trio.current_time)
+    start: float
     _running: dict[Thread, _Job] = field(default_factory=dict)
     _given_up: list[_Job] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self._send, self._receive = trio.open_memory_channel[tuple[_Job, Op]](inf)
+        self._send, self._receive = trio.open_memory_channel[tuple[_Job, Op] | None](inf)
 
     def now(self) -> int:
         return round((trio.current_time() - self.start) * 1_000_000_000)
@@ -119,19 +127,25 @@ class _Run:
         job = self._running[step.thread] = _Job(step.thread, step.op, timeout_s)
         trio.lowlevel.spawn_system_task(self._work, job, name=f"{step.op.f} by {step.op.process}")
 
+    def wake(self) -> None:
+        """Ends the present or the next `wait`."""
+        self._send.send_nowait(None)
+
     async def wait(self, until: int | None, check_at: float) -> None:
         """Waits for a completion, until the next operation or check is due."""
         due = check_at if until is None else min(check_at, self.start + until / 1_000_000_000)
         with trio.move_on_at(due):
-            self._complete(*await self._receive.receive())
+            if (done := await self._receive.receive()) is not None:
+                self._complete(*done)
 
     def drain(self) -> None:
         while True:
             try:
-                job, completion = self._receive.receive_nowait()
+                done = self._receive.receive_nowait()
             except trio.WouldBlock:
                 return
-            self._complete(job, completion)
+            if done is not None:
+                self._complete(*done)
 
     def expire(self, now: float) -> None:
         for job in [job for job in self._running.values() if job.deadline <= now]:

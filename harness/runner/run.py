@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import dataclasses
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol, runtime_checkable
 
 import trio
 from msgspec.structs import replace
@@ -69,6 +69,22 @@ GRACE_S: Final = 180.0
 """The time after its time limit in which a real run must undo its faults and finish its operations."""
 
 STOP_POLL_S: Final = 0.1
+
+
+@runtime_checkable
+class HasLoop(Protocol):
+    """A real cluster whose trio loop outlives the run, as its nodes do."""
+
+    def complete(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Runs `work` in that loop, and waits for it."""
+
+
+@runtime_checkable
+class SetsUpClients(Protocol):
+    """A real cluster that must know what its clients do."""
+
+    async def clients(self, workload: Workload) -> ClientThreads:
+        """Returns them once the workload's set-up has run. Raises `ClusterError`."""
 
 
 class Pieces(NamedTuple):
@@ -179,6 +195,8 @@ def execute(
 def _carry_out(run: _Run, cluster: Cluster) -> None:
     if isinstance(cluster, VirtualCluster):
         run.simulated(cluster)
+    elif isinstance(cluster, HasLoop):
+        cluster.complete(run.real)
     else:
         trio.run(run.real)
 
@@ -257,9 +275,8 @@ class _Run:
 
     async def real(self) -> None:
         self.observer.phase("starting nodes")
-        clients = ClientThreads(self.pieces.cluster, self.pieces.workload)
         try:
-            if await self._set_up(clients):
+            if (clients := await self._set_up()) is not None:
                 self.observer.phase(RUNNING)
                 await self._interpreted(clients)
             self.observer.phase("stopping nodes")
@@ -267,22 +284,28 @@ class _Run:
             with trio.CancelScope(shield=True):
                 await self.pieces.cluster.teardown()
 
-    async def _set_up(self, clients: ClientThreads) -> bool:
-        """False if a stop was requested meanwhile, since hosts may take minutes to start."""
-        is_ready = False
+    async def _set_up(self) -> ClientThreads | None:
+        """Returns None if a stop was requested meanwhile, since hosts may take minutes to start."""
+        clients = None
         processors = ProcessorMonitor()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._watch_start, processors, nursery.cancel_scope)
             try:
                 await self.pieces.cluster.setup(self.run_dir.path)
-                await clients.set_up()
+                clients = await self._clients()
             except ClusterError as error:
                 if isinstance(self.pieces.cluster, Noting):
                     self.recorded.notes += self.pieces.cluster.notes()
                 raise blame_load(error, processors.found) from None
-            is_ready = True
             nursery.cancel_scope.cancel()
-        return is_ready
+        return clients
+
+    async def _clients(self) -> ClientThreads:
+        if isinstance(self.pieces.cluster, SetsUpClients):
+            return await self.pieces.cluster.clients(self.pieces.workload)
+        clients = ClientThreads(self.pieces.cluster, self.pieces.workload)
+        await clients.set_up()
+        return clients
 
     async def _watch_start(self, processors: ProcessorMonitor, scope: trio.CancelScope) -> None:
         """Shows the progress, measures shortages, and cancels the start when a stop is requested."""
@@ -343,13 +366,19 @@ class _Run:
                     early_end=self._early_end,
                     tick=tick,
                     clients=clients,
+                    gate=self.recorded.gate if self.pieces.turns else None,
+                    start_s=start,
                 )
                 beside.cancel_scope.cancel()
+            self.recorded.gate.end()
             await self._look_inside(cluster)
-            await self._check_service(cluster, STABLE_S - elapsed_s())
+            # A script's workers have had their time to start, because the cluster waits for them.
+            await self._check_service(cluster, 0.0 if self.pieces.turns else STABLE_S - elapsed_s())
             if isinstance(cluster, Settling) and not cluster.unexpected_deaths():
                 await cluster.settle()
         finally:
+            if isinstance(cluster, RecordsSteps):
+                self._keep_steps(cluster.recording(round(start * 1e9)))
             self._conclude(cluster)
 
     async def _look_inside(self, cluster: Cluster) -> None:

@@ -60,7 +60,7 @@ class Program:
         self._tag = secrets.token_hex(8)
         try:
             with log.open("ab") as output:
-                self._log_start = output.tell()
+                self.log_start = output.tell()
                 self._popen = subprocess.Popen(
                     (sys.executable, "-I", "-S", exec_child.__file__, str(os.getpid()), *argv),
                     stdin=subprocess.PIPE if pipes else subprocess.DEVNULL,
@@ -162,7 +162,7 @@ class Program:
 
     def log_tail(self) -> str:
         """The last lines of its output."""
-        return without_colours(last_output(self._log, self._log_start))
+        return without_colours(last_output(self._log, self.log_start))
 
 
 class NodePrograms:

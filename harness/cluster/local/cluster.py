@@ -51,7 +51,7 @@ from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.cluster.local.loopback import Place, fixed_ports, own_ports
 from stormcellar.harness.cluster.local.process_cluster import ProcessCluster
 from stormcellar.harness.cluster.local.queries import UnusedServers
-from stormcellar.harness.cluster.local.relay import HeldBack, Relay, Ways
+from stormcellar.harness.cluster.local.relay import HeldBack, Relay, Watcher, Ways
 from stormcellar.harness.cluster.local.socket_owner import Address, holder
 from stormcellar.harness.cluster.membership import StoreMembership, spare_names
 from stormcellar.harness.cluster.stress import OwnStress
@@ -85,7 +85,7 @@ LINES: Final = 5
 class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults, WorkerFaults):
     """Implements `Cluster`, `Kill`, `Stop`, `Pause`, `Partition`, `Talking`, `ClientPartition`, `Distances`,
     `Packets`, `Resets`, `Slowness`, `Disconnects`, `Cancellation`, `Stress`, `Workers` and `Roles`, and
-    `Membership` for systems that offer it; for use in the main thread only."""
+    `Membership` for systems that offer it. Its nodes die with the thread that starts them."""
 
     name = "local"
     abilities: Collection[type] = OF_LINKS
@@ -143,7 +143,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
                 self._janitor = Janitor(*disposable)
             self.open_stress(self._logs)
             if self._is_relayed:
-                self._relay = Relay({name: place.routes for name, place in places.items()}, self._whose)
+                routes = {name: place.routes for name, place in places.items()}
+                self._relay = Relay(routes, self._whose, self._watch)
                 await self._relay.open()
             if self.fakes:
                 await self._serve_fakes(places)
@@ -332,6 +333,10 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
     async def unshape(self) -> Evidence:
         met = self._links.between_nodes.shape((), PacketConditions())
         return Evidence(met > 0, f"{met} pieces of data were late", remedy="" if met else SILENT_NODES)
+
+    def _watch(self, source: str, target: str) -> Watcher | None:
+        """Only a `ScriptedCluster` reads the data of connections."""
+        return None
 
     def _whose(self, source: Address, target: Address) -> str | None:
         """The node that has opened a connection, or `CLIENTS`; None if it is closed already."""

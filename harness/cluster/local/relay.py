@@ -18,7 +18,7 @@ import socket
 import struct
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 import trio
 
@@ -167,12 +167,25 @@ class Ways(dict[Pair, _Way]):
         return {pair for pair, way in self.items() if way.carried_at >= since}
 
 
+class Watcher(Protocol):
+    """Reads the data of one connection."""
+
+    async def meet(self, side: Side, data: bytes) -> None:
+        """Returns when the data may be forwarded. Empty `data` mean that this side has closed."""
+
+    def close(self) -> None: ...
+
+
 class Relay:
     """`whose(source, target)` is the node that has opened a connection, or `CLIENTS`; None if its end is
-    closed already. Runs from `open` to `close`. A node is reached from `accept` to `refuse`."""
+    closed already. `watch` gets that result and the receiving node. Runs from `open` to `close`. A node is
+    reached from `accept` to `refuse`."""
 
     def __init__(
-        self, routes: Mapping[str, Sequence[Route]], whose: Callable[[Address, Address], str | None]
+        self,
+        routes: Mapping[str, Sequence[Route]],
+        whose: Callable[[Address, Address], str | None],
+        watch: Callable[[str, str], Watcher | None] = lambda source, target: None,
     ) -> None:
         self.between_nodes = Ways((a, b) for a in routes for b in routes if a != b)
         self.with_clients = Ways(pair for name in routes for pair in ((CLIENTS, name), (name, CLIENTS)))
@@ -181,6 +194,7 @@ class Relay:
         self.interference = Interference(random.Random())
         self._routes = routes
         self._whose = whose
+        self._watch = watch
         self._accepting: dict[str, tuple[trio.CancelScope, list[trio.SocketListener]]] = {}
         self._incoming: dict[str, set[trio.SocketStream]] = {name: set() for name in routes}
         self._running = Background()
@@ -220,6 +234,7 @@ class Relay:
     async def _serve(self, node: str, incoming: trio.SocketStream) -> None:
         async with incoming:
             self._incoming[node].add(incoming)
+            watcher = None
             try:
                 here = incoming.socket.getsockname()
                 behind = dict(self._routes[node])[here]
@@ -239,7 +254,8 @@ class Relay:
                     trio.open_nursery() as nursery,
                 ):
                     talk = Conversation(source or CLIENTS, node)
-                    both = _Connection(talk, self.interference, incoming, outgoing, nursery.cancel_scope)
+                    watcher, scope = self._watch(talk.client, node), nursery.cancel_scope
+                    both = _Connection(talk, self.interference, incoming, outgoing, scope, watcher)
                     nursery.start_soon(
                         _Stream(incoming, outgoing, there, partial(both.meet, "request")).carry
                     )
@@ -250,6 +266,8 @@ class Relay:
                 pass
             finally:
                 self._incoming[node].discard(incoming)
+                if watcher is not None:
+                    watcher.close()
 
 
 class _Connection(NamedTuple):
@@ -260,9 +278,14 @@ class _Connection(NamedTuple):
     client: trio.SocketStream
     server: trio.SocketStream
     scope: trio.CancelScope
+    watcher: Watcher | None
 
-    async def meet(self, side: Side) -> None:
+    async def meet(self, side: Side, data: bytes) -> None:
         """Returns when data may be forwarded. Raises `trio.BrokenResourceError` to end the connection."""
+        if self.watcher is not None:
+            await self.watcher.meet(side, data)
+        if not data:
+            return
         if side == "response" and self.talk.is_leaving:
             raise trio.BrokenResourceError
         match self.interference.meet(self.talk, side, trio.current_time()):
@@ -283,14 +306,14 @@ def _reset_on_close(stream: trio.SocketStream) -> None:
 
 class _Stream:
     """One direction of a connection. Late data wait in a queue, and all that follow them. `meet` is awaited
-    for all data that arrive."""
+    for all data that arrive, and with no data at the end."""
 
     def __init__(
         self,
         source: trio.SocketStream,
         target: trio.SocketStream,
         way: _Way,
-        meet: Callable[[], Awaitable[None]],
+        meet: Callable[[bytes], Awaitable[None]],
     ) -> None:
         self._meet = meet
         self._source = source
@@ -303,12 +326,13 @@ class _Stream:
         async with trio.open_nursery() as nursery, enter:
             nursery.start_soon(self._deliver, leave)
             while data := await self._source.receive_some(_CHUNK_BYTES):
-                await self._meet()
+                await self._meet(bytes(data))
                 if self._waiting or self._way.late_s or self._way.conditions != UNCHANGED:
                     self._waiting += 1
                     await enter.send((trio.current_time(), data))
                 else:
                     await self._send(data)
+        await self._meet(b"")
         await self._way.passable()
         await self._target.send_eof()
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.cluster.base import Cluster, ClusterError
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.simulator.inside.durable import listing
 from stormcellar.harness.simulator.programs.clients import NoAnswer
@@ -25,11 +25,9 @@ LOGS: Final = (".log", ".pid", ".pyc")
 
 
 class KeptCluster(ProgramCluster):
-    """The first `setup` starts the nodes, and the state is saved once the workload's set-up has run. After
-    that, `setup` and `teardown` do nothing, and the owner calls `restore` between runs and `close` after the
-    last. All runs must use the same directory."""
+    """Implements `Kept`."""
 
-    def __init__(self, like: ProgramCluster) -> None:
+    def __init__(self, like: Cluster) -> None:
         """`like` is a cluster that has not been started."""
         vars(self).update(vars(like))
         self._is_started = self._has_workload = self._is_saved = False
@@ -37,10 +35,10 @@ class KeptCluster(ProgramCluster):
         """For each node that is no database, what its directory held when the state was saved."""
 
     @staticmethod
-    def fits(cluster: ProgramCluster) -> bool:
+    def fits(cluster: Cluster) -> bool:
         """A service without a database keeps its state in memory or in files, so it needs a fresh start.
         Stops at random lines depend on the past of each process."""
-        return bool(cluster.database.queried) and cluster.is_calm
+        return isinstance(cluster, ProgramCluster) and bool(cluster.database.queried) and cluster.is_calm
 
     async def setup(self, run_dir: Path) -> None:
         if not self._is_started:
@@ -62,7 +60,7 @@ class KeptCluster(ProgramCluster):
     def close(self) -> None:
         self.world.complete(super().teardown())
 
-    def restore(self) -> bool:
+    def rewind(self) -> bool:
         """Returns False if the next run needs a new simulation."""
         try:
             if not (self._is_saved and self._is_whole()):
