@@ -34,7 +34,7 @@ from stormcellar.harness.journey.accepted import advice_on
 from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import FAILURES, Trial
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.shrink.smallest import Interrupted, has_crashed
 
 DEFAULT_RUNS: Final = 50
@@ -45,6 +45,8 @@ AIMED_S: Final = 30.0
 VARYING_S: Final = 10.0
 """The processor time for the plan of aimed tries, and the time within which variations follow it."""
 JOURNEY_S: Final = 60.0
+JOURNEY_WALL_S: Final = 180.0
+"""Real processes spend most of a try waiting, so their search also has a limit in wall time."""
 FAILURES_MAX: Final = 10
 """The most failures that a search looks for if it keeps going."""
 RUNS_ALONE: Final = 5
@@ -113,7 +115,7 @@ class RecordedSearch:
             if aiming.search is not None:
                 aiming.search.accept(*known)
         most = FAILURES_MAX if self.keeps_going else 1
-        with closing(aiming.failures(self._budget(), shrink_s, shrink, most)) as aimed:
+        with closing(aiming.failures(self._budget(own), shrink_s, shrink, most)) as aimed:
             for result in aimed:
                 yield result
                 if result.cause is None:
@@ -150,13 +152,14 @@ class RecordedSearch:
     def _is_journey(self) -> bool:
         return isinstance(self.definition.workload, Journey)
 
-    def _budget(self) -> Budget:
+    def _budget(self, own: Plan) -> Budget:
         """The aimed tries get as much as the random runs, and leave them the time that they do not need."""
         limits = self.limits
         if self._is_journey:  # which has no random runs
             is_default = math.isfinite(limits.processor_s)
             runs = math.inf if is_default or limits.runs is None else limits.runs
-            return Budget(runs, limits.seconds, JOURNEY_S if is_default else math.inf)
+            seconds = JOURNEY_WALL_S if is_default and own.cluster not in SIMULATED else limits.seconds
+            return Budget(runs, seconds, JOURNEY_S if is_default else math.inf)
         if math.isfinite(limits.processor_s):
             return Budget(processor_s=AIMED_S, varying_s=VARYING_S)
         runs = math.inf if limits.runs is None else limits.runs - 1

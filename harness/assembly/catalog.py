@@ -19,10 +19,12 @@ from stormcellar.harness.assembly.own_workload import check_operations, own_work
 from stormcellar.harness.cluster.base import Cancellation, Cluster
 from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
 from stormcellar.harness.cluster.local.command_line import CommandLine
+from stormcellar.harness.cluster.local.scripted import ScriptedCluster
 from stormcellar.harness.generators.recorded import decode_invocations
 from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec, HostNeed, RequestedFault
 from stormcellar.harness.interfaces.store_rules import store_rules
 from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.runner.run import Pieces
 from stormcellar.harness.runner.virtual import FollowsScripts
@@ -337,7 +339,7 @@ def _refuse_lag(plan: Plan) -> None:
 
 
 def _local(plan: Plan, system: Database, definition: Definition) -> Cluster:
-    cluster = LocalCluster(
+    cluster = (ScriptedCluster if isinstance(definition.workload, Journey) else LocalCluster)(
         system,
         plan.nodes,
         spares(plan.fault_specs),

@@ -137,7 +137,7 @@ class Journey(Scenario):
     def settle(self, node: Node) -> None:
         """Waits for the jobs of the requests, which take longer than usual if they have queued up."""
         self._stage.wait_for_jobs()
-        if self._stage.pause_s and self._judge.is_judged(self._in_order(), has_crashed=False):
+        if self._judge.is_judged(self._in_order(), has_crashed=False):
             self._wait_until_explained(LATE_JOBS * self._stage.pause_s + 1, holds_s=0.0)
 
     @operation
@@ -155,7 +155,8 @@ class Journey(Scenario):
             if is_explained and (has_held or not holds_s):
                 return
             has_held, pause_s = is_explained, min(2 * pause_s, max(HOLDS_S, limit_s / 20))
-            time.sleep(holds_s if is_explained else min(pause_s, max(0.0, end_s - time.monotonic())))
+            left_s = max(0.0, end_s - time.monotonic())
+            end_s += self._stage.sleep(holds_s if is_explained else min(pause_s, left_s))
 
     @operation
     def compare(self) -> Any:

@@ -110,7 +110,7 @@ class Recorder:
             play, _ = stage.play(before, [request._replace(method="GET", target=NO_PAGE, body=b"")])
             refused.update(it.table for it in play.changes if 400 <= play.statuses[0] < 500)
         stage.restore(end)
-        stage.pause_s = 2 * latest_s
+        stage.pause_s = 2 * max(latest_s, LOOKS_S[0])  # a job may have been over before the first look
         summaries = [
             RequestSummary(title, status, any(it.table not in refused for it in changed), repeats)
             for title, status, changed, repeats in requests

@@ -11,6 +11,7 @@ from typing import Final
 from stormcellar.harness.journey.differences import Play
 from stormcellar.harness.journey.messages import Request
 from stormcellar.harness.journey.rows import Change, Contents, changes
+from stormcellar.harness.runner.patience import sleep_patiently
 from stormcellar.harness.state.postgres import PostgresContents
 from stormcellar.harness.state.saved import State
 from stormcellar.harness.systems.node import Node
@@ -56,11 +57,18 @@ class Stage:
         self.wait_for_jobs()
         return status
 
+    def sleep(self, seconds: float) -> float:
+        """Gives jobs this much time. Returns how much longer that took, because the machine was busy."""
+        if self.node.is_simulated:
+            time.sleep(seconds)
+            return 0.0
+        return sleep_patiently(seconds)
+
     def wait_for_jobs(self) -> None:
         """Waits until nothing has changed for as long as jobs usually take."""
         last = self.read() if self.pause_s else None
         for _ in range(WAITS_MAX if last else 0):
-            time.sleep(self.pause_s)
+            self.sleep(self.pause_s)
             assert last is not None
             if not self.changes(last, now := self.read()):
                 return
@@ -81,7 +89,7 @@ class Stage:
         it returns once 0.1 s or more have passed without one."""
         last, changed_s, now_s = self.read(), 0.0, 0.0
         for look_s in [each for each in LOOKS_S if each <= longest_s]:
-            time.sleep(look_s - now_s)
+            self.sleep(look_s - now_s)
             now_s, now = look_s, self.read()
             if self.changes(last, now):
                 last, changed_s = now, look_s

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.operations import operation_details
@@ -21,6 +22,8 @@ from stormcellar.harness.scenario.workload import ScenarioWorkload
 NAME: Final = "journey"
 LESSER: Final = "a lesser difference, which does not fail the test: "
 UNCOMPARED: Final = "not compared, because the same requests changed different rows each time: "
+OWN: Final = ("survey", "restore", "request", "settle", "recover", "compare")
+"""The operations of `Journey`."""
 SURVEY: Final = Op(process=0, f="survey", key="0")
 
 
@@ -56,6 +59,11 @@ class JourneyWorkload(ScenarioWorkload):
         )
         return phases(wait, super().final_generator(history), Op(f="compare", key="0c", final=True))
 
+    def completed(self, op: Op) -> Op:
+        """A server error is only a finding if no serial order has it, which the comparison decides."""
+        op = super().completed(op)
+        return replace(op, incidents=()) if op.f in OWN else op
+
     def steps_end_ns(self, history: Sequence[Op]) -> int | None:
         return next((op.time for op in history if op.f == "compare"), None)
 
@@ -78,7 +86,7 @@ class LikeOneAtATime:
     def check(self, history: list[Op]) -> Verdict:
         operations = pair(history)
         for each in operations:
-            if each.f in ("survey", "restore", "settle", "recover", "compare") and each.outcome != "ok":
+            if each.f in OWN and each.f != "request" and each.outcome != "ok":
                 return Verdict(NAME, Status.UNKNOWN, f"the databases could not be compared: {each.error}")
         if (survey := survey_in(history)) is not None and (gap := _gap(survey)):
             return Verdict(NAME, Status.VACUOUS, gap, explains_others=True)

@@ -25,3 +25,7 @@ class Saved:
     def restore(self) -> None:
         for name, state in self._states.items():
             state.restore(self.contents[name])
+
+    def close(self) -> None:
+        for state in self._states.values():
+            state.close()
