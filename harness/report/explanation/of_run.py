@@ -117,7 +117,9 @@ def _says_more(recording: Recording, verdict: Verdict) -> bool:
 def _headline(run: RunSummary, verdict: Verdict, circumstances: str) -> str:
     after = f", after {circumstances}" if circumstances else ""
     if "rule" not in verdict.details:
-        return f"{verdict.summary if 'finding' in verdict.details else run.reason}{after}"
+        return (
+            f"{verdict.details['finding']['sentence'] if 'finding' in verdict.details else run.reason}{after}"
+        )
     what, _, message = verdict.summary.partition(": ")
     return f"{re.sub(r' at [0-9.]+ s$| after the faults$', '', what)}{after}: {message}"
 

@@ -192,13 +192,15 @@ class Wires:
             end.held.append(act)
 
     def _offer(self, end: End, data: bytes, cause: str, steps: Sequence[Step], at: int) -> None:
-        """Lets a write pass, unless the script holds it."""
-        if self.gate is None or not steps:
+        """Lets a write pass, unless the script holds it. A response of HTTP is held from its first piece on,
+        because it may only be complete when the connection is closed."""
+        begun = [it for it in end.dialogue.waiting.values() if end.is_server and it.protocol == "http"]
+        if self.gate is None or not (steps or begun):
             self._pass(end, data, cause, steps, at)
             return
         end.held = [partial(self._pass, end, data, cause, steps)]
         holds = self.gate.holds_response if end.is_server else self.gate.holds_request
-        if not holds(steps, partial(self._release, end, at, is_step=True)):
+        if not holds(steps or begun[:1], partial(self._release, end, at, is_step=True)):
             self._release(end, at)
 
     def _release(self, end: End, at: int, is_step: bool = False) -> None:
