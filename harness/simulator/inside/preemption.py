@@ -89,6 +89,13 @@ def choose_from(seed: int) -> None:
     _refresh()
 
 
+def spare(is_spared: bool) -> None:
+    """Handles the event `Spare`."""
+    seed = priorities.seed or priorities.suspended
+    priorities.seed, priorities.suspended = (0, seed) if is_spared else (seed, 0)
+    _refresh()
+
+
 def order_stop(*fields: Any) -> None:
     """Handles the event `Stop`."""
     _ordered.append(events.Stop(*fields))

@@ -17,6 +17,8 @@ class Priorities:
 
     def __init__(self) -> None:
         self.seed = 0
+        self.suspended = 0
+        """The seed that is set aside while the process is spared."""
 
     def of(self, number: int, now: int) -> int:
         if not self.seed:

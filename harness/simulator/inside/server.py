@@ -125,6 +125,7 @@ def _take_over(order: Order, fds: list[int]) -> None:
     randomness.begin(order.seed)
     preemption.choose_from(order.priorities)
     kernel.on(events.Calm, lambda: preemption.choose_from(0))
+    kernel.on(events.Spare, preemption.spare)
     kernel.on(events.Stop, preemption.order_stop)
     scheduler.lag_ns = round(order.lag_ms * 1e6)
     coverage.begin()

@@ -73,6 +73,7 @@ class Server:
             events.Signal: self._threads.signal_all,
             events.Doom: self._doom,
             events.Calm: lambda: None,  # its threads are never held up
+            events.Spare: lambda is_spared: None,
             events.Stop: lambda *_: None,
             events.Stacks: lambda: None,  # only Python programs can show theirs
         }

@@ -62,6 +62,8 @@ PORT: Final = 8000
 """The port of services that get their port from the command line."""
 DELAYS: Final = NetworkOptions(delay_min_us=100, delay_mean_us=300)
 POLL_S: Final = 0.05
+FAILED_WORKERS_MAX: Final = 6
+"""The number of failed workers after which a node that has never served is given up."""
 GRACE_S: Final = 1.0
 """The time after its timeout in which an operation may still complete by itself."""
 ALL_SET_UP_S: Final = 86_400.0
@@ -240,8 +242,15 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
 
     async def performer(self, workload: Workload) -> Callable[[int, Op, float], Awaitable[Op]]:
         """The function that performs a client thread's operation within a timeout."""
+        self._spare(True)  # a set-up step that times out would fail the run
         await self._clients.ask("use", workload, timeout_s=ALL_SET_UP_S)
+        self._spare(False)
         return self._perform
+
+    def _spare(self, is_spared: bool) -> None:
+        for host in () if self.is_calm else self._hosts.values():
+            for process in host.processes.values():
+                process.spare(is_spared)
 
     async def _perform(self, thread: int, op: Op, timeout_s: float) -> Op:
         for host in self._hosts.values() if op.final else ():
@@ -456,6 +465,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
                 return await self._takes_connections(described)
             if self.world.now >= until:
                 return False
+            self._check_workers(described)
             await self.sleep(POLL_S)
         return False
 
@@ -467,8 +477,30 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             if self.world.now >= until:
                 self._deaths.notes.append(never_accepted(node.name, self._ready_s))
                 break
+            self._check_workers(node)
             await self.sleep(POLL_S)
         return host.state() == "up"
+
+    def _check_workers(self, node: Node) -> None:
+        """Raises `ClusterError` if the workers of a node keep failing at its first start. A parent such as
+        uvicorn replaces them for ever, so waiting for `ready_s` would take minutes of real time. They may
+        need another node, however, so they can fail for as long as that one is still starting."""
+        station, processes = self._hosts[node.name].station, self._hosts[node.name].processes.values()
+        if node.name in self._first_start_s or node.port not in station.listeners or station.accepting:
+            return
+        if any(map(self._may_yet_serve, self._running_database.nodes)):
+            for process in processes:
+                process.failed_workers = 0
+        elif sum(process.failed_workers for process in processes) >= FAILED_WORKERS_MAX:
+            raise ClusterError(
+                f"the workers of {node.name} keep exiting with an error before they have accepted a "
+                f"connection; nodes/{node.name}.log has their output"
+            )
+
+    def _may_yet_serve(self, node: Node) -> bool:
+        """Whether the node is running, and is expected to listen, but does not yet."""
+        host = self._hosts[node.name]
+        return self.database.listens(node) and host.state() == "up" and not host.station.listeners
 
 
 def _arrive(sender: str, packet: Packet) -> None:

@@ -14,7 +14,7 @@ from stormcellar.harness.simulator.programs.member import Member
 from stormcellar.harness.simulator.programs.relatives import Relatives
 from stormcellar.harness.simulator.programs.routes import Routes
 from stormcellar.harness.simulator.protocol import actions, events
-from stormcellar.harness.simulator.protocol.order import Order
+from stormcellar.harness.simulator.protocol.order import STAND_IN, Order
 from stormcellar.harness.simulator.world.world import MS, US, World
 from stormcellar.old_names import keep_attributes
 
@@ -57,6 +57,8 @@ class Process:
         self.is_stopping = False
         self.status: int | None = None
         """The exit status, if it has ended by itself."""
+        self.failed_workers = 0
+        """How many of its descendants in Python have exited with an error."""
         self.wall_offset = owner.wall_offset
         self._world = world
         self._server = server
@@ -89,6 +91,11 @@ class Process:
                     member.post(event)
                 else:
                     member.inbox.append(event)
+
+    def spare(self, is_spared: bool) -> None:
+        """Suspends or resumes preemption and lag. It wakes no process, because a sleeping one has neither."""
+        for member in self._members.running():
+            member.inbox.append(events.Spare(is_spared))
 
     def _in_any_order(self, pids: list[int]) -> list[Member]:
         """The seed decides which of several waiting processes gets a connection or a lock."""
@@ -221,6 +228,7 @@ class Process:
         if member is self._first:
             self._end(status)
         else:
+            self.failed_workers += status > 0 and member.order.argv[: len(STAND_IN)] != STAND_IN
             self._world.at(at, self._bury, member, status)
 
     def _bury(self, member: Member, status: int) -> None:

@@ -76,6 +76,12 @@ class Calm(NamedTuple):
     """Threads are no longer preempted or woken late, and no earlier `Stop` takes place."""
 
 
+class Spare(NamedTuple):
+    """While `is_spared`, the seed neither preempts threads nor wakes them late."""
+
+    is_spared: bool
+
+
 class Stop(NamedTuple):
     """The first thread that reaches this place for the operation in `traceparent`, or for any if that is
     empty, is preempted there: before the line if `call` is 0, and otherwise after that call within it."""
@@ -142,6 +148,7 @@ Event = (
     SocketEvent
     | Disk
     | Calm
+    | Spare
     | Stop
     | Stacks
     | Signal

@@ -5,7 +5,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from stormcellar import Scenario, Service, operation, run
+from stormcellar import Scenario, Service, operation, run, set_up_client
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
 on_both = pytest.mark.parametrize("cluster", ["sim", pytest.param("local", marks=pytest.mark.slow)])
@@ -103,3 +103,78 @@ def test_health_does_not_prolong_faults():
     faults = ["pause:app", "kill:db"]
     result = run(service, Pages, cluster="sim", seed=1, faults=faults, time_limit=8, fault_interval=1, rate=5)
     assert max(entry.healed_s - entry.intended_s for entry in result.ledger) < 5
+
+
+RESPAWNS = """
+import socket, subprocess, sys, time
+listener = socket.create_server((sys.argv[1], int(sys.argv[2])))
+for _ in range(int(sys.argv[3])):
+    subprocess.run(sys.argv[4:])
+    time.sleep(0.5)
+while True:
+    listener.accept()
+"""
+CRASH = [sys.executable, "-c", "raise KeyError('SETTING')"]
+
+
+def respawning(times: int, child: list[str]) -> list:
+    return [sys.executable, "-c", RESPAWNS, "{host}", "{port}", times, *child]
+
+
+@pytest.mark.parametrize(("nodes", "ready"), [(1, None), (2, "/health")])
+def test_crashing_workers_end_start(nodes, ready):
+    """`uvicorn --workers` replaces them for ever, and each one costs the real time of its imports."""
+    service = Service(respawning(1000, CRASH), nodes=nodes, ready=ready, ready_s=600)
+    result = run(service, Idle, cluster="sim", seed=1, faults=[])
+    assert result.status == "failed"
+    assert "workers of n1 keep exiting" in result.failures[0]
+    assert "KeyError: 'SETTING'" in result.text
+
+
+@pytest.mark.parametrize(("times", "child"), [(2, CRASH), (8, ["false"])])
+def test_other_children_may_fail(times, child):
+    service = Service(respawning(times, child), nodes=1)
+    assert run(service, Idle, cluster="sim", seed=1, faults=[], time_limit=0.1).valid
+
+
+def test_workers_may_await_other_node():
+    asks = [sys.executable, "-c", "import socket; socket.create_connection(('late', {port})).close()"]
+    late = [sys.executable, "-c", f"import time; time.sleep(6){RESPAWNS}", "{host}", "{port}", 0]
+    service = Service({"app": respawning(12, asks), "late": late})
+    assert run(service, Idle, cluster="sim", seed=1, faults=[], time_limit=0.1).valid
+
+
+BUSY = """
+import sys, time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+class Page(BaseHTTPRequestHandler):
+    def do_GET(self):
+        began = time.monotonic()
+        for _ in range(100):
+            time.sleep(0.01)
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b"%f" % (time.monotonic() - began))
+
+ThreadingHTTPServer((sys.argv[1], int(sys.argv[2])), Page).serve_forever()
+"""
+
+
+class Timed(Scenario):
+    @set_up_client
+    def is_prompt(self, node):
+        assert self.seconds(node) < 1.05
+
+    @operation(reads=True)
+    def seconds(self, node):
+        with urlopen(node.url) as response:
+            return float(response.read())
+
+
+def test_set_up_is_not_preempted():
+    """Preemption makes a request with many statements time out, which would fail the whole run."""
+    service = Service([sys.executable, "-c", BUSY, "{host}", "{port}"], nodes=1)
+    result = run(service, Timed, cluster="sim", seed=1, faults=[], time_limit=4, world={"lag": 20})
+    assert result.valid, result.text
+    assert max(op.value["result"] for op in result.history if op.type == "ok") > 1.05
