@@ -4,6 +4,7 @@ it."""
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Collection, Generator, Mapping
 from contextlib import closing
 from dataclasses import replace
@@ -131,6 +132,7 @@ class Aiming:
             if stop.requested:
                 raise Interrupted(summary)
             result = Result.of(summary, self._definition, self._caller)
+            result = replace(result, runs=Counter([summary.status]))
             if case is smallest:
                 result = replace(result, smallest=replace(result, _is_smallest=True))
             return with_notes(
