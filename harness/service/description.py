@@ -275,7 +275,9 @@ class Service(CommandLine):
                 for name, text in self._templates.items()
             }
         except ValueError as error:
-            raise ValueError(f"files: the line {error}; double the braces around a word to keep them") from None
+            raise ValueError(
+                f"files: the line {error}; double the braces around a word to keep them"
+            ) from None
 
     def _arguments(self, node: Node, nodes: Sequence[Node]) -> dict[str, str]:
         """The arguments for the constructor of the node's class. Raises ValueError."""

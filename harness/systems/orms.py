@@ -1,9 +1,9 @@
 """Keeps a test's ORM away from the developer's own database while the nodes are real processes.
 
 The clients then run in the process of the test, whose settings were read long before the run's database
-existed. Django opens a connection for each thread, so it can be given those of the run. An engine of SQLAlchemy
-has its URL for good, so one that leads elsewhere is refused. The simulator needs none of this, because its
-clients are a new process that cannot reach anything outside.
+existed. Django opens a connection for each thread, so it can be given those of the run. An engine of
+SQLAlchemy has its URL for good, so one that leads elsewhere is refused. The simulator needs none of this,
+because its clients are a new process that cannot reach anything outside.
 """
 
 from __future__ import annotations
@@ -42,8 +42,8 @@ class ForeignDatabase(Exception):
 
 
 class OrmGuard:
-    """Is in force for the whole process from its creation to `close`. `env` and `cwd` are those with which the
-    project's settings lead to the `nodes`. `refusals` has the reason if a client was refused."""
+    """Is in force for the whole process from its creation to `close`. `env` and `cwd` are those with which
+    the project's settings lead to the `nodes`. `refusals` has the reason if a client was refused."""
 
     def __init__(self, nodes: Sequence[Node], env: Mapping[str, str], cwd: Path | None) -> None:
         self.refusals: list[str] = []
@@ -98,15 +98,19 @@ class OrmGuard:
         """`DATABASES` as a new process finds it in the environment of the service."""
         with self._lock:
             if self._databases is None:
-                env = {**os.environ, **self._env, "PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}
+                path = os.pathsep.join(map(os.path.abspath, sys.path))
+                env = {**os.environ, **self._env, "PYTHONPATH": path}
                 words = [sys.executable, "-c", READ_SETTINGS]
-                done = subprocess.run(words, capture_output=True, check=False, cwd=self._cwd, env=env, timeout=READ_S)
+                done = subprocess.run(
+                    words, capture_output=True, check=False, cwd=self._cwd, env=env, timeout=READ_S
+                )
                 if done.returncode:
                     why = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
                     self._refuse(f"Django's settings cannot be read in the environment of the service: {why}")
                 self._databases = handler.configure_settings(pickle.loads(done.stdout))
                 for settings in self._databases.values():
-                    settings["OPTIONS"].pop("pool", None)  # Django would use the developer's pool of that alias
+                    # Django would use the developer's pool of that alias.
+                    settings["OPTIONS"].pop("pool", None)
             return self._databases
 
     def _refuse(self, reason: str) -> NoReturn:
@@ -145,7 +149,9 @@ def _hook_sqlalchemy(engine_class: Any) -> None:
     def check(url: Any) -> None:
         is_in_memory = url.get_backend_name() == "sqlite" and url.database in (None, "", ":memory:")
         if (guard := _guard()) is not None and not is_in_memory:
-            remedy = "create the engine in a @set_up step from a placeholder such as db_url, or use --chaos-sim"
+            remedy = (
+                "create the engine in a @set_up step from a placeholder such as db_url, or use --chaos-sim"
+            )
             guard.check(url.host, url.port, url.database, "an engine of SQLAlchemy", remedy)
 
     @wraps(usual)

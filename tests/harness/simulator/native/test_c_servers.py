@@ -65,7 +65,10 @@ def test_private_copy_meets_power(counter, tmp_path, mode, status):
 @pytest.mark.parametrize(
     ("mode", "reason"),
     [
-        ("udp", "counter uses UDP, which the simulation cannot control; the same test works on real processes"),
+        (
+            "udp",
+            "counter uses UDP, which the simulation cannot control; the same test works on real processes",
+        ),
         ("daemon", "counter moves into the background"),
         ("crash", "ended with status -6"),
         pytest.param("stdio", "counter waits in a way that bypasses", marks=pytest.mark.slow),
