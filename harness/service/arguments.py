@@ -10,6 +10,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from stormcellar.harness.systems.fakes.description import Fake
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 TAKEN_NAMES: Final = (
     *("name", "host", "port", "address", "data", "peers"),

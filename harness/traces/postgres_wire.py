@@ -17,6 +17,9 @@ from typing import Final, NamedTuple
 from stormcellar.harness.traces import passwords, sql_text
 from stormcellar.harness.traces.postgres_values import literal
 from stormcellar.harness.traces.wire import Content, Wire
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 STARTUP: Final = re.compile(rb"\0\0..(\0\x03\0.|\x04\xd2\x16[\x2e-\x30])", re.DOTALL)
 """The first message of a client: its login, or a request for encryption or for a cancellation."""

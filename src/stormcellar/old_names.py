@@ -123,11 +123,18 @@ ATTRIBUTES = {
         "ChaosCluster": "harness.api.options:Placed",
         "ChaosRun": "harness.api.result:Result",
     },
+    "harness.service.arguments": {"time_limit": "duration:positive_seconds"},
     "harness.shrink.search": {"Search": "harness.shrink.search:Shrinker"},
     "harness.simulator.inside.files": {
         "keep_all": "harness.simulator.inside.durable",
         "lose_unsynced": "harness.simulator.inside.durable",
     },
+    "harness.simulator.native.launcher": dict.fromkeys(
+        ("ELF_64", "GO_MARK", "PT_INTERP"), "harness.simulator.native.binaries"
+    ),
+    "harness.simulator.programs.cluster": dict.fromkeys(
+        ("CLIENTS_MODULE", "WORKLOAD_MODULES"), "harness.simulator.programs.starts"
+    ),
     "harness.simulator.programs.process": {
         "START_NS": "harness.simulator.programs.member",
         "PATIENT": "harness.simulator.programs.member",
@@ -138,6 +145,7 @@ ATTRIBUTES = {
     "harness.simulator.world.disk": dict.fromkeys(
         ("DiskOptions", "SimDisk"), "harness.bundled_store.sim.disk"
     ),
+    "harness.traces.postgres_wire": dict.fromkeys(("BOOL", "NUMBERS"), "harness.traces.postgres_values"),
     "store.net.address": {"is_loopback": "loopback"},
     "store.net.channel": {"dial": "dialing"},
 }

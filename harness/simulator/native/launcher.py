@@ -12,6 +12,9 @@ from stormcellar.harness.simulator.machine import SERVER_LIBRARY, preloading
 from stormcellar.harness.simulator.native.binaries import why_uncontrollable
 from stormcellar.harness.simulator.native.server import Server, refusal
 from stormcellar.harness.simulator.protocol.order import Order
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 LIBRARY: Final = SERVER_LIBRARY
 

@@ -55,7 +55,10 @@ from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import TraceRecorder, operation_id
 from stormcellar.harness.traces.recording import Recording, ThreadStop
 from stormcellar.harness.traces.steps import Steps
+from stormcellar.old_names import keep_attributes
 from stormcellar.trace_context import TraceContext
+
+keep_attributes(__name__)
 
 CLIENTS: Final = "clients"
 PORT: Final = 8000
