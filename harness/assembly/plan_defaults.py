@@ -58,7 +58,7 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
         third_s = round(given.get("time_limit_s", usual["time_limit_s"]) / 3, 2)
         usual["fault_interval_s"] = max(0.01, min(third_s, FAULT_INTERVAL_MAX_S))
     if isinstance(definition.workload, Journey):
-        given, own = _of_journey(definition.workload, given), own | OF_JOURNEYS
+        given, own = _of_journey(definition.workload, given), {**own, **OF_JOURNEYS}
     options = Plan(**{**usual, **own, **given})
     if own and "cluster" not in given and not definition.given and not _can_make_faults(options):
         own["cluster"] = "netns"

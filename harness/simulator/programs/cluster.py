@@ -224,7 +224,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         stations |= stations_of(self.database.running_fakes, stations[CLIENTS])
         delays = self._conditions.network(DELAYS)
         self._network = Network(
-            self.world, delays, dict.fromkeys(self.nodes + self.fakes, _arrive), lambda packet: packet.size
+            self.world, delays, dict.fromkeys([*self.nodes, *self.fakes], _arrive), lambda packet: packet.size
         )
         wires = Wires(
             self.world, self._network, {s.address: s for s in stations.values()}, self._traces, self.steps
