@@ -42,6 +42,9 @@ class Attempt(NamedTuple):
     draft: Draft
     subject: tuple[object, ...] = ()
     is_calm: bool = True
+    is_likely: bool = False
+    """Whether it is of the kind that finds most bugs: a hold before a change that depends on an earlier read,
+    or a failure between two lasting changes."""
 
     @property
     def digest(self) -> str:

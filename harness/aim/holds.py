@@ -41,13 +41,8 @@ def races(first: Observation, *others: Observation) -> Iterator[Attempt]:
         _run_beside(draft, first.op, others, held)
         draft.reach("request", held.of(own))
         _finish(draft, own, first.pause_ns)
-        yield Attempt(
-            part,
-            rank,
-            (*paths, held.name.shape, held.name.number * (not held.is_job)),
-            draft,
-            subject,
-        )
+        identity = *paths, held.name.shape, held.name.number * (not held.is_job)
+        yield Attempt(part, rank, identity, draft, subject, is_likely=not _doubt(first, held))
 
 
 def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:

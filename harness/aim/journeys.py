@@ -11,7 +11,7 @@ from typing import Final
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.aim import holds
-from stormcellar.harness.aim.attempts import Rank
+from stormcellar.harness.aim.attempts import Attempt, Rank
 from stormcellar.harness.aim.observations import SLACK_NS, Observation, Pace, one_by_one
 from stormcellar.harness.aim.planner import Allowed, Look, Planner
 from stormcellar.harness.aim.step_faults import step_faults
@@ -27,6 +27,9 @@ COLD_NS: Final = 200_000_000
 BETWEEN_MAX: Final = 6
 """The most requests that are sent again to reach the contents before a request, with an earlier one left
 out."""
+EARLY_HOLDS: Final = 2
+LATE: Final = {True: Rank.PAIR, False: Rank.LONG_HOLD}
+"""The rank of the other holds, of twins and of pairs."""
 NAMED_MAX: Final = 3
 
 
@@ -70,7 +73,8 @@ class JourneyPlanner(Planner):
         if len({each.label for each in own}) == 1 and number not in self._alone:
             self._alone[number] = own[0]
             if self._survey.requests[number - 1].writes:
-                self.add_all(step_faults(own[0], self.allowed.faults, is_retried=False), look)
+                for place, crash in enumerate(step_faults(own[0], self.allowed.faults, is_retried=False)):
+                    self.add(crash._replace(rank=self._rank_of_crash(crash)), place)
                 self.add_all(holds.overtaking_jobs(own[0]), look)
         if len(own) == 2:
             self._add_holds(look, *own)
@@ -88,7 +92,7 @@ class JourneyPlanner(Planner):
             writers = sum(self._survey.requests[number - 1].writes for number in (first, second))
             if writers and any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
                 alike[paths] = alike.get(paths, 0) + 1
-                rank = Rank.PAIR if writers == 2 else Rank.LONG_HOLD
+                rank = Rank.SECOND_LOOK if writers == 2 else Rank.LONG_HOLD
                 self._add_pair(first, [], first, second, rank)
 
     def notes(self) -> list[str]:
@@ -109,16 +113,25 @@ class JourneyPlanner(Planner):
             )
         return notes
 
+    def _rank_of_crash(self, crash: Attempt) -> Rank:
+        """A crash costs ten holds, because of the restart. But it is all that can go wrong with most jobs."""
+        if self._survey.has_workers and crash.is_likely:
+            return crash.rank
+        return Rank.OTHER_STEP if crash.is_likely else Rank.LONG_HOLD
+
     def _add_pair(self, base: int, between: Sequence[int], first: int, second: int, rank: Rank) -> None:
         """Behind the holds of the pairs before it, so that each pair gets its likeliest holds early."""
         for pair in ((first, second), (second, first)):
-            self.add(_look(base, between, pair)._replace(rank=rank), place=2)
+            self.add(_look(base, between, pair)._replace(rank=rank), place=EARLY_HOLDS)
 
     def _add_holds(self, look: Look, first: Observation, second: Observation) -> None:
         """A pair needs contents in which each of its requests works by itself. If the later one does not work
         before the earlier one, they meet where the later one was sent: with the earlier one sent again, and
         with the earlier one left out."""
-        self.add_all(holds.races(first, second), look)
+        is_twin = first.label == second.label
+        for place, hold in enumerate(holds.races(first, second)):
+            is_early = hold.is_likely and place < EARLY_HOLDS
+            self.add(hold._replace(rank=max(look.rank, Rank.LIKELY) if is_early else LATE[is_twin]), place)
         late, early, base = _number(first.op), _number(second.op), _number(look.operations[0])
         if (
             base == early < late

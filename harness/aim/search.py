@@ -98,7 +98,7 @@ class AimedSearch:
         while has_room(budget.processor_s):
             began_s = processor_time_s()
             tried = next(steps, None)
-            self._spent_s += processor_time_s() - began_s
+            self._spent_s += (processor_time_s() - began_s) * (self.count > 1)  # not the preparation
             if tried is None:
                 return
             if tried.trial.is_failure:

@@ -30,6 +30,7 @@ def step_faults(seen: Observation, faults: Collection[str], is_retried: bool) ->
                 fail(draft, step.of(own), failure, step.wait_ns)
                 draft.finish(own, FINISH_NS)
                 draft.pause(seen.pause_ns)
+                is_likely = step.is_job or any(map(_is_decisive, steps[steps.index(step) + 1 :]))
                 subject = "" if step.is_job else seen.op.f, step.kind, step.step.is_empty, failure
                 rank = (
                     Rank.DELIVERY
@@ -38,7 +39,7 @@ def step_faults(seen: Observation, faults: Collection[str], is_retried: bool) ->
                     if _is_decisive(step)
                     else Rank.OTHER_STEP
                 )
-                yield Attempt("steps", rank, (*subject, context), draft, subject)
+                yield Attempt("steps", rank, (*subject, context), draft, subject, is_likely=is_likely)
 
 
 def failures_of(step: Seen, is_request: bool = False) -> tuple[Failure, ...]:

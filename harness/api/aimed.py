@@ -24,7 +24,7 @@ from stormcellar.harness.api.result import Result, with_notes
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.interfaces import progress
-from stormcellar.harness.journey.workload import JourneyWorkload
+from stormcellar.harness.journey.workload import JourneyWorkload, finding_in
 from stormcellar.harness.one_run.case import Case, is_without_chance
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.planning.plan import SIMULATED, Plan
@@ -66,7 +66,7 @@ class Aiming:
         self._definition = definition
         self._caller = caller
         self._tries = Tries(definition, is_simulated=own.cluster in SIMULATED)
-        self._unrepeated = 0
+        self._unrepeated = self._unshown = 0
         self._planner = _planner(own, given, definition)
         if self._planner is not None:
             plan = msgspec.structs.replace(
@@ -90,19 +90,20 @@ class Aiming:
         with self._tries, StopRequest() as stop:
             for tried in search.failures(budget, lambda: stop.requested):
                 reason, smallest = Reason.of(tried.trial), None
-                if shrink_s and is_without_chance(tried.case.plan):
+                if isinstance(self._planner, JourneyPlanner) and _is_minimal(tried.case):
+                    smallest = tried.case if shrink_s else None
+                elif shrink_s and is_without_chance(tried.case.plan):
                     smallest = smallest_script(tried.case, reason, self._tries, how, lambda: stop.requested)
                 suspect = Suspect(tried, reason, smallest, search.count)
                 if most > 1 and tried.trial.status == "invalid":
                     waiting.append(suspect)
                     search.accept(str(reason.cause))
-                    if len(waiting) >= most:
-                        break
                 elif (result := self._repeated(suspect, how, shrunk, stop)) is not None:
                     yield result
                     break
             self.seconds = time.monotonic() - began_s
-            for suspect in sorted(waiting, key=_rank):
+            self._unshown = len(waiting[most:])
+            for suspect in sorted(waiting, key=_rank)[:most]:
                 if (result := self._repeated(suspect, how, shrunk, stop)) is not None:
                     yield result
         if stop.requested:
@@ -113,7 +114,9 @@ class Aiming:
             f"{counted(self._unrepeated, 'failure')} after a restore of the databases did not repeat from a "
             "fresh start, and did not count; the application may keep state in its memory"
         )
-        return [*(self.search.notes() if self.search else ()), *[unrepeated] * bool(self._unrepeated)]
+        unshown = f"{self._unshown:,} more tries failed for other reasons; fix or accept these to see those"
+        own = [unrepeated] * bool(self._unrepeated) + [unshown] * bool(self._unshown)
+        return [*(self.search.notes() if self.search else ()), *own]
 
     def _repeated(
         self, suspect: Suspect, how: Shrinking, shrunk: Callable[[Result], Result], stop: StopRequest
@@ -157,12 +160,18 @@ def _planner(own: Plan, given: Mapping[str, Any], definition: Definition) -> Pla
     return None
 
 
-def _rank(suspect: Suspect) -> int:
-    """A journey's lasting wrong data come first, races before crashes, and then its server errors."""
-    name = "".join(suspect.reason.cause.kinds)
-    return next(
-        (at for at, start in enumerate(("race:", "crash:", "retry:", "5")) if name.startswith(start)), 4
-    )
+def _is_minimal(case: Case) -> bool:
+    """A journey's try can only be shrunk if it sends other requests before those that overlap."""
+    return sum(op.f == "request" for op in case.operations) <= 2
+
+
+def _rank(suspect: Suspect) -> tuple[int, bool]:
+    """A journey's lasting wrong data come first, races before crashes, and then its server errors. Among
+    equals, a finding that changes later responses matters more."""
+    if (found := finding_in(suspect.tried.history)) is None:
+        return 0, False
+    kind = ("data", "error", "other").index(found.kind)
+    return 2 * kind + (not found.name.startswith("race")), not found.has_consequences
 
 
 def searched_near(result: Result, given: Mapping[str, Any], definition: Definition, caller: Caller) -> Result:

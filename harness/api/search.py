@@ -41,10 +41,10 @@ DEFAULT_RUNS: Final = 50
 DEFAULT_S: Final = 20.0
 """The limits of a test's search, unless it has its own. The seconds are processor time, because a search on a
 busy machine would otherwise pass after a few runs."""
-AIMED_S: Final = 30.0
+AIMED_S: Final = 25.0
 VARYING_S: Final = 10.0
 """The processor time for the plan of aimed tries, and the time within which variations follow it."""
-JOURNEY_S: Final = 60.0
+JOURNEY_S: Final = 45.0
 JOURNEY_WALL_S: Final = 180.0
 """Real processes spend most of a try waiting, so their search also has a limit in wall time."""
 FAILURES_MAX: Final = 10

@@ -17,6 +17,7 @@ from stormcellar.harness.journey.recording import Stop
 from stormcellar.harness.journey.rows import Contents
 from stormcellar.harness.journey.stage import NO_RESPONSE, Stage
 
+AFTERWARDS: Final = "afterwards"
 NAMES_MAX: Final = 3
 LINES_MAX: Final = 4
 READS_MAX: Final = 6
@@ -49,6 +50,10 @@ class Finding(msgspec.Struct, frozen=True):
     name: str
     sentence: str
     lines: list[str] = []
+
+    @property
+    def has_consequences(self) -> bool:
+        return any(line.startswith(AFTERWARDS) for line in self.lines)
 
 
 class Reference(NamedTuple):
@@ -278,7 +283,7 @@ class _Trial:
                 self._stage.play(it, [request])[0].statuses[0] for it in (self._after, nearest.after)
             )
             if got != usual:
-                lines.append(f"afterwards, {request.title} gets {got or 'no response'} instead of {usual}")
+                lines.append(f"{AFTERWARDS}, {request.title} gets {got or 'no response'} instead of {usual}")
         return lines[:LINES_MAX]
 
     def _in_words(self, reference: Reference) -> str:

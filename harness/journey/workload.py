@@ -118,6 +118,11 @@ def survey_in(history: Sequence[Op]) -> Survey | None:
     return msgspec.convert(_result(surveys[0]), Survey) if surveys else None
 
 
+def finding_in(history: Sequence[Op]) -> Finding | None:
+    compared = [each for each in pair(history) if each.f == "compare" and each.outcome == "ok"]
+    return msgspec.convert(_result(compared[0]), _Compared).finding if compared else None
+
+
 def _result(operation: OpPair) -> Any:
     assert operation.completion is not None
     return operation.completion.value["result"]
