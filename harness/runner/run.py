@@ -125,7 +125,7 @@ class RecordedRun:
     quiet: list[Op] = field(default_factory=list)
     """The events of the quiet phase."""
     recording: Recording = field(default_factory=Recording)
-    gate: Gate = field(default_factory=Gate)
+    gate: Gate = field(default_factory=Gate, compare=False)
     """It knows which turns of the script took place."""
 
 
