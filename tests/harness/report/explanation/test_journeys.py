@@ -19,7 +19,7 @@ def test_finding_without_origins():
         for kind in ("invoke", "ok")
     ]
     history = [Op(at, 10 * at, 0, kind, f, key) for at, (f, key, kind) in enumerate(events)]
-    details = {"finding": {"lines": LINES}}
+    details = {"finding": {"sentence": "a row is missing", "lines": LINES}}
     verdict = Verdict(
         "run", Status.INVALID, "", parts=(Verdict("journey", Status.INVALID, "a row is missing", details),)
     )
