@@ -93,11 +93,13 @@ class Tap:
             self.attribution.arrived(step, self.now)
 
     async def response(self, line: Line, data: bytes) -> None:
+        """A response of HTTP is held from its first piece on, because its client may not read the rest."""
         steps = self.steps.response(line.dialogue, data, self.now)
         if line.sender != CLIENTS and not all(step.is_empty or step.is_chatter for step in steps):
             self.worked_ns = self.now
         self._wake()
-        await self._pass_gate("response", steps)
+        begun = [step for step in line.dialogue.waiting.values() if step.protocol == "http"]
+        await self._pass_gate("response", steps or begun[:1])
         while (turn_ns := max(map(self.attribution.turn_ns, steps), default=0)) > self.now:
             with trio.move_on_at(turn_ns / 1e9):
                 await self._changed.wait()

@@ -13,6 +13,7 @@ from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.escape import brief
 from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.planning.plan import SIMULATED
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.counterexample import Counterexample, counterexamples
 from stormcellar.harness.report.explanation.build import Fault, explain
@@ -72,7 +73,8 @@ def explanation_of(run: RunSummary, recording: Recording | None = None) -> Expla
     if is_journey:
         requests = [_of_journey(request, recording.steps) for request in requests]
     steps = _steps(recording.steps, requests, first_ns, last_ns, values, 0 if hidden else JOB_STEPS_MAX)
-    faults = _faults(run.entries, requests, recording.start_ns, first_ns, last_ns)
+    is_real = run.plan.cluster not in SIMULATED
+    faults = _faults(run.entries, requests, recording.start_ns, first_ns, last_ns, is_real)
     made = explain("", replace(recording, steps=steps), requests, faults, values)
     return replace(
         made,
@@ -226,9 +228,15 @@ def _steps(
 
 
 def _faults(
-    entries: Sequence[FaultEntry], requests: Sequence[Request], start_ns: int, first_ns: int, last_ns: int
+    entries: Sequence[FaultEntry],
+    requests: Sequence[Request],
+    start_ns: int,
+    first_ns: int,
+    last_ns: int,
+    is_real: bool,
 ) -> list[Fault]:
-    """Those that were in force between the two times. Of many, the ones that met a request come first."""
+    """Those that were in force between the two times. Of many, the ones that met a request come first. A
+    real process is killed at once, and the rest of that fault's time is spent on reaping it."""
     found = []
     for entry in entries:
         begin_ns = start_ns + int(entry.intended_s * 1e9)
@@ -254,7 +262,7 @@ def _faults(
         details = describe(others)
         text = f"{name}{details and f' ({details})'}{until}"
         is_crash = entry.fault in CRASHES  # which takes a moment, during which the node still sends
-        time_ns = start_ns + int(entry.applied_s * 1e9) if is_crash else begin_ns
+        time_ns = start_ns + int(entry.applied_s * 1e9) if is_crash and not is_real else begin_ns
         found.append((not is_met, Fault(name, text, time_ns, nodes if is_crash else ())))
     nearest = sorted(found, key=lambda each: each[0])[:FAULTS_MAX]
     return sorted([fault for _, fault in nearest], key=lambda fault: fault.time_ns)

@@ -104,8 +104,10 @@ class Scene:
 
     def is_applications(self, step: Step) -> bool:
         """False for what a framework does by itself, such as a heartbeat. Real processes have no origins, so
-        there we cannot tell."""
-        return step.operation is not None or step.origin is not None or not self._has_origins
+        there we can only tell the `CREATE` statements with which a program starts."""
+        if step.operation is not None or step.origin is not None:
+            return True
+        return not (self._has_origins or step.shape.upper().startswith("CREATE "))
 
     def ending(self, step: Step) -> Step | None:
         """The step that ended this step's transaction, if the database has carried it out."""
