@@ -125,6 +125,7 @@ ATTRIBUTES = {
     },
     "harness.service.arguments": {"time_limit": "duration:positive_seconds"},
     "harness.shrink.search": {"Search": "harness.shrink.search:Shrinker"},
+    "harness.shrink.smallest": {"STATEMENTS_FILE": "harness.report.explanation.text"},
     "harness.simulator.inside.files": {
         "keep_all": "harness.simulator.inside.durable",
         "lose_unsynced": "harness.simulator.inside.durable",
