@@ -36,16 +36,18 @@ def write_done(path: Path, done: Collection[str]) -> None:
     write_atomically(path, msgspec.json.encode(_Unfinished(FORMAT, sorted(done))))
 
 
-def covered(attempts: Iterable[Attempt], done: Collection[str]) -> str:
+def covered(
+    attempts: Iterable[Attempt], done: Collection[str], unseen: Collection[tuple[object, ...]] = ()
+) -> str:
     """For example, `3 of 3 conflicting pairs (14 holds) and 52 of 60 failures of single steps`. It is empty
-    if nothing was planned."""
+    if nothing was planned. `unseen` are the pairs whose holds have not been planned yet."""
     planned = [attempt for attempt in attempts if attempt.rank < Rank.VARIATION]
     held = [it for it in planned if it.part in ("twins", "holds") and it.subject]
     steps = [it for it in planned if it.part == "steps"]
     parts = []
-    if held:
-        pairs = {it.subject for it in held}
-        whole = pairs - {it.subject for it in held if it.digest not in done}
+    if held or unseen:
+        pairs = {*unseen, *(it.subject for it in held)}
+        whole = pairs - {*unseen} - {it.subject for it in held if it.digest not in done}
         holds = counted(sum(it.digest in done for it in held), "hold")
         parts.append(f"{len(whole)} of {counted(len(pairs), 'conflicting pair')} ({holds})")
     if steps:

@@ -121,8 +121,9 @@ class JourneyPlanner(Planner):
 
     def _add_pair(self, base: int, between: Sequence[int], first: int, second: int, rank: Rank) -> None:
         """Behind the holds of the pairs before it, so that each pair gets its likeliest holds early."""
+        subject = tuple(sorted([f"request {first}", f"request {second}"]))
         for pair in ((first, second), (second, first)):
-            self.add(_look(base, between, pair)._replace(rank=rank), place=EARLY_HOLDS)
+            self.add(_look(base, between, pair)._replace(rank=rank, subject=subject), place=EARLY_HOLDS)
 
     def _add_holds(self, look: Look, first: Observation, second: Observation) -> None:
         """A pair needs contents in which each of its requests works by itself. If the later one does not work

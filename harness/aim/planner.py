@@ -16,11 +16,13 @@ from stormcellar.harness.one_run.tries import Tried, Tries
 
 
 class Look(NamedTuple):
-    """A sequence to observe. Its first `needed` operations only prepare the others."""
+    """A sequence to observe. Its first `needed` operations only prepare the others. `subject` is the pair of
+    operations that it is about, as for an `Attempt`."""
 
     operations: Sequence[Op]
     needed: int
     rank: Rank = Rank.FIRST_LOOK
+    subject: tuple[object, ...] = ()
 
 
 class Allowed(NamedTuple):

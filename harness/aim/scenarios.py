@@ -160,7 +160,8 @@ class ScenarioPlanner(Planner):
             distinct = [list({it.kind: it for it in steps[name]}.values()) for name in pair]
             if pair not in self._pairs and any(it.meets(distinct[1]) for it in distinct[0]):
                 self._pairs.add(pair)
-                self.add(self.look([*pair, *pair], rank=Rank.SECOND_LOOK))
+                look = self.look([*pair, *pair], rank=Rank.SECOND_LOOK)
+                self.add(look._replace(subject=tuple(sorted(pair))))
                 if all(map(self._tells_users_apart, pair)):
                     self.add(self.look([*pair, *pair], users=2, rank=Rank.SECOND_LOOK), place=1)
 

@@ -118,7 +118,8 @@ class AimedSearch:
         """Two or three lines on what was covered."""
         if not self._planner.is_ready:
             return []
-        if not (text := covered(self._planner.attempts.values(), self.done)):
+        unseen = [it.subject for it in self._left() if isinstance(it, Look) and it.subject]
+        if not (text := covered(self._planner.attempts.values(), self.done, unseen)):
             text = "no conflict, and no failure of a step"
         earlier = len(self._earlier & self._planner.attempts.keys())
         text += f", with {earlier:,} tries of earlier commands" * bool(earlier)
@@ -129,7 +130,7 @@ class AimedSearch:
             more_s = max(1, max(1, len(left)) * self._spent_s / self.count)
             notes.append(
                 f"the plan of tries needs {'about' if is_known else 'at least'} {more_s:.0f} s more; "
-                "raise search_time, or run the test again, which continues there"
+                "search_time sets the limit"
             )
         if self._unreached:
             notes.append(

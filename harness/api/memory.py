@@ -35,7 +35,7 @@ OTHER_SEEDS: Final = 3
 
 
 class Memory:
-    """`notes` say what has become of an earlier failure."""
+    """`notes` say what has become of an earlier failure, and of an unfinished plan."""
 
     def __init__(self, failure: Path) -> None:
         self.notes: list[str] = []
@@ -104,6 +104,7 @@ class Memory:
             self._forget()
         if has_passed and search is not None and search.done and not is_finished:
             write_done(self._done, search.done)
+            self.notes.append("the next command continues the plan of tries")
         else:
             with suppress(OSError):
                 self._done.unlink()

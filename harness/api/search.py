@@ -81,7 +81,7 @@ class RecordedSearch:
                 first, *others = found if self.keeps_going else [next(found)]
         except KeyboardInterrupt as interrupt:
             progress.conclude(_so_far(aiming, made, memory, interrupt))
-            memory.keep_done(aiming.search, has_passed=not memory.has_failure)
+            memory.keep_done(aiming.search, has_passed=self._is_new and not memory.has_failure)
             raise
         memory.keep_done(aiming.search, has_passed=first.status not in FAILURES and self._is_new)
         if first.status == "invalid":

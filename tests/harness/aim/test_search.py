@@ -1,0 +1,173 @@
+"""Each kind of aimed try finds its bug, and a restore causes no false alarm."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from stormcellar import Refused, Scenario, invariant, operation, run
+from stormcellar.harness.aim.attempts import PARTS
+from tests.support.box_office import MARKS, Sales, SalesAndSeats, box_office, post, report
+
+pytestmark = MARKS
+SEARCH = {"cluster": "sim", "jobs": 1, "runs": 12}
+
+
+@pytest.fixture(autouse=True)
+def _in_own_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def no_random_runs(monkeypatch):
+    """One short run stands in for them, so that only aimed tries can fail."""
+    from msgspec.structs import replace
+
+    from stormcellar.harness.api.search import RecordedSearch
+
+    def one_run(self, own, limits, made):
+        made.append(type("Search", (), {"trials": []}))
+        return self.record(replace(own, faults=(), time_limit_s=0.2, rate=30.0), True)
+
+    monkeypatch.setattr(RecordedSearch, "_explored", one_run)
+
+
+def only(*parts):
+    return [part for part in PARTS if part not in parts]
+
+
+def sizes(result):
+    invoked = [op for op in result.history if op.type == "invoke" and not op.final]
+    return sum(op.process != "nemesis" for op in invoked), [entry.fault for entry in result.ledger]
+
+
+@pytest.mark.parametrize(
+    ("bug", "scenario", "part", "rule", "size"),
+    [
+        ("race", Sales, "twins", "seats_add_up", (2, [])),
+        ("crossed", SalesAndSeats, "holds", "seats_add_up", (2, [])),
+        ("early", Sales, "holds", "each_ticket_is_complete", (1, [])),
+        ("lease", Sales, "holds", "seats_add_up", (2, ["slow"])),
+        ("half", Sales, "steps", "each_ticket_is_complete", (1, ["kill"])),
+    ],
+)
+@pytest.mark.usefixtures("no_random_runs")
+def test_part_finds_its_bug(bug, scenario, part, rule, size):
+    result = run(box_office(bug), scenario, **SEARCH | {"runs": 30}, seed=1, skip_aims=only(part))
+    assert result.cause.kinds == (rule,), result.text
+    assert sizes(result.smallest) == size
+    assert "box_office.py:" in result.text
+
+
+@pytest.mark.usefixtures("no_random_runs")
+def test_idle_time_lets_timers_fire():
+    result = run(box_office("sweep"), Sales, **SEARCH, seed=1, skip_aims=only("idle"), shrink=False)
+    assert result.cause.kinds == ("each_ticket_is_complete",), result.text
+
+
+@pytest.mark.usefixtures("no_random_runs")
+def test_pass_names_its_coverage():
+    result = run(box_office(), Sales, **SEARCH | {"runs": 40}, seed=1, skip_aims=["variations"])
+    assert result.valid, result.text
+    covered = re.search(
+        r"(\d+) of (\d+) conflicting pairs.* (\d+) of (\d+) failures", "\n".join(result.notes)
+    )
+    assert covered[1] == covered[2]
+    assert covered[3] == covered[4] != "0"
+
+
+@pytest.mark.usefixtures("no_random_runs")
+def test_memory_is_no_false_alarm():
+    """After a restore, the service skips the tickets that it remembers, and so would break the rule."""
+    result = run(box_office("memory"), Sales, **SEARCH | {"runs": 5}, seed=1)
+    assert result.valid, result.text
+
+
+@pytest.mark.usefixtures("no_random_runs")
+def test_next_command_continues():
+    def covered():
+        result = run(box_office(), Sales, **SEARCH | {"runs": 3}, skip_aims=only("steps"))
+        notes = "\n".join(result.notes)
+        return int(re.search(r"(\d+) of \d+ failures", notes)[1]), notes
+
+    first, notes = covered()
+    assert "s more" in notes
+    second, notes = covered()
+    assert second > first
+    assert "earlier commands" in notes
+
+
+@pytest.mark.usefixtures("no_random_runs")
+def test_kept_failure_says_why_it_passes():
+    options = SEARCH | {"runs": 3, "skip_aims": only("twins", "holds")}
+    assert run(box_office("early"), Sales, **options).status == "invalid"
+    assert "tried first" in run(box_office("early"), Sales, **options).text
+    kept = next(Path("runs/failures").glob("*/schedule.jsonl"))
+    followed = kept.read_text()
+    kept.write_text(followed.replace('"shape":"', '"shape":"another '))
+    assert "could not be tried exactly" in run(box_office(), Sales, **options | {"runs": 1}).text
+    assert kept.exists()
+
+
+@pytest.mark.usefixtures("no_random_runs")
+def test_replay_searches_near_a_lost_script():
+    found = run(box_office("race"), Sales, **SEARCH, seed=1, skip_aims=only("twins"))
+    schedule = found.path / "schedule.jsonl"
+    schedule.write_text(schedule.read_text().replace("UPDATE shows", "UPDATE renamed"))
+    result = run(box_office("race"), Sales, plan=found.path)
+    assert result.cause.kinds == ("seats_add_up",), result.text
+
+
+@pytest.mark.usefixtures("no_random_runs")
+def test_accepted_failure_hides_no_other():
+    options = SEARCH | {"seed": 1, "skip_aims": only("twins"), "runs": 3}
+    result = run(box_office("race"), Sales, **options, accept=["seats_add_up"], allow_errors=["500"])
+    assert result.valid, result.text
+    assert "accepted by 'seats_add_up'" in result.text
+    assert not run(box_office("race"), Sales, **options, accept=["each_ticket_is_complete"]).valid
+
+
+class SingleUse(Scenario):
+    """Relies on each result being used once, as it is in random runs."""
+
+    @operation
+    def choose(self, id):
+        return f"show{id}"
+
+    @operation(show=choose)
+    def buy(self, node, id, show):
+        post(node, f"/buy/{show}/{id}")
+
+    @invariant
+    def one_ticket_for_each_show(self, node):
+        shows = list(report(node)["tickets"].values())
+        assert len(shows) == len(set(shows))
+
+
+@pytest.mark.usefixtures("no_random_runs")
+def test_result_used_twice_is_excused():
+    result = run(box_office(), SingleUse, **SEARCH | {"runs": 4}, seed=1, skip_aims=only("twins"))
+    assert result.valid, result.text
+    assert "buy got the same result twice" in result.text
+
+
+class Crowded(Sales):
+    @operation(retry=True)
+    def buy(self, node, id):
+        if (status := post(node, f"/buy/show{int(id) // 4}/{id}")) != 200:
+            raise Refused("sold out") if status == 409 else ConnectionError(status)
+
+
+@pytest.mark.parametrize(
+    ("bug", "faults", "size"), [("race", [], (2, [])), ("half", ["reset:request=0.1@db"], (1, ["reset"]))]
+)
+def test_random_run_shrinks_as_a_script(bug, faults, size):
+    load = (
+        {"time_limit": 0.2, "rate": 200, "fault_interval": 0.02}
+        if faults
+        else {"time_limit": 0.01, "min_operations": 20, "rate": 2000}
+    )
+    result = run(box_office(bug), Crowded, cluster="sim", seed=1, faults=faults, **load, shrink=True)
+    assert result.smallest, result.text
+    assert sizes(result.smallest) == size, result.text
+    assert '"turn"' in (result.smallest.path / "schedule.jsonl").read_text()

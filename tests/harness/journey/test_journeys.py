@@ -1,0 +1,139 @@
+"""Journeys find the box office's bugs without a rule, and accept the correct one."""
+
+import sys
+
+import pytest
+
+from stormcellar import InvalidInput, Redis, Scenario, Service, invariant, journey, run
+from tests.support.box_office import MARKS, Sales, box_office, post, report
+
+SEARCH = {"cluster": "sim", "seed": 1}
+
+
+@pytest.fixture(autouse=True)
+def _in_own_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def simulated(test):
+    for mark in MARKS:
+        test = mark(test)
+    return test
+
+
+def buy_two(node):
+    for id in range(2):
+        post(node, f"/buy/hamlet/{id}")
+    report(node)
+
+
+@journey
+def sell_out(node, set_up):
+    with set_up:
+        assert post(node, "/buy/hamlet/first") == 200
+    assert [post(node, f"/buy/hamlet/{id}") for id in "ab"] == [200, 409]
+    report(node)
+
+
+def names(result):
+    return [each.cause.kinds[0] for each in (result, *result.others) if each.cause]
+
+
+@simulated
+def test_correct_service_is_quiet():
+    result = run(box_office(), sell_out, **SEARCH)
+    assert result.valid, result.text
+    notes = "\n".join(result.notes)
+    assert "conflicting pairs" in notes
+    assert "even a refused request writes them: visits" in notes
+
+
+@simulated
+@pytest.mark.parametrize(
+    ("bug", "skipped", "name"),
+    [
+        ("race", ["steps"], "race: extra row in letters, extra row in receipts, extra row in tickets"),
+        ("error", ["steps", "holds"], "500: POST /buy/hamlet/?"),
+        ("half", ["twins", "holds"], "crash: missing row in letters, missing row in receipts"),
+    ],
+)
+def test_bug_is_found_without_rule(bug, skipped, name):
+    walk = sell_out if bug == "race" else journey(buy_two)
+    result = run(box_office(bug), walk, **SEARCH, skip_aims=skipped)
+    assert name in names(result), result.text
+    assert "box_office.py:" in result.text
+    assert run(box_office(bug), walk, plan=result.path).cause == result.cause
+
+
+@simulated
+def test_file_accepts_a_finding(tmp_path):
+    file = tmp_path / "accepted.txt"
+    file.write_text(
+        "# A double click\r\n500:  POST /buy/hamlet/?\r\nrace: gone.column\r\n", encoding="utf-8-sig"
+    )
+    result = run(box_office("error"), journey(accepted=file)(buy_two), **SEARCH, skip_aims=["steps", "holds"])
+    assert result.valid, result.text
+    assert [note for note in result.notes if "no failure needed" in note and "gone.column" in note]
+    assert [note for note in result.notes if "no request of the journey was refused" in note]
+
+
+@journey
+async def only_read(node):
+    report(node)
+
+
+@simulated
+def test_journey_without_changes_is_vacuous():
+    result = run(box_office(), only_read, **SEARCH)
+    assert result.status == "vacuous"
+    assert "changed nothing" in result.text
+
+
+class NoTickets(Scenario):
+    @invariant
+    def nothing_is_sold(self, node):
+        assert not report(node)["tickets"]
+
+
+@simulated
+def test_rules_are_checked_too():
+    result = run(box_office(), journey(rules=NoTickets)(buy_two), **SEARCH, keep_going=False)
+    assert result.cause.kinds == ("nothing_is_sold",), result.text
+
+
+@simulated
+def test_unknown_table_is_refused():
+    result = run(box_office(), journey(ignore=["ticket"])(buy_two), **SEARCH)
+    assert result.status == "failed"
+    assert "ignore has 'ticket'" in result.text
+
+
+WITH_REDIS = Service({"app": [sys.executable, "-c", "", "{port}"], "cache": Redis(program="true")})
+
+
+@pytest.mark.parametrize(
+    ("service", "walk", "options", "reason"),
+    [
+        (Service([sys.executable, "-c", "", "{port}"], nodes=1), sell_out, {}, "SQLite"),
+        (WITH_REDIS, sell_out, {"faults": ["pause"]}, "random runs"),
+        (WITH_REDIS, sell_out, {"jobs": 2}, "random runs"),
+        (WITH_REDIS, journey(compare=["db"])(buy_two), {}, "compare has 'db'"),
+        (WITH_REDIS, journey(lambda node, db_url: None), {}, "asks for 'db_url'"),
+    ],
+)
+def test_unusable_journey_is_refused(service, walk, options, reason):
+    with pytest.raises(InvalidInput, match=reason):
+        run(service, walk, **SEARCH, **options)
+
+
+@pytest.mark.parametrize(
+    ("declare", "reason"),
+    [
+        (lambda: journey(lambda client: None), "needs the parameter node"),
+        (lambda: journey(ignore="visits"), "list of names"),
+        (lambda: journey(rules=Sales), "asks for history"),
+    ],
+)
+def test_unusable_declaration_is_refused(declare, reason):
+    with pytest.raises(TypeError, match=reason):
+        declare()
