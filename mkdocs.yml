@@ -65,6 +65,9 @@ nav:
       - concepts/glossary.md
   - How-to:
       - how-to/journeys.md
+      - how-to/django.md
+      - how-to/flask.md
+      - how-to/fastapi.md
       - how-to/scenarios.md
       - how-to/fakes.md
       - how-to/pytest.md
