@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import inspect
 import threading
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from operator import eq
 from typing import Any, Final
 
 import msgspec
@@ -14,7 +15,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Incident, Op, pair
 from stormcellar.checkers.stats import DECLINED_PREFIX
 from stormcellar.checkers.verdict import Checker, Status, Verdict
-from stormcellar.harness.generators import any_of, each_node, phases, sequence
+from stormcellar.harness.generators import any_of, each_node, on_threads, phases, sequence
 from stormcellar.harness.generators.final import SILENCE_NS, AskAll, Later
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import fork, uniform_int
@@ -131,15 +132,39 @@ class ScenarioWorkload(Workload):
             UntilTrue(name, round((each.within_s + self.held_up_s) * 1e9), round(each.holds_for_s * 1e9))
             for name, each in rules.items()
         ]
-        return phases(
-            AskAll(self._unfinished(history), is_settled=_is_answered),
-            each_node(any_of(*waits)) if waits else sequence(),
-            Later(
-                lambda: each_node(
-                    AskAll(list(self._final_reads(history)), is_settled=_is_evaluated, backs_off=True)
-                )
-            ),
-        )
+        waiting = each_node(any_of(*waits)) if waits else sequence()
+        retry = partial(AskAll, is_settled=_is_answered)
+        read = partial(AskAll, is_settled=_is_evaluated, backs_off=True)
+        if not self._steps("set_up_client"):
+            reads = Later(lambda: each_node(read(list(self._final_reads(history)))))
+            return phases(retry(self._unfinished(history)), waiting, reads)
+
+        # Each client has a login of its own, so no other one can repeat its requests or read its results.
+        owners = {
+            op.key: (int(op.process) % self._concurrency, (op.value or {}).get(CLIENT_OF))
+            for op in history
+            if op.type == "invoke" and op.key is not None
+        }
+
+        def by_owners(ask: Callable[[list[Op]], Generator], ops: Callable[[int], Iterable[Op]]) -> Generator:
+            clients = range(self._concurrency)
+            return any_of(*[on_threads(partial(eq, each), ask(list(ops(each)))) for each in clients])
+
+        def read_all() -> Generator:
+            reads = list(self._final_reads(history, owners))
+            own: dict[int, list[Op]] = {}
+            for op in [op for op in reads if op.value]:
+                client, other = owners[next(iter(op.value.values()))]
+                value = op.value if other is None else op.value | {CLIENT_OF: other}
+                own.setdefault(client, []).append(replace(op, value=value))
+            return phases(
+                by_owners(read, lambda client: own.get(client, ())),
+                each_node(read([op for op in reads if not op.value])),
+            )
+
+        unfinished = self._unfinished(history)
+        retries = by_owners(retry, lambda each: [op for op in unfinished if owners[op.key or ""][0] == each])
+        return phases(retries, waiting, Later(read_all))
 
     def _unfinished(self, history: Sequence[Op]) -> list[Op]:
         last = {each.key: each for each in pair(history) if self._declared[each.f].retry}
@@ -149,16 +174,25 @@ class ScenarioWorkload(Workload):
             if each.completion is None or is_unanswered(each.completion)
         ]
 
-    def _final_reads(self, history: Sequence[Op]) -> Iterator[Op]:
-        """The invariants, and each read: once, or once for every result that it can get."""
-        done = [op for op in history if op.type == "ok" and op.key is not None]
+    def _final_reads(self, history: Sequence[Op], owners: Mapping[str, Any] = {}) -> Iterator[Op]:
+        """The invariants, and each read: once, or once for every result that it can get. A read gets no
+        results of different `owners` together."""
+        by_owner: dict[object, list[Op]] = {}
+        for op in history:
+            if op.type == "ok" and op.key is not None:
+                by_owner.setdefault(owners.get(op.key), []).append(op)
         id = FINAL_IDS + max([int(op.key) for op in history if op.key and op.key.isdecimal()], default=0)
         for name, declared in self._declared.items():
             if declared.kind == "invariant":
                 yield Op(f=name, final=True)
             elif declared.kind == "operation" and declared.reads:
-                ids = [[op.key for op in done if op.f == source] for source in declared.earlier.values()]
-                for earlier in zip(*ids, strict=False) if ids else [()]:
+                sources = declared.earlier.values()
+                results = [
+                    earlier
+                    for ops in by_owner.values()
+                    for earlier in zip(*[[op.key for op in ops if op.f == f] for f in sources], strict=False)
+                ]
+                for earlier in results if sources else [()]:
                     value = dict(zip(declared.earlier, earlier, strict=True)) or None
                     yield Op(f=name, key=str(id := id + 1), value=value, final=True)
 

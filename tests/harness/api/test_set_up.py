@@ -64,6 +64,37 @@ def test_steps_precede_all_operations(cluster):
     assert {op.f for op in result.history} == {"visit", "is_published"}
 
 
+class Private(Scenario):
+    """Every order is still unanswered when the time is up, and only its user may touch it."""
+
+    @set_up_client
+    def log_in(self, client):
+        client.orders = set()
+
+    @operation(weight=20)
+    def note(self, client, id):
+        client.orders.add(id)
+        return id
+
+    @operation(retry=True)
+    def order(self, client, id, history):
+        (own,) = [each for each in history.all() if each.id == id]
+        assert own.attempts == 1 or id in client.orders
+        client.orders.add(id)
+        if own.attempts < 5:
+            raise TimeoutError
+
+    @operation(note=note, reads=True)
+    def look_up(self, client, note):
+        assert note in client.orders
+
+
+def test_final_operations_keep_their_login():
+    result = run(site(), Private, cluster="sim", **CALM | {"time_limit": 0.6, "rate": 200})
+    assert result.valid, result.text
+    assert {op.f for op in result.history if op.final and op.type == "ok"} == {"order", "look_up"}
+
+
 class LacksPage(LogsIn):
     async def log_in(self, node, number):
         if number == 1:
