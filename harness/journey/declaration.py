@@ -166,6 +166,11 @@ class Journey(Scenario):
             found = self._judge.finding(self._base, self._in_order(), self._began_s, self._has_crashed)
         return msgspec.to_builtins({"finding": found, "unsteady": sorted(self._judge.noise.unsteady)})
 
+    def disconnect(self) -> None:
+        """Closes the connections to the databases, if the set-up has opened them."""
+        if hasattr(self, "_stage"):
+            self._stage.close()
+
     def _in_order(self) -> list[Sent]:
         return sorted(self._sent, key=lambda each: each.began)
 

@@ -14,6 +14,7 @@ from stormcellar.harness.cluster.local.cluster import ACCEPT_SHARE, LocalCluster
 from stormcellar.harness.cluster.local.relay import Watcher
 from stormcellar.harness.cluster.local.tap import Tap
 from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.journey.workload import JourneyWorkload
 from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.script.gate import Gate
 from stormcellar.harness.traces.recording import Recording
@@ -27,16 +28,25 @@ class ScriptedCluster(LocalCluster):
     """Also implements `FollowsScripts`, `RecordsSteps` and `SetsUpClients`. Each operation must send at most
     one request (`attribution.py`)."""
 
+    _journey: JourneyWorkload | None = None
+
     async def setup(self, run_dir: Path) -> None:
         self._tap = Tap(self.database.queried)
         await super().setup(run_dir)
         self._serve_limit_s = self._ready_s  # no script cuts a node off, so only a busy machine delays it
 
     async def clients(self, workload: Workload) -> ClientThreads:
+        assert isinstance(workload, JourneyWorkload)
+        self._journey = workload
         clients = AttributedClients(self, workload, self._tap)
         await clients.set_up()
         self._tap.begin_run()
         return clients
+
+    async def teardown(self) -> None:
+        await super().teardown()
+        if self._journey is not None:
+            self._journey.journey.disconnect()
 
     def follow(self, gate: Gate) -> None:
         self._tap.gate = gate
