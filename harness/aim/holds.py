@@ -29,8 +29,8 @@ def races(first: Observation, *others: Observation) -> Iterator[Attempt]:
     rank = Rank.VARIATION if len(others) > 1 else Rank.LIKELY if is_twin else Rank.PAIR
     subject = tuple(sorted([first.label, *(other.label for other in others)]))
     theirs = [step for other in others for step in (*other.own, *other.of_jobs)]
-    if is_twin:  # which will take the same path if it does not see the changes of the first
-        theirs += first.own
+    if is_twin or any(_turned_back(other, first) for other in others):
+        theirs += first.own  # they will take the same path if they do not see the changes of the first
     paths = first.signature, *(other.signature for other in others), first.op.process == others[0].op.process
     for held in sorted(
         [*_between(first.own, theirs), *_between(first.of_jobs, theirs)], key=partial(_doubt, first)
@@ -99,6 +99,12 @@ def on_thread(op: Op, thread: int) -> Op:
     if op.key is None or op.process == thread:
         return replace(op, process=thread)
     return replace(op, process=thread, value={**(op.value or {}), CLIENT_OF: op.process})
+
+
+def _turned_back(other: Observation, first: Observation) -> bool:
+    """Whether it began like `first` and then changed nothing, as after the check that a name is taken."""
+    own, its = ([step.kind for step in seen.own if step.footprint.accesses] for seen in (first, other))
+    return bool(its) and its == own[: len(its)] and not any(step.changes for step in other.own)
 
 
 def _between(steps: Sequence[Seen], theirs: Sequence[Seen]) -> Iterator[Seen]:

@@ -89,10 +89,11 @@ class JourneyPlanner(Planner):
             theirs = [*other.own, *other.of_jobs]
             if "holds" not in self.allowed.parts or alike.get(paths, 0) >= 2:
                 continue
-            writers = sum(self._survey.requests[number - 1].writes for number in (first, second))
-            if writers and any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
+            pair = [self._survey.requests[number - 1] for number in (first, second)]
+            if any(it.writes for it in pair) and any(it.meets(theirs) for it in (*one.own, *one.of_jobs)):
                 alike[paths] = alike.get(paths, 0) + 1
-                rank = Rank.SECOND_LOOK if writers == 2 else Rank.LONG_HOLD
+                may_write = all(it.writes or 400 <= it.status < 500 for it in pair)
+                rank = Rank.SECOND_LOOK if may_write else Rank.LONG_HOLD
                 self._add_pair(first, [], first, second, rank)
 
     def notes(self) -> list[str]:

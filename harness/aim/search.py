@@ -21,6 +21,7 @@ from stormcellar.harness.aim.planner import Look, Planner
 from stormcellar.harness.aim.scenarios import ScenarioPlanner
 from stormcellar.harness.aim.variations import Variations
 from stormcellar.harness.analysis.acceptance import accepting_text
+from stormcellar.harness.analysis.tolerated import Tolerated
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.journey.workload import LESSER, UNCOMPARED
 from stormcellar.harness.one_run.case import without_chance
@@ -59,6 +60,8 @@ class AimedSearch:
         self.plan = replace(plan, faults=(), concurrency=planner.allowed.threads)
         self.done = set(done)
         self.count = 0
+        self.exceptions: list[tuple[Tolerated, ...]] = []
+        """Those that the verdict of each try has tolerated."""
         self._accepted = plan.accept
         self._remarks: dict[str, str] = {}
         """By their beginnings, so that each kind is only made once."""
@@ -220,6 +223,7 @@ class AimedSearch:
         progress.show(f"aimed try {self.count + 1:,}{left}")
         self.count += 1
         tried = self._tries.play(draft.case(plan))
+        self.exceptions.append(tried.trial.exceptions)
         for remark in tried.trial.evidence.remarks:
             if (text := accepting_text(remark, plan.accept)) is None:
                 self._remarks.setdefault(

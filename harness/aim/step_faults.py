@@ -23,7 +23,7 @@ def step_faults(seen: Observation, faults: Collection[str], is_retried: bool) ->
     is_read = not any(step.changes for step in steps if not step.is_job and step not in seen.requests)
     context = next((op.f for op in reversed(seen.before) if op.f != seen.op.f), "") if is_read else ""
     for failure in FAULTS:
-        for step in sorted(steps, key=lambda step: not _is_decisive(step)):
+        for step in sorted(steps, key=lambda step: (not _is_decisive(step), step.name.finds)):
             if FAULTS[failure] in faults and failure in failures_of(step, step in seen.requests):
                 draft = seen.prepared()
                 own = draft.start(seen.op)
@@ -32,13 +32,7 @@ def step_faults(seen: Observation, faults: Collection[str], is_retried: bool) ->
                 draft.pause(seen.pause_ns)
                 is_likely = step.is_job or any(map(_is_decisive, steps[steps.index(step) + 1 :]))
                 subject = "" if step.is_job else seen.op.f, step.kind, step.step.is_empty, failure
-                rank = (
-                    Rank.DELIVERY
-                    if step.name.finds
-                    else Rank.LIKELY
-                    if _is_decisive(step)
-                    else Rank.OTHER_STEP
-                )
+                rank = _rank(step, failure)
                 yield Attempt("steps", rank, (*subject, context), draft, subject, is_likely=is_likely)
 
 
@@ -58,6 +52,12 @@ def fail(draft: Draft, step: Named, failure: Failure, wait_ns: int) -> None:
         draft.crash_after(step, wait_ns)
     else:
         draft.lose(step, failure, wait_ns)
+
+
+def _rank(step: Seen, failure: Failure) -> Rank:
+    if step.name.finds and failure != "crash":
+        return Rank.DELIVERY
+    return Rank.LIKELY if _is_decisive(step) else Rank.OTHER_STEP
 
 
 def _is_decisive(step: Seen) -> bool:

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from stormcellar.checkers.operations import counted
+from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.aim.attempts import PARTS
 from stormcellar.harness.aim.journeys import JourneyPlanner
 from stormcellar.harness.aim.planner import Allowed, Planner
@@ -32,6 +33,7 @@ from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.scenario.workload import ScenarioWorkload
 from stormcellar.harness.script.turns import LEFT_SCRIPT
 from stormcellar.harness.shrink.smallest import Interrupted, Reason, Shrinking, record_case, smallest_script
+from stormcellar.harness.traces.footprints import footprint
 
 STEP_FAULTS: Final = ("reset", "kill", "slow")
 NEAR_S: Final = 30.0
@@ -66,6 +68,8 @@ class Aiming:
         self._definition = definition
         self._caller = caller
         self._tries = Tries(definition, is_simulated=own.cluster in SIMULATED)
+        self.alike: list[Cause | None] = []
+        """The causes of further failures that came from the same step as one that was shown."""
         self._unrepeated = self._unshown = 0
         self._planner = _planner(own, given, definition)
         if self._planner is not None:
@@ -102,9 +106,15 @@ class Aiming:
                     yield result
                     break
             self.seconds = time.monotonic() - began_s
-            self._unshown = len(waiting[most:])
-            for suspect in sorted(waiting, key=_rank)[:most]:
-                if (result := self._repeated(suspect, how, shrunk, stop)) is not None:
+            groups: dict[object, list[Suspect]] = {}
+            for suspect in sorted(waiting, key=_rank):
+                groups.setdefault(_origin(suspect), []).append(suspect)
+            self._unshown = max(0, len(groups) - most)
+            for group in list(groups.values())[:most]:
+                while group and (result := self._repeated(group.pop(0), how, shrunk, stop)) is None:
+                    pass
+                if result is not None:
+                    self.alike += [suspect.reason.cause for suspect in group]
                     yield result
         if stop.requested:
             raise KeyboardInterrupt
@@ -172,6 +182,18 @@ def _rank(suspect: Suspect) -> tuple[int, bool]:
         return 0, False
     kind = ("data", "error", "other").index(found.kind)
     return 2 * kind + (not found.name.startswith("race")), not found.has_consequences
+
+
+def _origin(suspect: Suspect) -> object:
+    """Is equal for a journey's findings of one kind that come from a hold at the same statement. One missing
+    lock can spoil different tables, depending on the requests that meet. A commit could be anybody's."""
+    tried = suspect.tried
+    found = finding_in(tried.history)
+    held = next(((turn.operation, turn.step) for turn in tried.case.turns if turn.step), None)
+    step = next((step for step, named in tried.names.of_requests.items() if named == held), None)
+    if found is None or held is None or step is None or not footprint(step).accesses:
+        return suspect.number
+    return found.name.partition(":")[0], held[1].shape, step.origin
 
 
 def searched_near(result: Result, given: Mapping[str, Any], definition: Definition, caller: Caller) -> Result:

@@ -88,7 +88,9 @@ class RecordedSearch:
             memory.keep((first.smallest or first).path)
         failures = tuple([other for other in others if other.status in FAILURES])
         covered = aiming.notes() if self.keeps_going and first.status == "invalid" else []
-        advice = advice_on(self.definition.workload, [it.cause for it in (first, *failures)])
+        advice = advice_on(
+            self.definition.workload, [*(it.cause for it in (first, *failures)), *aiming.alike]
+        )
         return with_notes(replace(first, others=failures), *covered, *memory.notes, *advice)
 
     @property
@@ -143,6 +145,10 @@ class RecordedSearch:
         """Only a finished plan can show that an acceptance is no longer needed."""
         remarks = [*result.notes, *(remark for trial in trials for remark in trial.evidence.remarks)]
         search = aiming.search
+        if search is not None:  # the exceptions of the random runs have their notes already
+            seen = {(it.kind, it.place) for trial in trials for it in trial.exceptions}
+            new = [[it for it in each if (it.kind, it.place) not in seen] for each in search.exceptions]
+            result = with_notes(result, *notes_of_search(new, FORBIDDING))
         unused = needless(own.accept, [*remarks, *(search.remarks if search else ())])
         return with_notes(
             result, *aiming.notes(), *unused * (result.valid and (search is None or search.is_finished))
