@@ -63,8 +63,10 @@ def draw_traces(folder: Path) -> None:
 
 
 def draw_shop(folder: Path) -> None:
-    photograph(searched(folder, "oversell")[-1], "shop-report.png", "body", "#time")
-    photograph(searched(folder, "lost")[0], "shop-timeline.png", "#time", "#hint", zoom=0.13)
+    report = run_of(folder, "oversell", "test_journey.py")
+    photograph(report, "shop-report.png", "body", "#time")
+    timeline = run_of(folder, "none", "test_shop.py", ', seed=1, faults=["power"]')
+    photograph(timeline, "shop-timeline.png", "#time", "#hint", zoom=0.5)
 
 
 def recorded(folder: Path, *words: str) -> Path:
@@ -73,14 +75,15 @@ def recorded(folder: Path, *words: str) -> Path:
     return folder / "runs" / "latest"
 
 
-def searched(folder: Path, bug: str) -> list[Path]:
-    """Returns the run in which a search has found the shop's bug, and then the shrunk run."""
+def run_of(folder: Path, bug: str, file: str, options: str = "") -> Path:
+    """Runs a test of the shop, with more arguments for its `chaos_run`, and returns the run that it keeps."""
     shop = shutil.copytree(SHOP, folder / bug, ignore=shutil.ignore_patterns("runs"))
-    command = [sys.executable, "-m", "pytest", "--chaos", "--chaos-sim", "--chaos-seed=1", "--chaos-runs=50"]
+    (shop / file).write_text((SHOP / file).read_text().removesuffix(")\n") + f"{options})\n")
+    command = [sys.executable, "-m", "pytest", file, "--chaos", "--chaos-sim"]
     subprocess.run(
         command, cwd=shop, env=os.environ | {"SHOP_BUG": bug}, check=False, stdout=subprocess.DEVNULL
     )
-    return sorted((shop / "runs/pytest/test-shop").iterdir())
+    return shop / "runs/latest"
 
 
 def photograph(run: Path, name: str, first: str, end: str, zoom: float = 1) -> None:

@@ -16,6 +16,7 @@ pytestmark = [
 ]
 ROOT = Path(__file__).parents[2]
 OURS = r"(?:SHOP_BUG=\w+ )?(?:pytest|harness) |mkdir |cp runs/"
+FAILURES = "lost update|missing row in payments|each_order_is_paid_once"
 LONG = r"--chaos-time|--chaos-runs"
 SEEDED = "--chaos-seed=1 --chaos-runs={} --chaos-jobs=1"
 """Each search of the tutorial has a random seed, and a test must not depend on luck."""
@@ -38,23 +39,24 @@ def test_chapters_in_order(tmp_path):
 
     def call(command):
         is_broken = command.startswith("SHOP_BUG=")
-        seeded = SEEDED.format(30 if is_broken else 2) if "--chaos-sim" in command else "--chaos-seed=1"
+        is_search = "--chaos-sim" in command or "test_journey.py" in command
+        seeded = SEEDED.format(30 if is_broken else 2) if is_search else "--chaos-seed=1"
         env = {**os.environ, "PATH": path, "PYTEST_ADDOPTS": seeded}
         ended = subprocess.run(
             ["sh", "-c", command], cwd=shop, env=env, capture_output=True, text=True, check=False
         )
         is_failing = is_broken and "harness shrink" not in command
         assert ended.returncode in ((1,) if is_failing else (0, int(is_broken))), f"{command}\n{ended.stdout}"
-        assert not is_failing or re.search("nothing_is_oversold|each_order_is_paid_once", ended.stdout)
+        assert not is_failing or re.search(FAILURES, ended.stdout)
         done.append(command)
 
     for step in steps():
         if step.startswith("chaos_run("):
             *before, last = test.read_text().splitlines()
             test.write_text("\n".join([*before, f"    {step}", ""]))
-            call("SHOP_BUG=double pytest --chaos")  # the kept failure alone
+            call("SHOP_BUG=double pytest test_shop.py --chaos")  # the kept failure alone
             test.write_text("\n".join([*before, f"    {step}", last, ""]))
         else:
             call(step)
     assert sum("pytest" in command for command in done) >= 6
-    assert done[-1] == "pytest --chaos"
+    assert done[-1] == "pytest test_shop.py --chaos"
