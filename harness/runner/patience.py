@@ -11,6 +11,8 @@ from pathlib import Path
 from typing import Final
 
 SLICE_S: Final = 0.02
+SLICES_MAX: Final = 8
+"""Each look costs processor time, so a long pause has longer slices."""
 STRETCH_MAX: Final = 10
 """A pause lasts at most this many times as long as was asked for, because a program may never rest."""
 
@@ -21,8 +23,9 @@ def sleep_patiently(seconds: float) -> float:
     the time that did not count."""
     began_s = time.monotonic()
     left_s, most_s = seconds, STRETCH_MAX * seconds
+    slice_s = max(min(SLICE_S, seconds), seconds / SLICES_MAX)
     while min(left_s, most_s) > 1e-9:
-        time.sleep(slice_s := min(SLICE_S, seconds))
+        time.sleep(slice_s)
         most_s -= slice_s
         if not any(map(_is_working, _children(os.getpid()))):
             left_s -= slice_s
