@@ -109,8 +109,9 @@ RARE = {"runs": 3, "faults": [], "time_limit": 2, "rate": 20, "shrink": False, *
 def test_search_reports_tolerated_exceptions(kind, effect):
     result = run(kind, **RARE)
     assert result.valid, result.text
-    assert f"in 2 runs of the search, KeyError ended {effect}: 'lost' (" in result.notes[-2]
-    assert result.notes[-1].endswith('forbid_errors=["KeyError"]')
+    found, advice = [note for note in result.notes if "KeyError" in note][-2:]
+    assert f"in 2 runs of the search, KeyError ended {effect}: 'lost' (" in found
+    assert advice.endswith('forbid_errors=["KeyError"]')
     assert run(kind, forbid_errors=["KeyError"], **RARE).status == "invalid"
 
 
