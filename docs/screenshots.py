@@ -24,6 +24,7 @@ from rich.terminal_theme import MONOKAI
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.linear import Stream
+from stormcellar.harness.aim.attempts import PARTS
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.cluster.base import NodeState
 from stormcellar.harness.planning.plan import Plan
@@ -65,8 +66,9 @@ def draw_traces(folder: Path) -> None:
 def draw_shop(folder: Path) -> None:
     report = run_of(folder, "oversell", "test_journey.py")
     photograph(report, "shop-report.png", "body", "#time")
-    timeline = run_of(folder, "none", "test_shop.py", ', seed=1, faults=["power"]')
-    photograph(timeline, "shop-timeline.png", "#time", "#hint", zoom=0.5)
+    unshrunk = f", seed=1, runs=50, skip_aims={list(PARTS)}, shrink=False"
+    timeline = run_of(folder, "lost", "test_shop.py", unshrunk)
+    photograph(timeline, "shop-timeline.png", "#time", "#hint", zoom=0.13)
 
 
 def recorded(folder: Path, *words: str) -> Path:
