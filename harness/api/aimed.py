@@ -33,7 +33,7 @@ from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.scenario.workload import ScenarioWorkload
 from stormcellar.harness.script.turns import LEFT_SCRIPT
 from stormcellar.harness.shrink.smallest import Interrupted, Reason, Shrinking, record_case, smallest_script
-from stormcellar.harness.traces.footprints import footprint
+from stormcellar.harness.traces.recorder import CLIENTS
 
 STEP_FAULTS: Final = ("reset", "kill", "slow")
 NEAR_S: Final = 30.0
@@ -185,15 +185,16 @@ def _rank(suspect: Suspect) -> tuple[int, bool]:
 
 
 def _origin(suspect: Suspect) -> object:
-    """Is equal for a journey's findings of one kind that come from a hold at the same statement. One missing
-    lock can spoil different tables, depending on the requests that meet. A commit could be anybody's."""
+    """Is equal for a journey's findings of one kind that come from a hold at the same statement, in
+    requests of the same shapes. One missing lock can spoil different tables, depending on the values."""
     tried = suspect.tried
     found = finding_in(tried.history)
-    held = next(((turn.operation, turn.step) for turn in tried.case.turns if turn.step), None)
-    step = next((step for step, named in tried.names.of_requests.items() if named == held), None)
-    if found is None or held is None or step is None or not footprint(step).accesses:
+    held = next((turn.step for turn in tried.case.turns if turn.step), None)
+    if found is None or held is None:
         return suspect.number
-    return found.name.partition(":")[0], held[1].shape, step.origin
+    own = {op.index for op in tried.case.operations if op.f == "request"}
+    names = [name for index, name in tried.names.of_requests.values() if index in own]
+    return found.name.partition(":")[0], held, frozenset(it.shape for it in names if it.sender == CLIENTS)
 
 
 def searched_near(result: Result, given: Mapping[str, Any], definition: Definition, caller: Caller) -> Result:

@@ -44,12 +44,13 @@ class Sent(NamedTuple):
 class Finding(msgspec.Struct, frozen=True):
     """`kind` is `data` for lasting wrong data, `error` for a new server error, and `other` for the rest.
     `name` is the same for findings with the same cause, and has nothing that depends on a run or on a line of
-    the code. `lines` have the details."""
+    the code. `lines` have the details, and `tables` are those with wrong data."""
 
     kind: Literal["data", "error", "other"]
     name: str
     sentence: str
     lines: list[str] = []
+    tables: list[str] = []
 
     @property
     def has_consequences(self) -> bool:
@@ -182,7 +183,8 @@ class _Trial:
         lines = [f"compared with {self._in_words(nearest)}:", *[f"  {line}" for line in lines]]
         if not self._has_crashed:
             sentence = f"no order of the requests gives this result: {what}"
-            return Finding("data", f"race: {what}", sentence, [*lines, *self._consequences(nearest)])
+            tables = sorted({each.table for each in found})
+            return Finding("data", f"race: {what}", sentence, [*lines, *self._consequences(nearest)], tables)
         if not self._unanswered:
             sentence = f"the client was told that it had worked, but the result is wrong: {what}"
             return Finding("data", f"crash: {what}", sentence, [*lines, *self._consequences(nearest)])

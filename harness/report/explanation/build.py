@@ -61,11 +61,13 @@ def explain(
     requests: Sequence[Request] | None = None,
     faults: Sequence[Fault] = (),
     values: Collection[str] = (),
+    spoiled: Collection[str] = (),
 ) -> Explanation:
     """Without `requests`, each operation is named after the first step that the clients sent for it. Steps
-    that have one of the `values`, such as the words of an assertion, are less likely to be folded."""
+    that have one of the `values`, such as the words of an assertion, are less likely to be folded.
+    `spoiled` has the tables whose contents are known to be wrong."""
     requests = _requests_of(recording.steps) if requests is None else requests
-    return _Builder(recording, requests, faults, values).build(headline)
+    return _Builder(recording, requests, faults, values, spoiled).build(headline)
 
 
 def _requests_of(steps: Sequence[Step]) -> list[Request]:
@@ -89,6 +91,7 @@ class _Builder:
         requests: Sequence[Request],
         faults: Sequence[Fault],
         values: Collection[str],
+        spoiled: Collection[str],
     ) -> None:
         known = {None, *(request.operation for request in requests)}
         steps = [
@@ -123,6 +126,10 @@ class _Builder:
         self._contests = [
             pair for own, pair in zip(rivals, self._contests, strict=True) if own in pointed or not pointed
         ]
+        if (
+            len({first.access.name for first, _ in self._contests}) > NAMED_MAX
+        ):  # such as sessions and counters
+            self._contests = [it for it in self._contests if it[0].access.name in spoiled] or self._contests
         self._before_crash = {step for fault in faults for step in self._last_steps(fault)}
         self._calls = self._only_calls()
         self._receivers: dict[tuple[str, bool], set[str]] = {}

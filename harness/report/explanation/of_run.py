@@ -75,7 +75,8 @@ def explanation_of(run: RunSummary, recording: Recording | None = None) -> Expla
     steps = _steps(recording.steps, requests, first_ns, last_ns, values, 0 if hidden else JOB_STEPS_MAX)
     is_real = run.plan.cluster not in SIMULATED
     faults = _faults(run.entries, requests, recording.start_ns, first_ns, last_ns, is_real)
-    made = explain("", replace(recording, steps=steps), requests, faults, values)
+    spoiled = verdict.details.get("finding", {}).get("tables", ())
+    made = explain("", replace(recording, steps=steps), requests, faults, values, spoiled)
     return replace(
         made,
         headline=_headline(run, verdict, made.circumstances),

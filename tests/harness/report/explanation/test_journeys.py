@@ -2,6 +2,7 @@
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.report.explanation.build import explain
 from stormcellar.harness.report.explanation.of_run import explanation_of
 from stormcellar.harness.report.explanation.text import as_text
 from stormcellar.harness.traces.recording import Recording
@@ -40,3 +41,16 @@ def test_finding_without_origins():
     assert [row.text for row in found.rows if row.kind == "step"] == ["DELETE FROM payments"]
     assert "\n".join(LINES) in as_text(found)
     assert found.hidden == 0
+
+
+def test_spoiled_table_outranks_counters():
+    """Two requests of one user also compete for a session and for statistics, which explain nothing."""
+    tables = ["sessions", "visits", "statistics", "baskets"]
+    steps = [
+        step(f"UPDATE {table} SET n = {operation} WHERE id = 1", "1 row", operation=operation, **times)
+        for place, table in enumerate(tables)
+        for operation in (1, 2)
+        for times in [dict.fromkeys(["sent_ns", "arrived_ns", "answered_ns"], 10 * place + operation)]
+    ]
+    assert len(explain("", Recording(steps)).contested) == len(tables)
+    assert explain("", Recording(steps), spoiled=["baskets"]).contested == ("baskets (id = 1)",)
