@@ -23,6 +23,7 @@ from stormcellar.harness.simulator.inside import (
     files,
     forking,
     garbage,
+    generations,
     monitoring,
     preemption,
     program,
@@ -31,7 +32,6 @@ from stormcellar.harness.simulator.inside import (
     spawning,
     watched_imports,
 )
-from stormcellar.harness.simulator.inside.children import real_waitpid
 from stormcellar.harness.simulator.inside.endpoints import lingering
 from stormcellar.harness.simulator.inside.journal import note_variables
 from stormcellar.harness.simulator.inside.kernel import kernel, real_exit
@@ -59,6 +59,7 @@ def serve(control: socket, journal_fd: int) -> None:
             if pid == 0:
                 control.close()
                 theirs.close()
+                generations.forget_predecessor()
                 files.preloaded().sim_isolate(b"")
                 os.close(journal_fd)
                 _begin(own, Order(*value), fds)
@@ -70,7 +71,7 @@ def serve(control: socket, journal_fd: int) -> None:
         elif kind == "check":
             link.send(files.why_not_preloaded())
         elif kind == "status":
-            link.send(os.waitstatus_to_exitcode(real_waitpid(value, 0)[1]))
+            link.send(generations.status(value))
         elif kind == "import":
             names, services, variables = value
             shortcut = watched_imports.share(names, services, variables, journal_fd)

@@ -30,6 +30,7 @@ from typing import Any, Final
 from stormcellar.harness.simulator.inside import c_sockets, forking, randomness
 from stormcellar.harness.simulator.inside.children import real_waitpid
 from stormcellar.harness.simulator.inside.files import preloaded
+from stormcellar.harness.simulator.inside.generations import Handover
 from stormcellar.harness.simulator.inside.green_threads import AFTER_IMPORT
 from stormcellar.harness.simulator.inside.journal import note_variables
 from stormcellar.harness.simulator.inside.kernel import Kernel, kernel, real_exit
@@ -83,7 +84,7 @@ def share(
     refused.update(services, _installed_from_source(), AFTER_IMPORT)
     while names:
         before = sorted(refused)
-        reading, writing = _pipe()
+        handover, (reading, writing) = Handover(), _pipe()
         if not (child := forking.real_fork()):
             os.close(reading)
             watch = Watch(variables, journal_fd)
@@ -92,14 +93,18 @@ def share(
                 pipe.write(marshal.dumps((watch.is_spoiled, watch.shareable(), sorted(refused))))
             if watch.is_spoiled:
                 real_exit(0)
+            handover.take_over()
             forking.adopt_orphans()
             break
         os.close(writing)
         with open(reading, "rb") as pipe:
             is_spoiled, names, found = marshal.loads(pipe.read() or marshal.dumps((True, [], [])))
-        real_waitpid(child, 0)
         if not is_spoiled:
+            handover.retire()
+            real_waitpid(child, 0)
             real_exit(0)
+        handover.cancel()
+        real_waitpid(child, 0)
         refused.update(found)
     else:
         before = sorted(refused)

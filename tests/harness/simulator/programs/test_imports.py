@@ -7,6 +7,7 @@ import pytest
 
 import stormcellar
 from stormcellar.harness.simulator.programs import fork_server
+from stormcellar.harness.simulator.world.world import SECOND
 from tests.support.programs.snippets import Machine
 
 pytestmark = pytest.mark.real
@@ -171,3 +172,17 @@ def test_service_gets_its_own_libraries(tmp_path, monkeypatch):
     with Machine(tmp_path, python=environment(tmp_path, h11="OWNER = 'service'")) as machine:
         assert machine.run(code) == "service\n"
         assert machine.run(code, PYTHONPATH=str(vendored)) == "vendored\n"
+
+
+def test_status_after_later_imports(machine):
+    """Each import hands the server over to a fork, which is not the parent of the earlier processes."""
+    first = machine.start("import ctypes, time; time.sleep(1); ctypes.CDLL(None)._exit(3)")
+    machine.world.run_until(SECOND // 2)
+    other = machine.neighbour()
+    for module in ("fractions", "graphlib"):
+        machine.server.share([module], (), ())
+        other.run("")
+    assert len(machine.server.pids) >= 3
+    assert first.is_running
+    machine.world.run_until(3 * SECOND)
+    assert first.status == 3
