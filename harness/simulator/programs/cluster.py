@@ -489,9 +489,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         uvicorn replaces them for ever, so waiting for `ready_s` would take minutes of real time. They may
         need another node, however, so they can fail for as long as that one is still starting."""
         station, processes = self._hosts[node.name].station, self._hosts[node.name].processes.values()
-        if node.name in self._first_start_s or node.port not in station.listeners or station.accepting:
+        if node.name in self._first_start_s or station.accepting:
             return
-        if any(map(self._may_yet_serve, self._running_database.nodes)):
+        if any(self._may_yet_serve(other) for other in self._running_database.nodes if other != node):
             for process in processes:
                 process.failed_workers = 0
         elif sum(process.failed_workers for process in processes) >= FAILED_WORKERS_MAX:
@@ -501,9 +501,10 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             )
 
     def _may_yet_serve(self, node: Node) -> bool:
-        """Whether the node is running, and is expected to listen, but does not yet."""
+        """Whether the node is expected to listen and does not yet, although no worker has failed."""
         host = self._hosts[node.name]
-        return self.database.listens(node) and host.state() == "up" and not host.station.listeners
+        is_well = host.state() == "up" and not any(each.failed_workers for each in host.processes.values())
+        return self.database.listens(node) and is_well and not host.station.listeners
 
 
 def _arrive(sender: str, packet: Packet) -> None:

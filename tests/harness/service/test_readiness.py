@@ -107,10 +107,10 @@ def test_health_does_not_prolong_faults():
 
 RESPAWNS = """
 import socket, subprocess, sys, time
-listener = socket.create_server((sys.argv[1], int(sys.argv[2])))
 for _ in range(int(sys.argv[3])):
     subprocess.run(sys.argv[4:])
     time.sleep(0.5)
+listener = socket.create_server((sys.argv[1], int(sys.argv[2])))
 while True:
     listener.accept()
 """
