@@ -132,7 +132,7 @@ class JourneyPlanner(Planner):
         with the earlier one left out."""
         is_twin = first.label == second.label
         for place, hold in enumerate(holds.races(first, second)):
-            is_early = hold.is_likely and place < EARLY_HOLDS
+            is_early = hold.is_likely and (is_twin or place < EARLY_HOLDS)
             self.add(hold._replace(rank=max(look.rank, Rank.LIKELY) if is_early else LATE[is_twin]), place)
         late, early, base = _number(first.op), _number(second.op), _number(look.operations[0])
         if (

@@ -119,7 +119,7 @@ class AimedSearch:
 
     def notes(self) -> list[str]:
         """Two or three lines on what was covered."""
-        if not self._planner.is_ready:
+        if not (self._planner.is_ready and self.count):
             return []
         unseen = [it.subject for it in self._left() if isinstance(it, Look) and it.subject]
         if not (text := covered(self._planner.attempts.values(), self.done, unseen)):
