@@ -31,7 +31,7 @@ def digest(*world: str) -> str:
 
 @pytest.mark.slow
 def test_each_condition_changes_history_by_seed() -> None:
-    assert VALUES.keys() == ALLOWED.keys() - {"lag"}  # which only programs have
+    assert VALUES.keys() == ALLOWED.keys() - {"lag", "preemption"}  # which only programs have
     digests = {name: digest(f"{name}={value}") for name, value in VALUES.items()}
     assert len({digest(), *digests.values()}) == 1 + len(VALUES)
     assert digest("order=drawn") == digests["order"]
