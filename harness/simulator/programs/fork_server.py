@@ -71,6 +71,7 @@ class ForkServer:
                     pass_fds=fds,
                     env={**os.environ, **env, **own},
                     stdin=subprocess.DEVNULL,
+                    start_new_session=True,  # or Ctrl-C would end it before the search has stopped
                 )
         except OSError as error:
             self._journal.close()

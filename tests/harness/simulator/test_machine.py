@@ -1,5 +1,6 @@
 """Building and loading the simulator's C libraries."""
 
+import os
 import subprocess
 import sys
 
@@ -37,6 +38,14 @@ def test_loader_message_is_shown(tmp_path):
     with pytest.raises(ClusterError, match=r"cannot be loaded \(.*broken.so: "):
         server.start(Order([], {}, "", "", "", {}, 0, "", "", "", 0))
     server.close()
+
+
+def test_fork_server_gets_no_ctrl_c():
+    """A terminal sends it to a whole group of processes, and the search needs its server until it stops."""
+    server = ForkServer()
+    group = os.getpgid(server.pids[0])
+    server.close()
+    assert group != os.getpgrp()
 
 
 @pytest.mark.needs("cc")
