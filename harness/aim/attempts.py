@@ -45,6 +45,8 @@ class Attempt(NamedTuple):
     is_likely: bool = False
     """Whether it is of the kind that finds most bugs: a hold before a change that depends on an earlier read,
     or a failure between two lasting changes."""
+    later_seed: int = 0
+    """What is added to the test's seed, if it is not calm."""
 
     @property
     def digest(self) -> str:

@@ -56,6 +56,8 @@ def covered(
         parts.append(f"{len({it.subject for it in steps if it.digest in done})} of {len(kinds)} {failures}")
     if any(it.digest in done and it.rank == Rank.AT_ONCE for it in planned):
         parts.append("each operation twice at once")
-    for idle in [it for it in planned if it.part == "idle" and it.digest in done]:
-        parts.append(f"{sum(turn.pause_ns for turn in idle.draft.turns) / 1e9:.0f} s of idle time")
+    if idle := [it for it in planned if it.part == "idle" and it.digest in done]:
+        parts.append(
+            f"{sum(turn.pause_ns for it in idle for turn in it.draft.turns) / 1e9:.0f} s of idle time"
+        )
     return " and ".join(filter(None, [", ".join(parts[:-1]), *parts[-1:]]))

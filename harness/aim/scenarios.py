@@ -32,6 +32,8 @@ TWIN_ROUNDS: Final = 8
 IDS_MAX: Final = 9000
 """The random runs and the quiet phase use the ids from 10,000."""
 IDLE_ROUNDS: Final = 4
+RIVAL_SEEDS: Final = 4
+"""If several nodes do the same work in the background, their timers only collide by chance."""
 WATCH_NS: Final = 2_500_000_000
 """At first, nodes are watched for this long before and after each operation, to tell jobs from polls."""
 PROMPT_NS: Final = 200_000_000
@@ -146,7 +148,10 @@ class ScenarioPlanner(Planner):
         for _ in range(IDLE_ROUNDS):
             draft.pause(self._idle_ns // IDLE_ROUNDS)
             one_by_one([Op(process=0, f=name) for name in self.invariants], 0, draft)
-        self.add(Attempt("idle", Rank.IDLE, (), draft, is_calm=False))
+        kinds = self.background.kinds
+        has_rivals = len({kind[1:] for kind in kinds}) < len(kinds)
+        for more in range(RIVAL_SEEDS if has_rivals else 1):
+            self.add(Attempt("idle", Rank.IDLE, (more,), draft, is_calm=False, later_seed=more))
 
     def _add_pairs(self) -> None:
         """Observes two operations in turn as soon as they are known to conflict."""

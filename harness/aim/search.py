@@ -190,7 +190,7 @@ class AimedSearch:
         """If an operation does not even reach the step that it had sent before, the past of the simulation
         may have misled it, for example because its login has expired. So it gets another chance in a new
         one."""
-        tried = self._play(attempt.draft, attempt.is_calm)
+        tried = self._play(attempt.draft, attempt.is_calm, attempt.later_seed)
         first = next((turn for turn in attempt.draft.turns if turn.step), None)
         is_planned = attempt.rank < Rank.VARIATION
         is_suspect = first is not None and first.operation is not None and is_planned and bool(tried.before)
@@ -215,9 +215,9 @@ class AimedSearch:
             return _passed(tried)
         return tried
 
-    def _play(self, draft: Draft, is_calm: bool = True) -> Tried:
+    def _play(self, draft: Draft, is_calm: bool = True, later_seed: int = 0) -> Tried:
         """Only faults can leave a service stuck, so the other tries need no quiet phase."""
-        plan = without_chance(self.plan) if is_calm else self.plan
+        plan = without_chance(self.plan) if is_calm else replace(self.plan, seed=self.plan.seed + later_seed)
         plan = plan if draft.faults else replace(plan, recovery_limit_s=0.0)
         left = f", {len(self._left()):,} more planned" * self._planner.is_ready
         progress.show(f"aimed try {self.count + 1:,}{left}")
