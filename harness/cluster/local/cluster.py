@@ -287,7 +287,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         return _healed(self._links.between_nodes.heal(), SILENT_NODES)
 
     def talking(self) -> Collection[tuple[str, str]]:
-        return [pair for pair in self._links.between_nodes.talking() if set(pair).isdisjoint(self.fakes)]
+        return {pair for pair in self._links.between_nodes.talking() if set(pair).isdisjoint(self.fakes)}
 
     async def cut_clients(self, nodes: tuple[str, ...]) -> Evidence:
         struck = self._checked(nodes)
