@@ -16,6 +16,7 @@ from stormcellar.harness.report.explanation.jobs import Job
 from stormcellar.harness.report.explanation.scene import Scene, Touch, time_of
 from stormcellar.harness.traces.accesses import EVERYTHING, may_meet
 from stormcellar.harness.traces.footprints import footprint
+from stormcellar.harness.traces.recorder import CLIENTS
 from stormcellar.harness.traces.steps import Step
 
 DEADLOCK, UNIQUE_VIOLATION = "40P01", "23505"
@@ -127,12 +128,20 @@ def _checks_then_inserts(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pat
     ]
     for (read, write), (other_read, other_write) in permutations(pairs, 2):
         is_race = scene.actor(read.step) != scene.actor(other_read.step) and read.is_same(other_read)
-        is_done = other_write.step.error == UNIQUE_VIOLATION or (
-            other_write.changes and scene.commit(other_write.step)
-        )
+        is_unhandled = other_write.step.error == UNIQUE_VIOLATION and not _is_handled(scene, other_write.step)
+        is_done = is_unhandled or (other_write.changes and scene.commit(other_write.step))
         are_blind = scene.misses(other_read.step, write.step) and scene.misses(read.step, other_write.step)
         if is_race and is_done and are_blind and write.changes and scene.commit(write.step):
             yield _check_then_insert(read, write, other_read, other_write)
+
+
+def _is_handled(scene: Scene, failed: Step) -> bool:
+    """Whether the step's request still got a proper response, such as 409, so that the bug is elsewhere."""
+    return failed.operation is not None and any(
+        (it.operation, it.sender, it.protocol) == (failed.operation, CLIENTS, "http")
+        and it.result[:1] in [*"234"]
+        for it in scene.steps
+    )
 
 
 def _check_then_insert(read: Touch, write: Touch, other_read: Touch, other_write: Touch) -> Pattern:

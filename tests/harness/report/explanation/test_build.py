@@ -281,3 +281,11 @@ def test_any_steps_can_be_explained(chosen):
     )
     assert len(as_text(found).splitlines()) <= 50
     assert section(found).count("<tr class=") == len(found.rows)
+
+
+@pytest.mark.parametrize(("status", "is_named"), [("409 Conflict", False), ("500 Server Error", True)])
+def test_handled_duplicate_is_no_bug(status, is_named):
+    refused = CHECK_THEN_INSERT.replace("(2, 'a') => 1 row", "(2, 'a') => ERROR: duplicate")
+    steps = play(f"B http: POST /users => {status} @ 9{refused}")
+    steps[0].sender = "clients"
+    assert (explain("It broke", Recording(steps)).diagnosis is not None) == is_named
