@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
+from types import ModuleType
 from typing import Any, ClassVar, Final, Literal
 
 Interface = Literal["function", "wsgi", "asgi"]
@@ -142,8 +143,9 @@ def _value_of(module: str, name: str) -> Any:
 
 
 def _variable_of(value: object) -> _Variable | None:
+    """Some objects in `sys.modules`, such as those of cffi, only claim to be modules."""
     for module, loaded in list(sys.modules.items()):
-        if inspect.ismodule(loaded) and not module.endswith("main__"):
+        if issubclass(type(loaded), ModuleType) and not module.endswith("main__"):
             for name, held in list(object.__getattribute__(loaded, "__dict__").items()):
                 if held is value:
                     return _Variable(module, name)

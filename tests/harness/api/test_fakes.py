@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import pickle
 import smtplib
 import sys
 from collections import Counter
@@ -144,3 +145,12 @@ def test_real_tls_names_the_remedy():
 
     result = run(shop(), Secure, cluster="local", **CALM)
     assert "began TLS with the fake pay, which only works in the simulator" in result.failures[0]
+
+
+def test_application_is_found_beside_false_modules(monkeypatch):
+    class LikeCffi:
+        __slots__ = ()
+        __class__ = type(sys)
+
+    monkeypatch.setattr(sys, "modules", {"false": LikeCffi(), **sys.modules})
+    assert pickle.loads(pickle.dumps(Fake(wsgi))).handler is wsgi
