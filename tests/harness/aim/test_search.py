@@ -99,9 +99,9 @@ def test_next_command_continues():
 
 @pytest.mark.usefixtures("no_random_runs")
 def test_kept_failure_says_why_it_passes():
-    options = SEARCH | {"runs": 3, "skip_aims": only("twins", "holds")}
-    assert run(box_office("early"), Sales, **options).status == "invalid"
-    assert "tried first" in run(box_office("early"), Sales, **options).text
+    options = SEARCH | {"skip_aims": only("twins")}
+    assert run(box_office("race"), Sales, **options).status == "invalid"
+    assert "tried first" in run(box_office("race"), Sales, **options).text
     kept = next(Path("runs/failures").glob("*/schedule.jsonl"))
     followed = kept.read_text()
     kept.write_text(followed.replace('"shape":"', '"shape":"another '))
@@ -163,7 +163,7 @@ class Crowded(Sales):
 )
 def test_random_run_shrinks_as_a_script(bug, faults, size):
     load = (
-        {"time_limit": 0.2, "rate": 200, "fault_interval": 0.02}
+        {"time_limit": 1.5, "rate": 50, "fault_interval": 0.2, "runs": 30, "jobs": 1, "skip_aims": only()}
         if faults
         else {"time_limit": 0.01, "min_operations": 20, "rate": 2000}
     )
