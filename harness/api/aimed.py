@@ -134,6 +134,9 @@ class Aiming:
         """If the try only fails after those before it, they are repeated together, without a restore between
         them."""
         tried, reason, smallest, number = suspect
+        if (found := finding_in(tried.history)) and reason.cause.kinds == (found.name,):
+            # The name lists columns, and a fresh start may learn that one more or one less is generated.
+            reason = reason._replace(family=found.name.partition(":")[0])
         self._tries.close()
         cases = [*[smallest] * (smallest is not None), *[tried.case] * (tried.case != smallest)]
         if tried.before and isinstance(self._planner, ScenarioPlanner):

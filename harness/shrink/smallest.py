@@ -61,10 +61,12 @@ class Shrinking(NamedTuple):
 
 class Reason(NamedTuple):
     """Why a run has failed. Runs that were not completed all have the same cause, so `beginning` has the
-    first words of their reason, such as `worker ended with status`."""
+    first words of their reason, such as `worker ended with status`. With `family`, any cause of the same
+    checker counts if its kind begins with that."""
 
     cause: Cause
     beginning: str = ""
+    family: str = ""
 
     @classmethod
     def of(cls, trial: Trial) -> Reason:
@@ -72,6 +74,8 @@ class Reason(NamedTuple):
         return cls(trial.reason, _first_words(trial.summary) if trial.status == FAILED else "")
 
     def is_of(self, cause: Cause | None, sentence: str) -> bool:
+        if self.family and cause is not None and cause.checker == self.cause.checker:
+            return any(kind.startswith(self.family) for kind in cause.kinds)
         return self.cause.covers(cause) and sentence.startswith(self.beginning)
 
 

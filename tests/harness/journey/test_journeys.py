@@ -5,6 +5,8 @@ import sys
 import pytest
 
 from stormcellar import InvalidInput, Redis, Scenario, Service, invariant, journey, run
+from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.shrink.smallest import Reason
 from tests.support.box_office import MARKS, Sales, box_office, post, report
 
 SEARCH = {"cluster": "sim", "seed": 1}
@@ -137,3 +139,10 @@ def test_unusable_journey_is_refused(service, walk, options, reason):
 def test_unusable_declaration_is_refused(declare, reason):
     with pytest.raises(TypeError, match=reason):
         declare()
+
+
+def test_repeated_finding_may_list_other_columns():
+    reason = Reason(Cause("journey", ("race: lines.quantity, lines.updated",)), family="race")
+    assert reason.is_of(Cause("journey", ("race: lines.quantity",)), "")
+    assert not reason.is_of(Cause("journey", ("crash: lines.quantity",)), "")
+    assert not reason.is_of(None, "")
