@@ -1,5 +1,5 @@
-// Porcupine is a library, so the benchmark `porcupine` needs this program around it. README.md says how to
-// build it. It checks every file named on its command line, and exits with 1 if any is not linearizable.
+// Porcupine is a library, so the benchmark `porcupine` needs this program around it. It checks every file
+// named on its command line, and exits with 1 if any is not linearizable.
 package main
 
 import (
