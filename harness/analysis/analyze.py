@@ -17,7 +17,7 @@ from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.stats import Stats
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis import liveness
-from stormcellar.harness.analysis.acceptance import accepted_in, accepting
+from stormcellar.harness.analysis.acceptance import Itemized, accepted_in, accepting
 from stormcellar.harness.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.analysis.expected_availability import should_serve
 from stormcellar.harness.analysis.http_errors import http_errors
@@ -63,10 +63,10 @@ def analyze(
         judge_availability = partial(_availability, plan, workload, requested, recorded)
         checkers.append(FunctionChecker(Availability.name, judge_availability))
     in_logs = node_errors(plan, run_dir, entries)
-    if (of_logs := in_logs.verdict) is not None:
-        checkers.append(FunctionChecker(of_logs.checker, lambda _: of_logs))
+    if in_logs.verdict is not None:
+        checkers.append(Itemized(in_logs.verdict, in_logs.violations))
     if (of_responses := http_errors(plan, history, in_logs.unexplained)) is not None:
-        checkers.append(FunctionChecker(of_responses.checker, lambda _: of_responses))
+        checkers.append(of_responses)
     periods = fault_free_periods(entries, requested)
     recovery = Recovery(periods, coordinator(plan), recorded.stayed_down)
     overloaded = slow = ""
@@ -100,8 +100,8 @@ def analyze(
     takes_messages = "quorums" in plan.offers
     advice = "raise Refused" if not takes_messages else "its session answers Failed, or raises NotSent"
     errors = client_errors(history, entries, advice, plan.forbid_errors)
-    if (raised := errors.violation) is not None:
-        checkers.append(FunctionChecker(raised.checker, lambda _: raised))
+    if errors.violation is not None:
+        checkers.append(Itemized(errors.violation, errors.violations))
     checkers = accepting(plan.accept, checkers)
     if observer is not None:
         checkers = observer.watched(checkers)

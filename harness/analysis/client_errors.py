@@ -49,6 +49,8 @@ class ClientErrors(NamedTuple):
     notes: list[str]
     violation: Verdict | None = None
     """The verdict if an operation raised a forbidden exception."""
+    violations: Sequence[Verdict] = ()
+    """One for each of those exceptions."""
 
 
 def client_errors(
@@ -94,7 +96,10 @@ def client_errors(
         empty = _never_found(history, entries, _returned_none)
         notes += [f"none of {asked[f]:,} {f} found a value, also after writes: {RETURN_VALUE}" for f in empty]
     notes += _timeouts(history, entries)
-    return ClientErrors(failures[:SENTENCES_MAX], notes, _violation(violating, asked))
+    violation = _violation(violating, asked) if violating else None
+    return ClientErrors(
+        failures[:SENTENCES_MAX], notes, violation, [_violation([each], asked) for each in violating]
+    )
 
 
 def _is_judged(exception: ClientException, history: Sequence[Op]) -> bool:
@@ -104,9 +109,7 @@ def _is_judged(exception: ClientException, history: Sequence[Op]) -> bool:
     return exception.type not in MISTAKES and not raised.isdisjoint(exception.operations)
 
 
-def _violation(exceptions: Sequence[ClientException], asked: Counter[str]) -> Verdict | None:
-    if not exceptions:
-        return None
+def _violation(exceptions: Sequence[ClientException], asked: Counter[str]) -> Verdict:
     summary = "; ".join(_sentence(exception, asked) for exception in exceptions[:SENTENCES_MAX])
     kinds = tuple(dict.fromkeys(exception.type for exception in exceptions))
     return Verdict("exceptions", Status.INVALID, summary, {}, kinds=kinds)

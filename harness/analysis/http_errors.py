@@ -11,9 +11,10 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final
 
-from stormcellar.checkers.history import NEMESIS, Op, pair
+from stormcellar.checkers.history import NEMESIS, Incident, Op, OpPair, pair
 from stormcellar.checkers.operations import counted, operation_details
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.analysis.acceptance import Itemized
 from stormcellar.harness.analysis.node_errors import ALL
 from stormcellar.harness.planning.plan import Plan
 
@@ -22,7 +23,7 @@ ALLOWED_BY: Final = frozenset({"500", ALL})
 CAUSES_MAX: Final = 2
 
 
-def http_errors(plan: Plan, history: Sequence[Op], logged: Sequence[str] | None) -> Verdict | None:
+def http_errors(plan: Plan, history: Sequence[Op], logged: Sequence[str] | None) -> Itemized | None:
     """None if there is no such response, or if it is allowed. `logged` describes the exceptions in the nodes'
     logs that may be its cause; it is None if there are some, and `allow_errors` names them all."""
     if logged is None or not ALLOWED_BY.isdisjoint(plan.allow_errors):
@@ -39,6 +40,18 @@ def http_errors(plan: Plan, history: Sequence[Op], logged: Sequence[str] | None)
     ]
     if not failed:
         return None
+    names = dict.fromkeys(each.f for each, _ in failed)
+    verdict, *of_each = [
+        _verdict(responses, operations, len(before), logged)
+        for responses in (failed, *([it for it in failed if it[0].f == name] for name in names))
+    ]
+    return Itemized(verdict, of_each)
+
+
+def _verdict(
+    failed: Sequence[tuple[OpPair, Incident]], operations: Sequence[OpPair], end: int, logged: Sequence[str]
+) -> Verdict:
+    """`end` is the index of the first fault in the history."""
     first, incident = failed[0]
     counts = Counter(each.f for each, _ in failed)
     summary = f"{incident.message} was answered with HTTP 500, although no fault had been injected"
@@ -48,7 +61,7 @@ def http_errors(plan: Plan, history: Sequence[Op], logged: Sequence[str] | None)
     overlapping = [
         each
         for each in operations
-        if each is not first and each.start < (first.end or 0) and (each.end or len(before)) > first.start
+        if each is not first and each.start < (first.end or 0) and (each.end or end) > first.start
     ]
     details = {
         "responses": dict(counts),

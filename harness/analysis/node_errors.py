@@ -112,6 +112,8 @@ class NodeErrors(NamedTuple):
     verdict: Verdict | None
     notes: list[str]
     unexplained: Sequence[str] | None = ()
+    violations: Sequence[Verdict] = ()
+    """One for each forbidden error."""
 
 
 def node_errors(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> NodeErrors:
@@ -152,7 +154,8 @@ def node_errors(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> NodeE
         return NodeErrors(Verdict(NAME, Status.VALID, summary, details), notes, causes)
     summary = "; ".join(map(str, forbidden[:NOTES_MAX]))
     named = tuple(dict.fromkeys(group.first.kind for group in forbidden))
-    return NodeErrors(Verdict(NAME, Status.INVALID, summary, details, kinds=named), notes, causes)
+    each = [Verdict(NAME, Status.INVALID, str(it), details, kinds=(it.first.kind,)) for it in forbidden]
+    return NodeErrors(Verdict(NAME, Status.INVALID, summary, details, kinds=named), notes, causes, each)
 
 
 def _is_condition(error: LoggedError) -> bool:

@@ -54,10 +54,9 @@ class Rules:
     name = "rules"
 
     def check(self, history: list[Op]) -> Verdict:
+        if first := next(self.violations(history), None):
+            return first
         operations = pair(history)
-        for violations in (self._failed_assertions(operations), self._raising(operations)):
-            if found := min(violations, key=lambda each: each.failed.end or 0, default=None):
-                return self._explained(found, operations, FaultTimeline(history))
         rules = [name for name, declared in self.declared.items() if declared.kind != "operation"]
         if gap := next(self._gaps(rules, operations), None):
             return Verdict(self.name, Status.VACUOUS, gap)
@@ -65,6 +64,15 @@ class Rules:
         held = [f"{name} held {count:,} time{'s' * (count != 1)}" for name, count in counts.items()]
         summary = ", ".join(held) or "the scenario has no rules, and no operation failed an assertion"
         return Verdict(self.name, Status.VALID, summary, {"held": counts})
+
+    def violations(self, history: list[Op]) -> Iterator[Verdict]:
+        """Failed assertions come first, in the order of the history. Equal failures appear once."""
+        operations, seen = pair(history), set()
+        for violations in (self._failed_assertions(operations), self._raising(operations)):
+            for found in sorted(violations, key=lambda each: each.failed.end or 0):
+                if (identity := (found.kind, found.incident.message, found.incident.place)) not in seen:
+                    seen.add(identity)
+                    yield self._explained(found, operations, FaultTimeline(history))
 
     def _failed_assertions(self, operations: Sequence[OpPair]) -> Iterator[Violation]:
         for each in operations:

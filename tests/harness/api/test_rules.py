@@ -260,3 +260,51 @@ def test_500_without_faults(kind):
 def test_allowed_server_error(status, allowed):
     result = run(failing_with(status), WithUrllib, **CALM, allow_errors=allowed)
     assert result, result.text
+
+
+class TwoAssertions(Scenario):
+    @operation
+    def first(self):
+        assert 1 == 2
+
+    @operation
+    def second(self):
+        assert 3 == 4
+
+
+class TwoExceptions(Scenario):
+    @operation
+    def first(self):
+        raise KeyError("first")
+
+    @operation
+    def second(self):
+        raise OverflowError("second")
+
+    @operation
+    def third(self):
+        pass
+
+
+class TwoServerErrors(Scenario):
+    @operation
+    def first(self, node):
+        httpx.get(f"{node.url}/578001")
+
+    @operation
+    def second(self, node):
+        httpx.get(f"{node.url}/578001")
+
+
+@pytest.mark.parametrize("accepted", ["first", "second"])
+@pytest.mark.parametrize("kind", [TwoAssertions, TwoExceptions, TwoServerErrors])
+def test_accepting_one_violation_keeps_the_other(kind, accepted):
+    arguments = (failing_with(500), kind) if kind is TwoServerErrors else (kind,)
+    result = run(*arguments, **CALM, forbid_errors=["KeyError", "OverflowError"], accept=[accepted])
+    assert result.status == "invalid", result.text
+    assert ({"first", "second"} - {accepted}).pop() in result.verdict.summary
+
+
+def test_accepting_every_violation():
+    result = run(TwoAssertions, **CALM, accept=["first", "second"])
+    assert result.status != "invalid", result.text
