@@ -139,7 +139,7 @@ def places_in(frame: FrameType) -> dict[int, int] | None:
     is_standard = file.startswith(_STANDARD) and not file.startswith(_LIBRARIES)
     if is_standard or file.startswith(_SIMULATION):
         return None
-    if str(frame.f_globals.get("__package__")).startswith("stormcellar.harness"):
+    if str(frame.f_globals.get("__package__")).startswith(("stormcellar.harness", "stormcellar.checkers")):
         return None  # it only serves an object inside the node, and a stop there shows no race
     module = f"{frame.f_globals.get('__name__')}."
     if module.startswith(_PER_REQUEST):
