@@ -7,6 +7,7 @@ from pathlib import Path
 
 import hunt
 import table
+import trial
 from releases import HERE, Problem, pytest
 
 
@@ -19,9 +20,10 @@ def parser():
         command.set_defaults(command=function)
         command.add_argument("names", nargs="*", metavar="NAME", help="entries of the list (default: all)")
         command.add_argument("--list", type=Path, default=HERE / file, help=f"the list (default: {file})")
-        command.add_argument(
-            "--shrink-time", type=float, default=30, help="CPU seconds for each failure (30)"
-        )
+        if function is not make_trial:
+            command.add_argument(
+                "--shrink-time", type=float, default=30, help="CPU seconds for each failure (30)"
+            )
         return command
 
     command = with_list("table", make_table, "bugs.toml", "search for the known bugs, and print the table")
@@ -35,6 +37,8 @@ def parser():
         default=("bad", "fixed"),
         help="the releases to search; the others keep their earlier results (default: both)",
     )
+    command = with_list("trial", make_trial, "blind.toml", "run the default command on both releases")
+    command.add_argument("--seeds", type=int, default=3, help="searches of each release (3)")
     command = with_list("hunt", make_hunt, "hunt.toml", "search the current releases for new bugs")
     command.add_argument(
         "--time",
@@ -63,6 +67,13 @@ def make_table(options):
     bugs = chosen(options, table.Bug)
     table.measure(bugs, options)
     return 0 if table.report(bugs) else 1
+
+
+def make_trial(options):
+    bugs = chosen(options, table.Bug)
+    trial.measure(bugs, options.seeds)
+    trial.report(bugs)
+    return 0
 
 
 def make_hunt(options):

@@ -16,6 +16,7 @@ from stormcellar import Failed
 def pytest_addoption(parser):
     parser.addoption("--outcome", type=Path, help="the file for the outcome")
     parser.addoption("--shrink-time", type=float, help="the processor time for shrinking, in seconds")
+    parser.addoption("--keep", type=Path, help="a new folder for the runs, so that none is continued")
     parser.addoption("--replay", type=Path, help="a shrunk run, which is repeated in place of a search")
 
 
@@ -36,6 +37,7 @@ def replayed(run, times):
 @pytest.hookimpl(wrapper=True)
 def pytest_pyfunc_call(pyfuncitem):
     chaos_run, option = pyfuncitem.funcargs["chaos_run"], pyfuncitem.config.getoption
+    chaos_run.caller.root = option("--keep") or chaos_run.caller.root
 
     def measured(*arguments, **options):
         began_s = processor_time_s()
@@ -59,6 +61,7 @@ def pytest_pyfunc_call(pyfuncitem):
             "text": smallest.text,
             "notes": [note for note in result.notes if " of the search, " in note],
             "path": str(smallest.path.absolute()),
+            "causes": [str(each.cause) for each in (result, *result.others) if each.cause],
         }
         option("--outcome").write_text(json.dumps(outcome))
         return result

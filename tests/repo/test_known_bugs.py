@@ -24,6 +24,7 @@ class Sums(Scenario):
 def test_sums(chaos_run):
     assert chaos_run(Sums, faults=[], time_limit=0.05).valid
 """
+BUG = "project='Tiny'\nsummary='sums'\nlink='url'\ntest='{test}'\npackage='tiny'\nbad='1'\nfixed='2'"
 
 
 @pytest.fixture
@@ -38,7 +39,8 @@ def command(tmp_path):
 
     def run(name, entry, *options):
         (tmp_path / "list.toml").write_text("[tiny]\n" + entry.format(test=tmp_path / "test_tiny.py"))
-        words = [sys.executable, FOLDER, name, "--list=list.toml", "--shrink-time=1", *options]
+        words = [sys.executable, FOLDER, name, "--list=list.toml", *options]
+        words += ["--shrink-time=1"] * (name != "trial")
         env = os.environ | {"PIP_NO_INDEX": "1"}
         return subprocess.run(words, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
 
@@ -48,16 +50,24 @@ def command(tmp_path):
 @pytest.mark.real
 @pytest.mark.slow
 def test_table_has_both_releases(command, tmp_path):
-    entry = "project='Tiny'\nsummary='sums'\nlink='url'\ntest='{test}'\npackage='tiny'\nbad='1'\nfixed='2'"
-    ended = command("table", entry, "--seeds=2")
+    ended = command("table", BUG, "--seeds=2")
     assert re.search(r"\| Tiny \| \[sums]\(url\) \| 1 \| yes \| 1 \| .* \| 2 \| 2 valid \|", ended.stdout), (
         ended
     )
     assert ended.returncode == 0
-    unfixed = command("table", entry.replace("fixed='2'", "fixed='1'"), "--releases=fixed")
+    unfixed = command("table", BUG.replace("fixed='2'", "fixed='1'"), "--releases=fixed")
     assert (unfixed.returncode, "**unclear**" in unfixed.stdout) == (1, True), unfixed
     [shrunk] = re.findall(r'"path": "(.*)"', (tmp_path / "runs/known-bugs/table.json").read_text())[:1]
     assert Path(shrunk, "reproduction.txt").exists()
+
+
+@pytest.mark.real
+@pytest.mark.slow
+def test_trial_keeps_its_first_result(command, tmp_path):
+    (tmp_path / "test_tiny.py").write_text(TEST.replace("faults=[]", "faults=[], runs=2"))
+    first, second = (command("trial", BUG, "--seeds=1") for _ in range(2))
+    assert re.search(r"\| 1 \| 1 of 1 \| \d+ \| 2 \| 0 of 1 \| \d+ \| `rules: add` \|", first.stdout), first
+    assert (second.stderr, second.stdout) == ("", first.stdout)
 
 
 @pytest.mark.real
