@@ -49,117 +49,53 @@ nav:
   - Home:
       - Contents: README.md
       - Overview: overview.md
-      - alternatives.md
-  - Tutorial:
-      - tutorial/1-first-failure.md
-      - tutorial/2-read-the-report.md
-      - tutorial/3-faults.md
-      - tutorial/4-search-and-shrink.md
-      - tutorial/5-ci.md
-  - Concepts:
-      - concepts/histories.md
-      - concepts/consistency.md
-      - concepts/faults.md
-      - concepts/verdicts.md
-      - concepts/simulator.md
-      - concepts/glossary.md
-  - How-to:
-      - how-to/journeys.md
-      - how-to/django.md
-      - how-to/flask.md
-      - how-to/fastapi.md
-      - how-to/scenarios.md
-      - how-to/fakes.md
-      - how-to/pytest.md
-      - how-to/databases.md
-      - how-to/containers.md
-      - how-to/systems.md
-      - how-to/hosts.md
-      - vagrant.md
-      - how-to/maelstrom.md
-      - how-to/histories.md
-      - how-to/own-model.md
-      - how-to/fuzzing.md
-      - how-to/mutants.md
-      - how-to/ci.md
-      - how-to/shrinking.md
-      - how-to/fix-races.md
-      - how-to/traces.md
-  - Reference:
-      - reference/api.md
-      - reference/commands.md
-      - Faults:
-          - All faults: reference/faults/README.md
-          - cancel: reference/faults/cancel.md
-          - clients: reference/faults/clients.md
-          - clock: reference/faults/clock.md
-          - disconnect: reference/faults/disconnect.md
-          - disk: reference/faults/disk.md
-          - drift: reference/faults/drift.md
-          - files: reference/faults/files.md
-          - kill: reference/faults/kill.md
-          - membership: reference/faults/membership.md
-          - packets: reference/faults/packets.md
-          - partition: reference/faults/partition.md
-          - pause: reference/faults/pause.md
-          - power: reference/faults/power.md
-          - reset: reference/faults/reset.md
-          - restart: reference/faults/restart.md
-          - rot: reference/faults/rot.md
-          - slow: reference/faults/slow.md
-          - stress: reference/faults/stress.md
-          - strobe: reference/faults/strobe.md
-          - worker: reference/faults/worker.md
-          - Safety on hosts: reference/faults/safety.md
-      - reference/workloads.md
-      - Checkers:
-          - Consistency of registers: reference/checkers/README.md
-          - reference/checkers/transactions.md
-          - reference/checkers/probes.md
-          - reference/checkers/collections.md
-          - reference/checkers/durability.md
-          - reference/checkers/convergence.md
-          - reference/checkers/lost-updates.md
-          - reference/checkers/recovery.md
-      - reference/simulation.md
-      - reference/report.md
-      - reference/history-format.md
-      - benchmarks.md
-      - planted-bugs.md
-      - evidence/known-bugs.md
-      - evidence/findings.md
-  - Store:
+  - Test your application:
+      - Tutorial:
+          - tutorial/1-first-failure.md
+          - tutorial/2-read-the-report.md
+          - tutorial/3-faults.md
+          - tutorial/4-search-and-shrink.md
+          - tutorial/5-ci.md
+      - Your service:
+          - how-to/pytest.md
+          - how-to/databases.md
+          - how-to/fakes.md
+          - how-to/django.md
+          - how-to/flask.md
+          - how-to/fastapi.md
+      - Your test:
+          - how-to/journeys.md
+          - how-to/scenarios.md
+      - The result:
+          - concepts/verdicts.md
+          - how-to/fix-races.md
+          - concepts/simulator.md
+  - Test a database:
+      - Concepts:
+          - concepts/histories.md
+          - concepts/consistency.md
+          - concepts/faults.md
+      - Your database:
+          - how-to/systems.md
+          - how-to/containers.md
+          - how-to/hosts.md
+          - vagrant.md
+          - how-to/maelstrom.md
+      - Finding bugs:
+          - how-to/fuzzing.md
+          - how-to/shrinking.md
+          - how-to/traces.md
+          - how-to/mutants.md
+          - how-to/ci.md
+      - Recorded histories:
+          - how-to/histories.md
+          - how-to/own-model.md
+  - The store:
       - store/README.md
       - store/transactions.md
       - store/coordination.md
       - store/security.md
-  - Course:
-      - course/README.md
-      - course/cap.md
-      - course/pacelc.md
-      - course/quorum.md
-      - course/sharding.md
-      - course/transactions.md
-      - course/events.md
-      - course/services.md
-      - course/metrics.md
-      - course/traces.md
-      - course/systems.md
-  - Internals:
-      - ARCHITECTURE.md
-      - contributing.md
-      - tests.md
-      - test-support.md
-      - design/debugging.md
-      - design/simulator.md
-      - design/search.md
-      - design/journeys.md
-      - The checkers:
-          - design/linearizability.md
-          - design/unique-values.md
-          - design/collections.md
-          - design/unknown-outcomes.md
-      - The store:
+      - Design:
           - design/caspaxos.md
           - design/transactions.md
           - design/watches.md
@@ -168,3 +104,52 @@ nav:
           - design/swim.md
           - design/ownership.md
           - design/repair.md
+  - The course:
+      - course/README.md
+      - course/demos.md
+  - Reference:
+      - reference/keywords.md
+      - reference/service.md
+      - reference/scenarios.md
+      - reference/pytest.md
+      - reference/api.md
+      - reference/older-styles.md
+      - reference/commands.md
+      - reference/search.md
+      - reference/simulation.md
+      - Faults:
+          - All faults: reference/faults/README.md
+          - reference/faults/processes.md
+          - reference/faults/requests.md
+          - reference/faults/network.md
+          - reference/faults/disks.md
+          - reference/faults/clocks.md
+          - Safety on hosts: reference/faults/safety.md
+      - reference/workloads.md
+      - Checkers:
+          - Consistency of registers: reference/checkers/README.md
+          - reference/checkers/transactions.md
+          - reference/checkers/collections.md
+          - reference/checkers/durability.md
+          - reference/checkers/recovery.md
+      - reference/report.md
+      - reference/history-format.md
+      - concepts/glossary.md
+  - Evidence:
+      - evidence/blind-trial.md
+      - evidence/known-bugs.md
+      - evidence/findings.md
+      - benchmarks.md
+      - alternatives.md
+  - Internals:
+      - ARCHITECTURE.md
+      - contributing.md
+      - tests.md
+      - design/simulator.md
+      - design/search.md
+      - design/journeys.md
+      - The checkers:
+          - design/linearizability.md
+          - design/unique-values.md
+          - design/collections.md
+          - design/unknown-outcomes.md

@@ -29,12 +29,12 @@ OUTSIDE: Final = {
     "README.md": "overview.md",
     "CONTRIBUTING.md": "contributing.md",
     "benchmarks/README.md": "benchmarks.md",
-    "benchmarks/mutants.md": "planted-bugs.md",
     "tests/README.md": "tests.md",
-    "tests/support/README.md": "test-support.md",
     "vagrant/README.md": "vagrant.md",
 }
 """The pages outside docs/, with their names on the site."""
+NOT_CONSTRUCTED: Final = {"Result"}
+"""The classes that users only receive, and whose constructors would show private fields."""
 PARSERS: Final = {"harness": harness_parser, "kv": kv_parser}
 LINK: Final = re.compile(r"\[([^\[\]]+)\]\(([^)#:\s]+)(#[^)]*)?\)")
 
@@ -52,7 +52,7 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Fil
 
 
 def _on_site(link: re.Match[str], file: File) -> str:
-    """A link to source code becomes plain text, because the site does not contain the code."""
+    """A link to a file that the site does not contain, such as source code, becomes plain text."""
     target = Path(os.path.normpath(Path(file.abs_src_path or "").parent / link[2]))
     if not target.exists():
         return link[0]  # MkDocs reports it
@@ -65,7 +65,10 @@ def _on_site(link: re.Match[str], file: File) -> str:
 
 def _docstrings(name: str, *members: str) -> str:
     home = f"stormcellar.{stormcellar._HOMES[name]}.{name}"
-    return f"\n::: {home}\n    options:\n      members: [{', '.join(members)}]\n"
+    options = [f"members: [{', '.join(members)}]"]
+    if name in NOT_CONSTRUCTED:
+        options.append("merge_init_into_class: false")
+    return f"\n::: {home}\n    options:\n" + "".join(f"      {option}\n" for option in options)
 
 
 def _helps(program: str) -> Iterator[str]:

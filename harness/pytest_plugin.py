@@ -1,4 +1,4 @@
-"""The option `pytest --chaos`, for tests with fault injection. See docs/how-to/pytest.md.
+"""The option `pytest --chaos`, for tests with fault injection. See docs/reference/pytest.md.
 
 Every pytest in the environment loads this module, so it imports nothing of stormcellar. With `--chaos` or
 `--chaos-sim` it loads `harness/plugin/`; without them, tests with `chaos_cluster` or `chaos_run` are skipped.

@@ -7,7 +7,7 @@ from stormcellar import Refused, Scenario, Service, eventually, invariant, opera
 http = httpx.Client(timeout=1)
 
 
-class Shop(Scenario):
+class Charges(Scenario):
     @operation(retry=True)  # sent again with the same id until the outcome is known
     def order(self, node, id, random):
         response = http.post(f"{node.url}/orders/{id}", params={"sku": random.choice("abc")})
@@ -28,5 +28,5 @@ class Shop(Scenario):
 
 def test_charges(chaos_run):
     uvicorn = [sys.executable, "-m", "uvicorn", "charges:app", "--host", "{host}", "--port", "{port}"]
-    shop = Service(uvicorn, nodes=1, env={"CHARGES": "{data}/charges"})
-    chaos_run(shop, Shop)
+    service = Service(uvicorn, nodes=1, env={"CHARGES": "{data}/charges"})
+    chaos_run(service, Charges)

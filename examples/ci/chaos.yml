@@ -18,9 +18,9 @@ jobs:
       - run: pip install "stormcellar[pytest] @ $STORMCELLAR"
       - run: pip install fastapi uvicorn httpx sqlalchemy "psycopg[binary]" redis
       - if: github.event_name == 'push'
-        run: pytest --chaos --chaos-sim
+        run: pytest --chaos-sim
       - if: github.event_name == 'schedule'
-        run: pytest --chaos --chaos-sim --chaos-time 30m
+        run: pytest --chaos-sim --chaos-time 30m
       - if: failure()
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with: {name: runs, path: runs/}

@@ -101,15 +101,15 @@ def test_checker_examples_run(page: str, nth: int, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("page", "checker", "status"),
+    ("page", "nth", "checker", "status"),
     [
-        ("transactions.md", "isolation", "valid"),
-        ("durability.md", "isolation", "invalid"),
-        ("convergence.md", "carts", "valid"),
+        ("transactions.md", 0, "isolation", "valid"),
+        ("durability.md", 0, "isolation", "invalid"),
+        ("durability.md", 1, "carts", "valid"),
     ],
 )
-def test_example_history(page: str, checker: str, status: str, tmp_path: Path) -> None:
-    (tmp_path / "history.jsonl").write_text(examples(f"reference/checkers/{page}", "json")[0])
+def test_example_history(page: str, nth: int, checker: str, status: str, tmp_path: Path) -> None:
+    (tmp_path / "history.jsonl").write_text(examples(f"reference/checkers/{page}", "json")[nth])
     verdict = result_of(call_harness(tmp_path, "check", "--json", "history.jsonl"))["verdict"]
     assert (verdict["checker"], verdict["status"]) == (checker, status)
 
@@ -287,9 +287,8 @@ def test_example_of_run(tmp_path: Path) -> None:
 @pytest.mark.needs("linux")
 def test_examples_of_scenarios(tmp_path: Path) -> None:
     shutil.copy(EXAMPLES / "charges/charges.py", tmp_path)
-    charges = (
-        (EXAMPLES / "charges/test_charges.py").read_text().replace("Shop)", "Shop, rate=10, time_limit=3)")
-    )
+    charges = (EXAMPLES / "charges/test_charges.py").read_text()
+    charges = charges.replace("Charges)", "Charges, rate=10, time_limit=3)")
     (tmp_path / "test_charges.py").write_text(f"{charges}\n{python_examples('how-to/scenarios.md')[1]}")
     counters = (EXAMPLES / "counters/test_counters.py").read_text()
     (tmp_path / "test_counters.py").write_text(counters.replace("time_limit=3", "time_limit=2, rate=20"))
@@ -304,9 +303,7 @@ def test_history_with_stale_read(options: tuple[str, ...], code: int, tmp_path: 
     )
 
 
-@pytest.mark.parametrize(
-    ("page", "checker"), [("collections.md", "set"), ("lost-updates.md", "lost-updates")]
-)
+@pytest.mark.parametrize(("page", "checker"), [("collections.md", "set"), ("README.md", "lost-updates")])
 def test_history_breaks_its_checker(page: str, checker: str, tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text(examples(f"reference/checkers/{page}", "json")[0])
     assert call_harness(tmp_path, "check", "history.jsonl", "--checker", checker).returncode == 1

@@ -69,6 +69,10 @@ def test_site_builds_strictly(tmp_path: Path) -> None:
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert "--fault-interval" in (tmp_path / "reference/commands.html").read_text()
-    assert "Marks a rule that must hold at any time" in (tmp_path / "reference/api.html").read_text()
+    interface = (tmp_path / "reference/api.html").read_text()
+    assert "Marks a rule that must hold at any time" in interface
+    assert [
+        name for name in stormcellar.Result.__slots__ if name[0] == "_" and f">{name}<" in interface
+    ] == []
     index = json.loads((tmp_path / "search/search_index.json").read_text())
     assert "concepts/verdicts.html#vacuous" in {entry["location"] for entry in index["docs"]}

@@ -141,7 +141,7 @@ def scripts(example: Any) -> Iterator[str]:
 
 
 def test_workflows_use_same_actions() -> None:
-    texts = [PAGE, *[file.read_text() for file in WORKFLOWS]]
+    texts = [(ROOT / "examples/ci/chaos.yml").read_text(), PAGE, *[file.read_text() for file in WORKFLOWS]]
     used = [set(re.findall(r"uses: (.*)", text)) for text in texts]
     assert all(len({action.partition("@")[0] for action in each}) == len(each) for each in used)
     assert len(set.union(*used)) == len(used[0]) == 3

@@ -20,7 +20,7 @@ from stormcellar.harness.runner.operation import perform
 from stormcellar.harness.systems.function_session import FunctionSession
 from tests.support.simulate import endless, quick, simulate
 
-GUIDE = (Path(__file__).resolve().parents[3] / "docs/how-to/pytest.md").read_text()
+GUIDE = (Path(__file__).resolve().parents[3] / "docs/reference/older-styles.md").read_text()
 NODE = Node("n1", "127.0.0.1", 4001)
 
 
@@ -72,7 +72,7 @@ def test_counter_that_adds_same_amount():
 
 
 def test_documented_models_and_arguments():
-    """The table in docs/how-to/pytest.md has all models that need no generator, with all their operations."""
+    """The manual's table has all models that need no generator, with all their operations."""
     rows = re.findall(r"^\| (`[^|]+`) \| (`[^|]+\)`) \|", GUIDE.partition("### Models")[2], re.MULTILINE)
     documented = {}
     for models, functions in rows:

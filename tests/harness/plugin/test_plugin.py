@@ -1,4 +1,4 @@
-"""`pytest --chaos` in a separate pytest, and the example of docs/how-to/pytest.md."""
+"""`pytest --chaos` in a separate pytest, and the examples of docs/reference/older-styles.md."""
 
 import json
 import re
@@ -17,7 +17,7 @@ from tests.support import caching_service
 from tests.support.command import eventually
 
 ROOT = Path(__file__).resolve().parents[3]
-GUIDE = (ROOT / "docs/how-to/pytest.md").read_text()
+GUIDE = (ROOT / "docs/reference/older-styles.md").read_text()
 OURS = (
     *("-p", "no:anyio", "-p", "no:trio", "-p", "no:chaos", "-p", "no:cacheprovider"),
     *("-p", "stormcellar.harness.pytest_plugin"),
@@ -28,7 +28,9 @@ pytest_plugins = ["pytester"]
 
 
 def example(name: str) -> str:
-    """The code block of the manual with this file name."""
+    """The file of examples/kv, or else the code block of the manual, with this name."""
+    if (file := ROOT / "examples/kv" / name).exists():
+        return file.read_text()
     (text,) = re.findall(rf"```python\n# {re.escape(name)}\n(.*?)```", GUIDE, re.DOTALL)
     return text
 
