@@ -184,9 +184,9 @@ def _without_effect(name: str, entries: list[FaultEntry], failed: list[FaultEntr
     if len(failed) == len(entries):
         return f"{name} was refused {len(failed)} times (the last: {failed[-1].error}): correct that first"
     last = [entry for entry in entries if entry.applied_s is not None][-1]
-    page = f"docs/reference/faults/{name.partition(':')[0]}.md"
     remedy = last.remedy or (
-        f"give the run more time (--time-limit), ask for fewer faults at once, or see {page}"
+        "give the run more time (--time-limit), ask for fewer faults at once, "
+        "or see docs/reference/faults/README.md"
     )
     shown = last.evidence or "no evidence"
     return f"{name} never took effect in {len(entries)} injections (the last: {shown}): {remedy}"

@@ -1,4 +1,4 @@
-"""The pages of the faults: one for each, complete in the index, with examples that are accepted."""
+"""The pages of the faults: a section for each, complete in the index, with examples that are accepted."""
 
 from __future__ import annotations
 
@@ -19,15 +19,18 @@ PAGES = Path(__file__).resolve().parents[2] / "docs/reference/faults"
 FIVE = ("n1", "n2", "n3", "n4", "n5")
 
 
-def test_each_fault_has_page() -> None:
-    assert {page.stem for page in PAGES.glob("*.md")} == {*FAULTS, "README", "safety"}
+def links() -> list[tuple[str, str, str]]:
+    """The name, the page and the anchor in each row of the index."""
+    return re.findall(r"^\| \[(\w+)\]\((\w+\.md)#(\w+)\) \|", (PAGES / "README.md").read_text(), re.MULTILINE)
+
+
+def section(name: str) -> str:
+    (page,) = [page for fault, page, _ in links() if fault == name]
+    return (PAGES / page).read_text().partition(f"\n## {name}\n")[2].partition("\n## ")[0]
 
 
 def test_index_has_order_of_healing() -> None:
-    rows = re.findall(
-        r"^\| \[([a-z-]+)\]\(([a-z-]+)\.md\) \|", (PAGES / "README.md").read_text(), re.MULTILINE
-    )
-    assert rows == [(name, name) for name in FAULTS]
+    assert [(name, anchor) for name, _, anchor in links()] == [(name, name) for name in FAULTS]
 
 
 def test_index_has_supported_clusters() -> None:
@@ -69,15 +72,9 @@ def test_index_has_amounts() -> None:
     ]
 
 
-@pytest.mark.parametrize("name", list(FAULTS))
-def test_page_names_its_fault(name: str) -> None:
-    text = (PAGES / f"{name}.md").read_text()
-    assert text.startswith(f"# {name}: ")
-
-
 @pytest.mark.parametrize("name", [*FAULTS, "README"])
 def test_examples_have_known_faults(name: str) -> None:
-    text = (PAGES / f"{name}.md").read_text()
+    text = (PAGES / "README.md").read_text() if name == "README" else section(name)
     examples = re.findall(r"^    (?:sudo )?harness run .*", text, re.MULTILINE)
     examples += [f"--faults {asked}" for asked in re.findall(r'faults=\["(.*?)"\]', text)]
     assert examples
