@@ -1,4 +1,4 @@
-"""The bank of examples/, which docs/reference/simulation.md shows."""
+"""The bank of examples/, which the benchmark `services` searches."""
 
 from __future__ import annotations
 
@@ -21,7 +21,6 @@ def fixed() -> str:
 
 @pytest.mark.real
 def test_bank_fails_until_fixed(tmp_path: Path) -> None:
-    """The search is shorter than in the manual."""
     for module, text in (("test_bank", EXAMPLE), ("test_fixed", fixed())):
         assert 'faults=["pause"])' in text
         text = text.replace('faults=["pause"])', 'faults=["pause"], time_limit_s=1.5)')
