@@ -1,4 +1,4 @@
-"""The pages in docs/course: the output that they show, and their commands."""
+"""docs/course/demos.md: the output that it shows for each demo."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from stormcellar.harness.demo.base import Shown
 from stormcellar.harness.demo.catalog import DEMOS
 from tests.harness.demo.demo_runs import PARTS, Recorded
 
-DOCS = Path(__file__).resolve().parents[3] / "docs/course"
+PAGE = (Path(__file__).resolve().parents[3] / "docs/course/demos.md").read_text()
 
 
 def words(line: str) -> list[str]:
@@ -30,23 +30,20 @@ def test_page_shows_output(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """The first command of the page is carried out with the recorded rows. Figures may differ, as
+    """The command on the page is carried out with the recorded rows. Figures may differ, as
     they change with the store."""
     shown: Shown = recorded(name).shown if name in PARTS else request.getfixturevalue(f"shown_{name}")
     monkeypatch.setattr(demo_command, "DEMOS", {name: DEMOS[name]._replace(run=lambda conditions: shown)})
-    (example,) = re.findall(r"^    \$ harness (.*)\n((?:    .*\n)+)", (DOCS / f"{name}.md").read_text(), re.M)
+    (example,) = re.findall(rf"^    \$ harness (demo {name} .*)\n((?:    .*\n)+)", PAGE, re.M)
     assert cli.main(example[0].split()) == 0
     printed = [words(line) for line in capsys.readouterr().out.splitlines()]
     missing = [line for line in example[1].splitlines() if words(line) not in printed]
     assert missing == []
 
 
-@pytest.mark.parametrize(
-    "page", sorted(set(DOCS.glob("*.md")) - {DOCS / "README.md"}), ids=lambda page: page.stem
-)
-def test_commands_of_page_exist(page: Path) -> None:
-    commands = re.findall(r"^    (?:\$ )?harness ([^#\n]*)", page.read_text(), re.M)
-    assert commands
+def test_commands_of_page_exist() -> None:
+    commands = re.findall(r"^    \$ harness (.*)", PAGE, re.M)
+    assert sorted(command.split()[1] for command in commands) == sorted(DEMOS)
     for command in commands:
         with pytest.raises(SystemExit) as ended:
             cli.main([*command.split(), "--help"])
