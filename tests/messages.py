@@ -2,7 +2,7 @@
 
     python -m tests.messages --key r2 --from 8.5 --to 8.6 run --level one --faults partition --seed 1
 
-See docs/design/debugging.md. Times are those of `nodes/NAME.log`. `n1 -> n3` has been sent, `n3 <- n1` has
+See CONTRIBUTING.md. Times are those of `nodes/NAME.log`. `n1 -> n3` has been sent, `n3 <- n1` has
 arrived.
 """
 

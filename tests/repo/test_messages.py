@@ -1,4 +1,4 @@
-"""`python -m tests.messages`, as docs/design/debugging.md shows it."""
+"""`python -m tests.messages`, as CONTRIBUTING.md shows it."""
 
 from __future__ import annotations
 
