@@ -29,7 +29,7 @@ from stormcellar.whole_number import whole
 
 EPILOG: Final = """examples:
   harness fuzz                                 the bundled store, for a minute
-  harness fuzz --system shop:Shop --runs 200   your service in Python
+  harness fuzz --system registers:Registers    your database in Python
   harness fuzz --faults kill,power --time 1h   the other settings are random
   harness fuzz --resume runs/fuzz/TIME         continue after Ctrl-C
   pytest --chaos runs/fuzz/TIME/failures       repeat the failed runs

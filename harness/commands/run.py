@@ -37,7 +37,7 @@ EXAMPLES: Final = """examples:
   harness run --cluster ssh --nodes-file hosts any hosts with SSH and sudo
   harness run --compose compose.yaml --nodes db-1,db-2,db-3 --system etcd
   harness run --system etcd                    a real database
-  harness run --cluster sim --system shop:Shop your service in Python, simulated
+  harness run --system registers:Registers     your own, described in registers.py
   harness run --faults partition:one-way,kill:majority --fault-interval 5s
   harness run --faults packets:loss=0.3@n1,clock:one=+5000
   harness run --nodes 3 --concurrency 30 --rate 1000 --faults none
