@@ -1,0 +1,1 @@
+"""A blog that welcomes each new author with a first post."""
