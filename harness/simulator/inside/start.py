@@ -14,6 +14,7 @@ LAYERS = (
     "replicas",
     "endpoints",
     "sockets",
+    "contexts",
     "descriptors",
     "names",
     "signals",
