@@ -6,6 +6,7 @@ The search holds, orders and loses single steps, and the explanation of a failur
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Final, Literal, NamedTuple
@@ -71,6 +72,8 @@ class Step:
     interference: str = ""
     """What the test did to it, as a phrase such as "held for 30 ms" or "the response was lost"."""
     mishap: StepMishap | None = None
+    callers: Sequence[Origin] = ()
+    """The lines of the application that led to `origin`, from the inside out. They are not stored."""
 
     def suffer(self, mishap: StepMishap) -> None:
         """Notes what a random fault did to it."""
@@ -158,11 +161,12 @@ class Steps:
         receiver: str,
         data: bytes,
         cause: str,
-        origin: Origin | None,
+        origins: Sequence[Origin],
         now_ns: int,
     ) -> list[Step]:
         """Takes a write of the side that opened the connection, and returns the steps that it begins or
-        continues. `cause` is the `traceparent` of the writer, or empty."""
+        continues. `cause` is the `traceparent` of the writer, or empty. `origins` are the writer's line and
+        its callers."""
         if not dialogue.number:
             dialogue.number = next(self._connections)
         if dialogue.wire is None:
@@ -171,11 +175,11 @@ class Steps:
             contents = dialogue.wire.request(data)
         except (ValueError, RecursionError):
             contents = _give_up(dialogue).request(data)
-        steps = []
+        steps, origin = [], next(iter(origins), None)
         for content in contents:
             if (step := dialogue.waiting.get(content)) is None:
                 who = sender, receiver, dialogue.number, dialogue.wire.protocol, self.operation_of(cause)
-                step = dialogue.waiting[content] = Step(*who, origin, content, now_ns)
+                step = dialogue.waiting[content] = Step(*who, origin, content, now_ns, callers=origins[1:])
                 self.recorded.append(step)
             steps.append(step)
         return steps

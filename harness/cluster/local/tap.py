@@ -82,7 +82,7 @@ class Tap:
         operation = self.attribution.operation(line.sender, line.dialogue.number)
         number = "" if operation is None else operation_id(operation)
         cause = number and str(TraceContext(self.steps.run + number, number))
-        steps = self.steps.request(line.dialogue, line.sender, line.receiver, data, cause, None, self.now)
+        steps = self.steps.request(line.dialogue, line.sender, line.receiver, data, cause, (), self.now)
         for step in steps:
             self.attribution.sent(step)
         if line.sender not in self.senders and not all(step.is_chatter for step in steps):

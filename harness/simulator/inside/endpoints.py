@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 from stormcellar.harness.simulator.inside.kernel import is_loopback, kernel
 from stormcellar.harness.simulator.inside.options import BUFFER_BYTES, RCVBUF, Options
-from stormcellar.harness.simulator.inside.origins import origin
+from stormcellar.harness.simulator.inside.origins import origins
 from stormcellar.harness.simulator.inside.polling import ERR, HUP, IN, OUT, READ_HUP
 from stormcellar.harness.simulator.inside.replicas import Shareable
 from stormcellar.harness.simulator.protocol import Route, actions, events
@@ -108,7 +108,7 @@ class Endpoint(Shareable):
             self.other.received += data
             self.other.changed()
         elif data:
-            kernel.act(actions.Send, self.number, data, traceparent, origin() if self.number > 0 else None)
+            kernel.act(actions.Send, self.number, data, traceparent, origins() if self.number > 0 else ())
 
     def consume(self, size: int) -> None:
         """Removes received data, which makes room for the sender."""

@@ -30,6 +30,8 @@ _ENTRIES = (
 """The modules that call the application. The frames outside them have only started a server or passed a
 request on, so they are not the cause of what a framework sends by itself."""
 WAITERS_MAX = 20
+FRAMES_MAX = 4
+"""The innermost frames may be those of a helper (`traces/helpers.py`)."""
 
 Role = Literal["application", "framework", "entry"]
 
@@ -37,13 +39,17 @@ _roles: dict[int, tuple[CodeType, Role]] = {}
 """By the identity of the code, because hashing a code object is slow."""
 
 
-def origin() -> tuple[str, int, str] | None:
-    """The file, line and function, or None if a framework sends the request by itself."""
+def origins() -> tuple[tuple[str, int, str], ...]:
+    """The file, line and function of the application's innermost frames, from the inside out. There are none
+    if a framework sends the request by itself."""
+    frames: list[FrameType] = []
     frame: FrameType | None = sys._getframe(1)
-    while frame is not None and (role := _role(frame)) != "application":
-        frame = None if role == "entry" else frame.f_back
-    frame = frame or _waiting_frame()
-    return None if frame is None else (frame.f_code.co_filename, frame.f_lineno, frame.f_code.co_name)
+    while frame is not None and len(frames) < FRAMES_MAX and (role := _role(frame)) != "entry":
+        if role == "application":
+            frames.append(frame)
+        frame = frame.f_back
+    frames = frames or _waiting_frames()[::-1][:FRAMES_MAX]
+    return tuple([(it.f_code.co_filename, it.f_lineno, it.f_code.co_name) for it in frames])
 
 
 def _role(frame: FrameType) -> Role:
@@ -64,21 +70,21 @@ def _role_of(frame: FrameType) -> Role:
     return "framework" if is_framework else "application"
 
 
-def _waiting_frame() -> FrameType | None:
-    """The frame of the application that awaits the present task or thread.
+def _waiting_frames() -> list[FrameType]:
+    """The frames of the application that await the present task or thread, from the outside in.
 
     Libraries for asyncio often send from a task or a thread of their own, as with `wait_for` or Django's
     `aget`. The application is then not on the stack, but the callbacks of the futures lead to its task."""
     if (asyncio := sys.modules.get("asyncio")) is None:
-        return None
+        return []
     futures = [*_own_futures(asyncio)]
     for future in futures:
         if isinstance(future, asyncio.Task) and (frames := [*_application_frames(future.get_coro())]):
-            return frames[-1]
+            return frames
         for waiter in _waiters(future):
             if asyncio.isfuture(waiter) and waiter not in futures and len(futures) < WAITERS_MAX:
                 futures.append(waiter)
-    return None
+    return []
 
 
 def _own_futures(asyncio: Any) -> Iterator[Any]:

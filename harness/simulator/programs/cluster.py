@@ -51,6 +51,7 @@ from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.fakes.serving import failures_of
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_lines
+from stormcellar.harness.traces.helpers import skip_helpers
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import TraceRecorder, operation_id
 from stormcellar.harness.traces.recording import Recording, ThreadStop
@@ -298,6 +299,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             if at >= start_ns
         ]
         steps = [step for step in self.steps.recorded if (step.answered_ns or step.sent_ns) >= start_ns]
+        skip_helpers(steps)
         return Recording(steps, stops, start_ns)
 
     def held_up_s(self) -> float:

@@ -177,12 +177,12 @@ class Wires:
         number: int,
         data: bytes,
         cause: str,
-        origin: tuple[str, int, str] | None = None,
+        origins: Sequence[tuple[str, int, str]] = (),
     ) -> None:
         """Sends data from a process. The last arguments are those of `actions.Send`."""
         if (end := self._ends.get((process, number))) is None:
             return
-        write = partial(self._offer, end, data, cause, self._record(end, at, data, cause, origin))
+        write = partial(self._offer, end, data, cause, self._record(end, at, data, cause, origins))
         self._in_order(end, at, write)
 
     def _in_order(self, end: End, at: int, act: Callable[[int], None]) -> None:
@@ -239,7 +239,7 @@ class Wires:
                 self._world.at(at + int(stays_s * SECOND), self._leave, end)
 
     def _record(
-        self, end: End, at: int, data: bytes, cause: str, origin: tuple[str, int, str] | None
+        self, end: End, at: int, data: bytes, cause: str, origins: Sequence[tuple[str, int, str]]
     ) -> list[Step]:
         """The steps of a write. The processes of one node send each other none."""
         if end.station is end.other.station:
@@ -247,7 +247,7 @@ class Wires:
         if end.is_server:
             return self.steps.response(end.dialogue, data, at)
         ends = end.station.name, end.other.station.name
-        return self.steps.request(end.dialogue, *ends, data, cause, Origin(*origin) if origin else None, at)
+        return self.steps.request(end.dialogue, *ends, data, cause, [Origin(*it) for it in origins], at)
 
     def _leave(self, end: End) -> None:
         """Closes a client's end as if its program had given up. The program gets an error."""

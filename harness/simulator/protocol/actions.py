@@ -17,12 +17,13 @@ class Connect(NamedTuple):
 
 
 class Send(NamedTuple):
-    """`origin` has the file, the line and the function of the application that sends a request."""
+    """`origins` have the file, the line and the function of the application that sends a request, and those
+    of its callers."""
 
     connection: int
     data: bytes
     traceparent: str
-    origin: tuple[str, int, str] | None = None
+    origins: tuple[tuple[str, int, str], ...] = ()
 
 
 class GiveRoom(NamedTuple):

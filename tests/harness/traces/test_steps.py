@@ -31,7 +31,7 @@ def talk(*writes, size=None, cause=""):
             if turn % 2:
                 steps.response(dialogue, piece, turn)
             else:
-                steps.request(dialogue, "app", "db", piece, cause, Origin(__file__, 1, "talk"), turn)
+                steps.request(dialogue, "app", "db", piece, cause, [Origin(__file__, 1, "talk")], turn)
     return steps.recorded
 
 

@@ -1,0 +1,29 @@
+"""The line that is shown for a statement is not that of the application's own database helper."""
+
+from stormcellar.harness.traces.helpers import skip_helpers
+from stormcellar.harness.traces.steps import Origin
+from tests.support.steps import step
+
+HELPER, COMMIT = Origin("db.py", 1, "execute"), Origin("db.py", 2, "execute")
+VIEWS = [Origin("views.py", line, "order") for line in range(4)]
+
+
+def sent(text, origin, *callers):
+    made = step(text, "ok")
+    made.origin, made.callers = origin, callers
+    return made
+
+
+def telling_origins(steps):
+    skip_helpers(steps)
+    return [each.origin for each in steps]
+
+
+def test_helper_gives_way_to_its_caller():
+    steps = [sent(f"SELECT a FROM {table}", HELPER, view) for table, view in zip("xyz", VIEWS, strict=False)]
+    assert telling_origins([*steps, sent("COMMIT", COMMIT, VIEWS[3])]) == VIEWS
+
+
+def test_shared_function_keeps_its_line():
+    steps = [sent(f"DELETE FROM {table}", HELPER, view) for table in "xyz" for view in VIEWS]
+    assert set(telling_origins([*steps, sent("SELECT 1", None)])) == {HELPER, None}
