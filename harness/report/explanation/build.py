@@ -103,7 +103,7 @@ class _Builder:
         self._scene = scene = Scene(steps, requests)
         self._stops = [stop for stop in recording.stops if stop.operation in scene.requests]
         self._jobs = {job.take: job for job in jobs_in(scene.steps)}
-        self._pattern = find_pattern(scene, list(self._jobs.values()))
+        self._pattern = find_pattern(scene, list(self._jobs.values()), spoiled)
         self._acknowledgements = {
             step: job for job in self._jobs.values() for step in scene.steps if job.is_acknowledged_by(step)
         }
@@ -126,10 +126,7 @@ class _Builder:
         self._contests = [
             pair for own, pair in zip(rivals, self._contests, strict=True) if own in pointed or not pointed
         ]
-        if (
-            len({first.access.name for first, _ in self._contests}) > NAMED_MAX
-        ):  # such as sessions and counters
-            self._contests = [it for it in self._contests if it[0].access.name in spoiled] or self._contests
+        self._contests = [it for it in self._contests if it[0].access.name in spoiled] or self._contests
         self._before_crash = {step for fault in faults for step in self._last_steps(fault)}
         self._calls = self._only_calls()
         self._receivers: dict[tuple[str, bool], set[str]] = {}

@@ -289,3 +289,15 @@ def test_handled_duplicate_is_no_bug(status, is_named):
     steps = play(f"B http: POST /users => {status} @ 9{refused}")
     steps[0].sender = "clients"
     assert (explain("It broke", Recording(steps)).diagnosis is not None) == is_named
+
+
+def test_harmless_lost_update_is_not_blamed():
+    script = LOST_UPDATE.replace("items", "sessions").replace(
+        "A COMMIT",
+        """B DELETE FROM carts WHERE id = 1 => 1 row
+        A DELETE FROM carts WHERE id = 1 => no rows
+        A COMMIT""",
+    )
+    assert explained(script).diagnosis.name == "lost update"
+    explanation = explained(script, spoiled=["carts"])
+    assert (explanation.diagnosis, explanation.contested) == (None, ("carts (id = 1)",))
