@@ -49,7 +49,9 @@ def covered(
         pairs = {*unseen, *(it.subject for it in held)}
         whole = pairs - {*unseen} - {it.subject for it in held if it.digest not in done}
         holds = counted(sum(it.digest in done for it in held), "hold")
-        parts.append(f"{len(whole)} of {counted(len(pairs), 'conflicting pair')} ({holds})")
+        begun = {it.subject for it in held if it.digest in done} - whole
+        partly = f" completely and {len(begun)} in part" * bool(begun)
+        parts.append(f"{len(whole)} of {counted(len(pairs), 'conflicting pair')}{partly} ({holds})")
     if steps:
         kinds = {it.subject for it in steps}
         failures = "failure of a single step" if len(kinds) == 1 else "failures of single steps"

@@ -41,6 +41,7 @@ class JourneyPlanner(Planner):
         self._survey = Survey([], 0.0, False, [], [])
         self._alone: dict[int, Observation] = {}
         self._near: list[Sequence[Op]] = []
+        self._crashed: set[object] = set()
 
     def watch(self, play: Callable[[Draft], Tried], tries: Tries) -> Iterator[Tried]:
         draft = Draft()
@@ -72,7 +73,8 @@ class JourneyPlanner(Planner):
         number = _number(own[0].op)
         if len({each.label for each in own}) == 1 and number not in self._alone:
             self._alone[number] = own[0]
-            if self._survey.requests[number - 1].writes:
+            if self._survey.requests[number - 1].writes and (path := self._path(number)) not in self._crashed:
+                self._crashed.add(path)
                 for place, crash in enumerate(step_faults(own[0], self.allowed.faults, is_retried=False)):
                     self.add(crash._replace(rank=self._rank_of_crash(crash)), place)
                 self.add_all(holds.overtaking_jobs(own[0]), look)
@@ -92,7 +94,7 @@ class JourneyPlanner(Planner):
             pair = [self._survey.requests[number - 1] for number in (first, second)]
             if any(it.writes for it in pair) and any(it.meets(theirs) for it in (*one.own, *one.of_jobs)):
                 alike[paths] = alike.get(paths, 0) + 1
-                may_write = all(it.writes or 400 <= it.status < 500 for it in pair)
+                may_write = all(it.writes or it.may_be_refused for it in pair)
                 rank = Rank.SECOND_LOOK if may_write else Rank.LONG_HOLD
                 self._add_pair(first, [], first, second, rank)
 
@@ -103,9 +105,11 @@ class JourneyPlanner(Planner):
                 f"{counted(len(unrepeated), 'request')} got another status when sent again, and so had no "
                 f"tries: {', '.join(unrepeated[:NAMED_MAX])}"
             )
-        if survey.requests and not any(400 <= each.status < 500 for each in survey.requests):
+        if survey.requests and not any(each.may_be_refused for each in survey.requests):
             falling = f" ({', '.join(survey.falling[:NAMED_MAX])})" * bool(survey.falling)
-            notes.append(f"no request of the journey was refused, so it has reached no limit{falling}")
+            notes.append(
+                f"no request of the journey was seen to be refused, so it may reach no limit{falling}"
+            )
         if failing := [each.title for each in survey.requests if each.status >= 500]:
             notes.append(f"a server error came even one at a time for {', '.join(failing[:NAMED_MAX])}")
         if survey.bookkeeping:
@@ -113,6 +117,10 @@ class JourneyPlanner(Planner):
                 f"not compared, because even a refused request writes them: {', '.join(survey.bookkeeping)}"
             )
         return notes
+
+    def _path(self, number: int) -> object:
+        """Requests that send the same statements, and cause the same jobs, are only crashed once."""
+        return self._alone[number].signature, frozenset(it.kind for it in self._alone[number].of_jobs)
 
     def _rank_of_crash(self, crash: Attempt) -> Rank:
         """A crash costs ten holds, because of the restart. But it is all that can go wrong with most jobs."""

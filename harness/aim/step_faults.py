@@ -31,7 +31,7 @@ def step_faults(seen: Observation, faults: Collection[str], is_retried: bool) ->
                 draft.finish(own, FINISH_NS)
                 draft.pause(seen.pause_ns)
                 is_likely = step.is_job or any(map(_is_decisive, steps[steps.index(step) + 1 :]))
-                subject = "" if step.is_job else seen.op.f, step.kind, step.step.is_empty, failure
+                subject = "" if step.is_job else seen.label, step.kind, step.step.is_empty, failure
                 rank = _rank(step, failure)
                 yield Attempt("steps", rank, (*subject, context), draft, subject, is_likely=is_likely)
 

@@ -69,7 +69,7 @@ class Aiming:
         self._caller = caller
         self._tries = Tries(definition, is_simulated=own.cluster in SIMULATED)
         self.alike: list[Cause | None] = []
-        """The causes of further failures that came from the same step as one that was shown."""
+        """The causes of further failures that have the same origin as one that was shown."""
         self._unrepeated = self._unshown = 0
         self._planner = _planner(own, given, definition)
         if self._planner is not None:
@@ -124,7 +124,7 @@ class Aiming:
             f"{counted(self._unrepeated, 'failure')} after a restore of the databases did not repeat from a "
             "fresh start, and did not count; the application may keep state in its memory"
         )
-        unshown = f"{self._unshown:,} more tries failed for other reasons; fix or accept these to see those"
+        unshown = f"fix or accept these failures to see {self._unshown:,} more"
         own = [unrepeated] * bool(self._unrepeated) + [unshown] * bool(self._unshown)
         return [*(self.search.notes() if self.search else ()), *own]
 
@@ -178,26 +178,29 @@ def _is_minimal(case: Case) -> bool:
     return sum(op.f == "request" for op in case.operations) <= 2
 
 
-def _rank(suspect: Suspect) -> tuple[int, bool]:
+def _rank(suspect: Suspect) -> tuple[int, bool, int]:
     """A journey's lasting wrong data come first, races before crashes, and then its server errors. Among
-    equals, a finding that changes later responses matters more."""
+    equals, a finding that changes later responses matters more, and then one that spoils more tables."""
     if (found := finding_in(suspect.tried.history)) is None:
-        return 0, False
+        return 0, False, 0
     kind = ("data", "error", "other").index(found.kind)
-    return 2 * kind + (not found.name.startswith("race")), not found.has_consequences
+    return 2 * kind + (not found.name.startswith("race")), not found.has_consequences, -len(found.tables)
 
 
 def _origin(suspect: Suspect) -> object:
     """Is equal for a journey's findings of one kind that come from a hold at the same statement, in
-    requests of the same shapes. One missing lock can spoil different tables, depending on the values."""
+    requests of the same shapes. One missing lock can spoil different tables, depending on the values. One
+    missing transaction shows at each of a request's own steps, so those crashes are one finding."""
     tried = suspect.tried
     found = finding_in(tried.history)
-    held = next((turn.step for turn in tried.case.turns if turn.step), None)
-    if found is None or held is None:
+    turn = next((turn for turn in tried.case.turns if turn.step), None)
+    if found is None or turn is None:
         return suspect.number
+    kind = found.name.partition(":")[0]
+    held = None if kind == "crash" and turn.operation is not None else turn.step
     own = {op.index for op in tried.case.operations if op.f == "request"}
     names = [name for index, name in tried.names.of_requests.values() if index in own]
-    return found.name.partition(":")[0], held, frozenset(it.shape for it in names if it.sender == CLIENTS)
+    return kind, held, frozenset(it.shape for it in names if it.sender == CLIENTS)
 
 
 def searched_near(result: Result, given: Mapping[str, Any], definition: Definition, caller: Caller) -> Result:

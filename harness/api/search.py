@@ -88,9 +88,7 @@ class RecordedSearch:
             memory.keep((first.smallest or first).path)
         failures = tuple([other for other in others if other.status in FAILURES])
         covered = aiming.notes() if self.keeps_going and first.status == "invalid" else []
-        advice = advice_on(
-            self.definition.workload, [*(it.cause for it in (first, *failures)), *aiming.alike]
-        )
+        advice = advice_on(self.definition.workload, [it.cause for it in (first, *failures)], aiming.alike)
         return with_notes(replace(first, others=failures), *covered, *memory.notes, *advice)
 
     @property

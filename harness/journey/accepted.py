@@ -22,10 +22,16 @@ def read_accepted(path: Path | None) -> tuple[str, ...]:
     return tuple([str(Cause(NAME, (name,))) for name in names if name])
 
 
-def advice_on(workload: object, causes: Sequence[Cause | None]) -> list[str]:
-    """The note that says how to accept these findings, if the workload is a journey."""
-    names = [cause.kinds[0] for cause in causes if cause is not None and cause.checker == NAME]
+def advice_on(workload: object, shown: Sequence[Cause | None], alike: Sequence[Cause | None]) -> list[str]:
+    """The note that says how to accept the findings, if the workload is a journey. `alike` are those that
+    were not shown, because they have the origin of another one."""
+    names = _names(shown)
     if not (names and isinstance(workload, Journey)):
         return []
+    names += [f"{name}  # another outcome of a finding above" for name in _names(alike) if name not in names]
     file = workload.options.accepted or 'a file that you name with @journey(accepted="accepted.txt")'
     return [f"to accept a finding, add its name to {file}:", *[f"  {name}" for name in names]]
+
+
+def _names(causes: Sequence[Cause | None]) -> list[str]:
+    return list(dict.fromkeys(it.kinds[0] for it in causes if it is not None and it.checker == NAME))

@@ -17,7 +17,7 @@ from stormcellar.duration import positive_seconds
 from stormcellar.harness.journey.differences import Noise
 from stormcellar.harness.journey.judge import Judge, Sent
 from stormcellar.harness.journey.recording import Recorder, Survey
-from stormcellar.harness.journey.rows import columns_of
+from stormcellar.harness.journey.rows import Contents, columns_of
 from stormcellar.harness.journey.stage import NO_RESPONSE, Stage
 from stormcellar.harness.scenario.declarations import Scenario, is_scenario, marked_methods, operation, set_up
 from stormcellar.harness.state.saved import State
@@ -78,6 +78,7 @@ class Journey(Scenario):
         self._sent: list[Sent] = []
         self._events = count()
         self._has_crashed = False
+        self._at_crash: Contents | None = None
 
     def __reduce__(self) -> tuple[Any, ...]:
         return made, (self.function, self.options, self.parts)
@@ -132,6 +133,8 @@ class Journey(Scenario):
             return status
         finally:
             self._sent.append(Sent(position, status, began, next(self._events)))
+            if status == NO_RESPONSE:
+                self._at_crash = self._stage.read()
 
     @operation
     def settle(self, node: Node) -> None:
@@ -160,11 +163,18 @@ class Journey(Scenario):
 
     @operation
     def compare(self) -> Any:
-        """Returns the finding, if there is one, and the tables that have turned out not to repeat."""
+        """Returns the finding, if there is one, the tables that have turned out not to repeat, and those that
+        a restart has changed by itself."""
         found = None
         if self._base is not None and self._sent:
-            found = self._judge.finding(self._base, self._in_order(), self._began_s, self._has_crashed)
-        return msgspec.to_builtins({"finding": found, "unsteady": sorted(self._judge.noise.unsteady)})
+            found = self._judge.finding(
+                self._base, self._in_order(), self._began_s, self._has_crashed, self._at_crash
+            )
+        left_out = {
+            "unsteady": sorted(self._judge.noise.unsteady),
+            "of_restart": sorted(self._judge.of_restart),
+        }
+        return msgspec.to_builtins({"finding": found, **left_out})
 
     def disconnect(self) -> None:
         """Closes the connections to the databases, if the set-up has opened them."""

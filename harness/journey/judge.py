@@ -68,24 +68,37 @@ class Reference(NamedTuple):
 
 
 class Judge:
-    """Remembers the outcomes of serial orders, by the position of the contents with which they began."""
+    """Remembers the outcomes of serial orders, by the position of the contents with which they began.
+    `of_restart` has the tables in which a restart has changed rows by itself."""
 
     def __init__(self, stage: Stage, stops: Sequence[Stop], noise: Noise) -> None:
         self.stage = stage
         self.stops = stops
         self.noise = noise
+        self.of_restart: set[str] = set()
         self._played: dict[tuple[int, Order], tuple[Play, Contents]] = {}
         self._is_steady: dict[tuple[int, Order], bool] = {}
 
-    def finding(self, base: int, sent: Sequence[Sent], began_s: float, has_crashed: bool) -> Finding | None:
-        """Judges the present contents. It changes them afterwards."""
+    def finding(
+        self,
+        base: int,
+        sent: Sequence[Sent],
+        began_s: float,
+        has_crashed: bool,
+        at_crash: Contents | None = None,
+    ) -> Finding | None:
+        """Judges the present contents. It changes them afterwards. `at_crash` has those at the moment when a
+        request broke off."""
         after = self.stage.read()
         changes = self.stage.changes(self.stops[base].before, after)
         got = Play([each.status for each in sent], changes, began_s, time.time())
         if not self.is_judged(sent, has_crashed):
             self._played.setdefault((base, tuple([each.position for each in sent])), (got, after))
             return None
-        return _Trial(self, base, sent, got, after, has_crashed).finding()
+        trial = _Trial(self, base, sent, got, after, has_crashed)
+        if has_crashed and at_crash is not None:
+            self.of_restart |= trial.leave_out_restart(at_crash)
+        return trial.finding()
 
     @staticmethod
     def is_judged(sent: Sequence[Sent], has_crashed: bool) -> bool:
@@ -133,6 +146,16 @@ class _Trial:
         self._base, self._sent, self._got, self._after = base, sent, got, after
         self._has_crashed = has_crashed
         self._whole = [self._reference(order) for order in _orders(sent)]
+        self._left_out: set[tuple[str, str]] = set()
+
+    def leave_out_restart(self, at_crash: Contents) -> set[str]:
+        """Many applications write when they start, and no serial order has a restart. So rows do not count if
+        they only changed after the crash, and the whole request does not write them. Returns their tables."""
+        own = [*self._stage.changes(self._judge.stops[self._base].before, at_crash)]
+        own += [change for reference in self._whole for change in reference.play.changes]
+        self._left_out = {(it.table, it.key) for it in self._noise.counted(self._got.changes)}
+        self._left_out -= {(it.table, it.key) for it in own}
+        return {table for table, _ in self._left_out}
 
     def finding(self) -> Finding | None:
         if not any(self._matches(it) and list(it.statuses) == list(self._got.statuses) for it in self._whole):
@@ -161,13 +184,15 @@ class _Trial:
     def _differences(self, got: Play, reference: Reference) -> list[Difference]:
         """The rows that only a server error adds are its log."""
         found = self._noise.differences(got, reference.play)
+        found = [it for it in found if (it.table, it.key) not in self._left_out]
         if any(status >= 500 for status in got.statuses):
             usual = {change.table for each in self._whole for change in each.play.changes}
             return [it for it in found if it.table in usual or it.key or it.kind != "extra"]
         return found
 
     def _wrong_data(self, allowed: Sequence[Reference]) -> Finding:
-        """The nearest order is one that gives the same statuses, if there is one."""
+        """The nearest order is one that gives the same statuses, if there is one. After a crash, it is the
+        whole request, because the differences then say what was left undone."""
 
         def distance(reference: Reference) -> tuple[int, int]:
             size = sum(len(it.columns) or 2 for it in self._differences(self._got, reference))
@@ -175,7 +200,7 @@ class _Trial:
                 own != other for own, other in zip(self._got.statuses, reference.statuses, strict=True)
             )
 
-        nearest = min(allowed, key=distance)
+        nearest = min(self._whole if self._has_crashed else allowed, key=distance)
         found = self._differences(self._got, nearest)
         names = sorted({name for each in found for name in each.names})
         what = ", ".join(names[:NAMES_MAX]) + " and more" * (len(names) > NAMES_MAX)
@@ -240,8 +265,8 @@ class _Trial:
             if each.position not in usual and self._judge.learn(self._base, [it.order for it in self._whole]):
                 request, got = self._judge.stops[each.position].request, each.status or "no response"
                 sentence = f"{request.shape} got {got}, which it gets in no order of the requests"
-                lines = [self._in_words(it) for it in self._whole]
-                return Finding("error", f"{each.status or 'no response'}: {request.shape}", sentence, lines)
+                name = f"{each.status or 'no response'}: {request.shape}"
+                return Finding("error", name, sentence, self._serial_statuses())
         return None
 
     def _other_status(self, matching: Sequence[Reference]) -> Finding | None:
@@ -260,7 +285,7 @@ class _Trial:
             "other",
             f"status: {shapes}",
             f"{shapes} got {got} at once, as in no order",
-            [self._in_words(it) for it in self._whole],
+            self._serial_statuses(),
         )
 
     @property
@@ -287,6 +312,9 @@ class _Trial:
             if got != usual:
                 lines.append(f"{AFTERWARDS}, {request.title} gets {got or 'no response'} instead of {usual}")
         return lines[:LINES_MAX]
+
+    def _serial_statuses(self) -> list[str]:
+        return list(dict.fromkeys(f"one at a time: {self._in_words(it)}" for it in self._whole))
 
     def _in_words(self, reference: Reference) -> str:
         """For example, `request 2 (200), then request 3 (409)`."""

@@ -39,6 +39,12 @@ class RequestSummary(msgspec.Struct, frozen=True):
     writes: bool
     repeats: bool
 
+    @property
+    def may_be_refused(self) -> bool:
+        """A form is usually refused with the status 200 or a redirect, and then changes nothing."""
+        is_read = self.title.startswith(("GET ", "HEAD ", "OPTIONS "))
+        return 400 <= self.status < 500 or not (is_read or self.writes or self.status >= 500)
+
 
 class Survey(msgspec.Struct, frozen=True):
     """What the search needs to know of a recording. `bookkeeping` has the tables that even a refused request

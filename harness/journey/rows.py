@@ -55,7 +55,7 @@ def columns_of(contents: Contents) -> dict[str, Sequence[str]]:
 
 
 def _of_table(name: str, old: Table, new: Table) -> Iterator[Change]:
-    """Without a primary key, a changed row counts as one that is gone and one that is new."""
+    """Without a key, a changed row counts as one that is gone and one that is new."""
     lines = [Counter(table.data.split(b"\n")[:-1]) for table in (old, new)]
     gone = [_values(old, line) for line in (lines[0] - lines[1]).elements()]
     by_key = {_key(old, row, position): row for position, row in enumerate(gone)}
@@ -74,7 +74,7 @@ def _values(table: Table, line: bytes) -> Values:
 
 
 def _key(table: Table, row: Values, position: int | None = None) -> str:
-    """`position` tells equal rows of a table without a primary key apart."""
+    """`position` tells equal rows of a table without a key apart."""
     key = ", ".join(f"{column} = {row.get(column)}" for column in table.key or table.columns)
     return key if table.key or position is None else f"{key} {position}"
 

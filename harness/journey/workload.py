@@ -21,7 +21,11 @@ from stormcellar.harness.scenario.workload import ScenarioWorkload
 
 NAME: Final = "journey"
 LESSER: Final = "a lesser difference, which does not fail the test: "
-UNCOMPARED: Final = "not compared, because the same requests changed different rows each time: "
+UNCOMPARED: Final = "not compared, because "
+UNSTEADY: Final = f"{UNCOMPARED}the same requests changed different rows each time: "
+OF_RESTART: Final = (
+    f"{UNCOMPARED}they only changed after a crash, and the request does not write them: rows of "
+)
 OWN: Final = ("survey", "restore", "request", "settle", "recover", "compare")
 """The operations of `Journey`."""
 SURVEY: Final = Op(process=0, f="survey", key="0")
@@ -30,6 +34,7 @@ SURVEY: Final = Op(process=0, f="survey", key="0")
 class _Compared(msgspec.Struct):
     finding: Finding | None
     unsteady: list[str]
+    of_restart: list[str] = []
 
 
 class JourneyWorkload(ScenarioWorkload):
@@ -93,7 +98,8 @@ class LikeOneAtATime:
         if (last := next((each for each in operations if each.f == "compare"), None)) is None:
             return Verdict(NAME, Status.VACUOUS, "the run was stopped before its outcome was compared")
         compared = msgspec.convert(_result(last), _Compared)
-        found, remarks = compared.finding, [f"{UNCOMPARED}{table}" for table in compared.unsteady]
+        found, remarks = compared.finding, [f"{UNSTEADY}{table}" for table in compared.unsteady]
+        remarks += [f"{OF_RESTART}{table}" for table in compared.of_restart]
         if found is not None and (found.kind != "other" or self.strict):
             return self._violation(found, operations)
         remarks += [f"{LESSER}{found.sentence}"] if found else []

@@ -32,12 +32,16 @@ SELECT c.oid::regclass::text, relkind,
     (SELECT json_agg(attname ORDER BY attnum) FROM pg_attribute
      WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''),
     (SELECT json_agg(attname ORDER BY attnum) FROM pg_index JOIN pg_attribute
-     ON attrelid = indrelid AND attnum = ANY(indkey) WHERE indrelid = c.oid AND indisprimary)
+     ON attrelid = indrelid AND attnum = ANY(indkey)
+     WHERE indrelid = c.oid AND indisunique AND indpred IS NULL AND indexprs IS NULL
+     GROUP BY indexrelid, indisprimary HAVING bool_and(attnotnull)
+     ORDER BY indisprimary DESC, indexrelid LIMIT 1)
 {_OWN} AND relkind IN ('r', 'S') ORDER BY 1"""
 
 
 class Table(NamedTuple):
-    """`key` has the columns of the primary key. `data` has a line for each row, as `COPY` writes it."""
+    """`key` has the columns of the primary key, or else of a unique index. `data` has a line for each row, as
+    `COPY` writes it."""
 
     columns: tuple[str, ...]
     key: tuple[str, ...]

@@ -67,6 +67,33 @@ def test_bug_is_found_without_rule(bug, skipped, name):
     assert run(box_office(bug), walk, plan=result.path).cause == result.cause
 
 
+@journey
+def beside_a_closed_show(node, set_up):
+    with set_up:
+        post(node, "/buy/closed/first")
+    post(node, "/buy/hamlet/a")
+
+
+@simulated
+def test_work_of_a_start_is_no_finding():
+    result = run(box_office("start"), beside_a_closed_show, **SEARCH, skip_aims=["twins", "holds"])
+    assert result.valid, result.text
+    assert [note for note in result.notes if note.endswith("rows of shows")]
+
+
+@journey
+def buy_and_add(node):
+    for path in ("/buy/hamlet/a", "/add/hamlet"):
+        post(node, path)
+
+
+@simulated
+def test_shared_step_is_crashed_in_each_request():
+    """Both requests commit after an UPDATE of the show, and only the later one is then half done."""
+    result = run(box_office("add"), buy_and_add, **SEARCH, skip_aims=["twins", "holds"])
+    assert names(result) == ["crash: missing row in receipts"], result.text
+
+
 @simulated
 def test_file_accepts_a_finding(tmp_path):
     file = tmp_path / "accepted.txt"
@@ -76,7 +103,7 @@ def test_file_accepts_a_finding(tmp_path):
     result = run(box_office("error"), journey(accepted=file)(buy_two), **SEARCH, skip_aims=["steps", "holds"])
     assert result.valid, result.text
     assert [note for note in result.notes if "no failure needed" in note and "gone.column" in note]
-    assert [note for note in result.notes if "no request of the journey was refused" in note]
+    assert [note for note in result.notes if "no request of the journey was seen to be refused" in note]
 
 
 @journey

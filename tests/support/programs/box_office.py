@@ -10,6 +10,8 @@
     sweep     has the worker delete the receipts after two minutes
     error     lets the unique index of a double click end in a 500
     memory    is correct, but remembers in its memory which tickets it has sold
+    start     is correct, but changes the show "closed" at each start
+    add       adds a seat and its receipt without a transaction
 """
 
 import json
@@ -85,6 +87,9 @@ def add_seat(db, show):
         lock = "" if BUG == "crossed" else " FOR UPDATE"
         [free] = db.execute(f"SELECT free FROM shows WHERE name = %s{lock}", (show,)).fetchone()
         db.execute("UPDATE shows SET free = %s WHERE name = %s", (free + 1, show))
+        if BUG != "add":
+            db.execute("INSERT INTO receipts VALUES (%s)", (f"seat {show}",))
+    if BUG == "add":
         db.execute("INSERT INTO receipts VALUES (%s)", (f"seat {show}",))
     return 200
 
@@ -146,4 +151,6 @@ if __name__ == "__main__":
         case ["work"]:
             work()
         case ["serve", host, port]:
+            if BUG == "start":
+                connect().execute("UPDATE shows SET free = free + 1 WHERE name = 'closed'")
             ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
