@@ -110,6 +110,9 @@ class JourneyPlanner(Planner):
             notes.append(
                 f"no request of the journey was seen to be refused, so it may reach no limit{falling}"
             )
+        jobs = [step for seen in self._alone.values() for step in seen.of_jobs]
+        if survey.has_workers and self._alone and not any(step.changes for step in jobs):
+            notes.append("no worker changed anything soon after a request, so no job was tested")
         if failing := [each.title for each in survey.requests if each.status >= 500]:
             notes.append(f"a server error came even one at a time for {', '.join(failing[:NAMED_MAX])}")
         if survey.bookkeeping:

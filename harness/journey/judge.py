@@ -42,11 +42,12 @@ class Sent(NamedTuple):
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """`kind` is `data` for lasting wrong data, `error` for a new server error, and `other` for the rest.
-    `name` is the same for findings with the same cause, and has nothing that depends on a run or on a line of
-    the code. `lines` have the details, and `tables` are those with wrong data."""
+    """`kind` is `data` for lasting wrong data, `error` for a new server error, `unjudged` if the serial
+    orders cannot be trusted, and `other` for the rest. `name` is the same for findings with the same cause,
+    and has nothing that depends on a run or on a line of the code. `lines` have the details, and `tables` are
+    those with wrong data, beginning with extra and missing rows."""
 
-    kind: Literal["data", "error", "other"]
+    kind: Literal["data", "error", "other", "unjudged"]
     name: str
     sentence: str
     lines: list[str] = []
@@ -78,6 +79,7 @@ class Judge:
         self.of_restart: set[str] = set()
         self._played: dict[tuple[int, Order], tuple[Play, Contents]] = {}
         self._is_steady: dict[tuple[int, Order], bool] = {}
+        self._forgotten: dict[int, frozenset[str]] = {}
 
     def finding(
         self,
@@ -135,6 +137,17 @@ class Judge:
                 self.noise.learn(first, second)
         return all(self._is_steady[base, order] for order in orders)
 
+    def forgotten(self, position: int) -> frozenset[str]:
+        """The tables that a request changed in the journey, but no longer changes after a restore. An
+        application that keeps its rows in memory finds the work already done, and may still answer 200."""
+        if position not in self._forgotten:
+            stop = self.stops[position]
+            plays = [self.stage.play(stop.before, [stop.request])[0] for _ in range(2)]
+            self._forgotten[position] = stop.tables - stop.tables.intersection(
+                *({it.table for it in play.changes} for play in plays)
+            )
+        return self._forgotten[position]
+
 
 class _Trial:
     """The judgement of one try."""
@@ -163,9 +176,7 @@ class _Trial:
             if not any(map(self._matches, allowed)) and not self._judge.learn(
                 self._base, [it.order for it in allowed]
             ):
-                return Finding(
-                    "other", "unsteady", "the same requests in the same order got different statuses"
-                )
+                return self._unjudged(self._racing, "got other statuses")
             if not (matching := list(filter(self._matches, allowed))):
                 return self._wrong_data(allowed)
             if not self._has_crashed:
@@ -202,13 +213,15 @@ class _Trial:
 
         nearest = min(self._whole if self._has_crashed else allowed, key=distance)
         found = self._differences(self._got, nearest)
+        tables = list(dict.fromkeys(it.table for it in sorted(found, key=lambda it: it.kind == "other")))
+        if stale := [each for each in self._sent if self._judge.forgotten(each.position) & {*tables}]:
+            return self._unjudged(stale, "changed less")
         names = sorted({name for each in found for name in each.names})
         what = ", ".join(names[:NAMES_MAX]) + " and more" * (len(names) > NAMES_MAX)
         lines = [describe(each, self._noise.generated) for each in found[:LINES_MAX]]
         lines = [f"compared with {self._in_words(nearest)}:", *[f"  {line}" for line in lines]]
         if not self._has_crashed:
             sentence = f"no order of the requests gives this result: {what}"
-            tables = sorted({each.table for each in found})
             return Finding("data", f"race: {what}", sentence, [*lines, *self._consequences(nearest)], tables)
         if not self._unanswered:
             sentence = f"the client was told that it had worked, but the result is wrong: {what}"
@@ -222,6 +235,16 @@ class _Trial:
             )
         sentence = f"the request is half done, and a retry does not repair that: {what}"
         return Finding("data", f"crash: {what}", sentence, [*lines, *self._consequences(nearest)])
+
+    def _unjudged(self, requests: Sequence[Sent], how: str) -> Finding:
+        sentence = (
+            f"{self._shapes(requests)} {how} after a restore of the databases, so the application may keep "
+            "state in its memory or in files; a scenario with a rule can check that"
+        )
+        return Finding("unjudged", "unsteady", sentence)
+
+    def _shapes(self, requests: Sequence[Sent]) -> str:
+        return " and ".join(dict.fromkeys(self._judge.stops[it.position].request.shape for it in requests))
 
     @property
     def _unanswered(self) -> list[Sent]:
@@ -277,9 +300,9 @@ class _Trial:
                 for each, status in zip(self._sent, reference.statuses, strict=True)
             ):
                 return None
-        shapes = " and ".join(
-            dict.fromkeys(self._judge.stops[each.position].request.shape for each in self._racing)
-        )
+        if stale := [each for each in self._racing if self._judge.forgotten(each.position)]:
+            return self._unjudged(stale, "changed less")
+        shapes = self._shapes(self._racing)
         got = " and ".join(str(each.status) for each in self._racing)
         return Finding(
             "other",

@@ -24,11 +24,13 @@ WATCH_S: Final = {(True, True): 2.5, (True, False): 1.2, (False, True): 0.3, (Fa
 
 
 class Stop(NamedTuple):
-    """A request of the journey, with its status and the contents before it."""
+    """A request of the journey, with its status, the contents before it, and the tables that it had changed
+    when it was answered."""
 
     request: Request
     status: int
     before: Contents
+    tables: frozenset[str] = frozenset()
 
 
 class RequestSummary(msgspec.Struct, frozen=True):
@@ -89,7 +91,8 @@ class Recorder:
         self._stage.watch(min(self._watch_s, LOOKS_S[2]), until_still=True)
         before = self._stage.read()
         response = request.send(self._stage.node)
-        self.stops.append(Stop(request, response.status, before))
+        tables = frozenset(it.table for it in self._stage.changes(before))
+        self.stops.append(Stop(request, response.status, before, tables))
         return response
 
     def finish(self) -> Survey:
@@ -101,7 +104,7 @@ class Recorder:
         stage, requests, refused, all_changes = self._stage, [], set[str](), list[Change]()
         stage.watch(self._watch_s)
         end, latest_s, watched = stage.read(), 0.0, set[str]()
-        for request, status, before in self.stops:
+        for request, status, before, _ in self.stops:
             play, _ = stage.play(before, [request])
             if request.shape not in watched or stage.node.is_simulated:
                 watched.add(request.shape)
@@ -112,7 +115,7 @@ class Recorder:
             all_changes += changed
             refused.update(it.table for it in changed if 400 <= status < 500)
             requests.append((request.title, status, changed, play.statuses[0] == status))
-        for request, _, before in self.stops[:1]:
+        for request, _, before, _ in self.stops[:1]:
             play, _ = stage.play(before, [request._replace(method="GET", target=NO_PAGE, body=b"")])
             refused.update(it.table for it in play.changes if 400 <= play.statuses[0] < 500)
         stage.restore(end)

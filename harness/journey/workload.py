@@ -100,6 +100,10 @@ class LikeOneAtATime:
         compared = msgspec.convert(_result(last), _Compared)
         found, remarks = compared.finding, [f"{UNSTEADY}{table}" for table in compared.unsteady]
         remarks += [f"{OF_RESTART}{table}" for table in compared.of_restart]
+        if found is not None and found.kind == "unjudged":
+            return Verdict(
+                NAME, Status.UNKNOWN, found.sentence, {"remarks": [f"{UNCOMPARED}{found.sentence}"]}
+            )
         if found is not None and (found.kind != "other" or self.strict):
             return self._violation(found, operations)
         remarks += [f"{LESSER}{found.sentence}"] if found else []

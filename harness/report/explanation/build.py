@@ -65,7 +65,8 @@ def explain(
 ) -> Explanation:
     """Without `requests`, each operation is named after the first step that the clients sent for it. Steps
     that have one of the `values`, such as the words of an assertion, are less likely to be folded.
-    `spoiled` has the tables whose contents are known to be wrong."""
+    `spoiled` has the tables whose contents are known to be wrong, the worst first. If requests have competed
+    for one of them, races for other tables, such as sessions and counters, are not blamed."""
     requests = _requests_of(recording.steps) if requests is None else requests
     return _Builder(recording, requests, faults, values, spoiled).build(headline)
 
@@ -103,7 +104,9 @@ class _Builder:
         self._scene = scene = Scene(steps, requests)
         self._stops = [stop for stop in recording.stops if stop.operation in scene.requests]
         self._jobs = {job.take: job for job in jobs_in(scene.steps)}
-        self._pattern = find_pattern(scene, list(self._jobs.values()), spoiled)
+        fought_over = {first.access.name for first, _ in scene.contests()} if spoiled else ()
+        focus = next((table for table in spoiled if table in fought_over), None)
+        self._pattern = find_pattern(scene, list(self._jobs.values()), focus)
         self._acknowledgements = {
             step: job for job in self._jobs.values() for step in scene.steps if job.is_acknowledged_by(step)
         }
@@ -126,7 +129,7 @@ class _Builder:
         self._contests = [
             pair for own, pair in zip(rivals, self._contests, strict=True) if own in pointed or not pointed
         ]
-        self._contests = [it for it in self._contests if it[0].access.name in spoiled] or self._contests
+        self._contests = [it for it in self._contests if it[0].access.name == focus] or self._contests
         self._before_crash = {step for fault in faults for step in self._last_steps(fault)}
         self._calls = self._only_calls()
         self._receivers: dict[tuple[str, bool], set[str]] = {}

@@ -8,7 +8,7 @@ The anomalies are those of Berenson et al., "A Critique of ANSI SQL Isolation Le
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import combinations, permutations
 from typing import Final, NamedTuple
 
@@ -39,15 +39,14 @@ class Pattern(NamedTuple):
     remedy: str
 
 
-def find_pattern(scene: Scene, jobs: Sequence[Job], spoiled: Collection[str] = ()) -> Pattern | None:
+def find_pattern(scene: Scene, jobs: Sequence[Job], only: str | None = None) -> Pattern | None:
     """The first pattern that has certainly occurred. If the failed check has read a database, the pattern
-    must concern something that it has read, because a race elsewhere may be harmless. For the same reason, if
-    requests have competed for a table that is known to be `spoiled`, it must concern such a table."""
+    must concern something that it has read, because a race elsewhere may be harmless. For the same reason,
+    `only` may name the one table that it must concern."""
     checks = {request.operation for request in scene.requests.values() if request.is_check}
     seen = {(it.step.receiver, it.access.name) for it in scene.touches if it.step.operation in checks}
     tables = [touches for name, touches in scene.by_name.items() if not seen or name in seen]
-    if spoiled and any(first.access.name in spoiled for first, _ in scene.contests()):
-        tables = [touches for touches in tables if touches[0].access.name in spoiled]
+    tables = [touches for touches in tables if only in (None, touches[0].access.name)]
     found = (
         _deadlocks(scene),
         *[_lost_updates(scene, touches) for touches in tables],

@@ -47,6 +47,7 @@ def test_correct_service_is_quiet():
     assert result.valid, result.text
     notes = "\n".join(result.notes)
     assert "conflicting pairs" in notes
+    assert "no job was tested" not in notes
     assert "even a refused request writes them: visits" in notes
 
 
@@ -92,6 +93,23 @@ def test_shared_step_is_crashed_in_each_request():
     """Both requests commit after an UPDATE of the show, and only the later one is then half done."""
     result = run(box_office("add"), buy_and_add, **SEARCH, skip_aims=["twins", "holds"])
     assert names(result) == ["crash: missing row in receipts"], result.text
+
+
+@journey
+def close_and_reopen(node, set_up):
+    with set_up:
+        post(node, "/add/hamlet")
+    for path in ("/close/hamlet", "/reopen/hamlet"):
+        post(node, path)
+
+
+@simulated
+def test_rows_in_memory_are_no_finding():
+    result = run(box_office(), close_and_reopen, **SEARCH)
+    assert result.valid, result.text
+    notes = "\n".join(result.notes)
+    assert "POST /close/hamlet changed less after a restore" in notes
+    assert "no job was tested" in notes
 
 
 @simulated

@@ -17,6 +17,7 @@
 import json
 import os
 import sys
+import threading
 import time
 import uuid
 from contextlib import nullcontext
@@ -36,6 +37,8 @@ CREATE TABLE letters (ticket text PRIMARY KEY);
 CREATE TABLE visits (id serial, path text)
 """
 sold_here = set()
+closed, lock_of_closed = set(), threading.Lock()
+"""The closed shows are kept in memory, as a long-lived session of an ORM keeps its rows."""
 
 
 def connect():
@@ -80,6 +83,23 @@ def sell(db, show, id):
     return 200
 
 
+def close(db, show):
+    with lock_of_closed:
+        db.execute("SELECT free FROM shows WHERE name = %s", (show,))
+        if show not in closed:
+            db.execute("UPDATE shows SET free = 0 WHERE name = %s", (show,))
+        closed.add(show)
+    return 200
+
+
+def reopen(db, show):
+    with lock_of_closed:
+        db.execute("UPDATE shows SET free = 9 WHERE name = %s", (show,))
+        closed.discard(show)
+        db.execute("SELECT free FROM shows WHERE name = %s", (show,))
+    return 200
+
+
 def add_seat(db, show):
     db.execute("INSERT INTO shows VALUES (%s, %s) ON CONFLICT DO NOTHING", (show, SEATS))
     with db.transaction():
@@ -111,6 +131,10 @@ class Handler(BaseHTTPRequestHandler):
                         status = buy(db, show, id)
                     case ["add", show]:
                         status = add_seat(db, show)
+                    case ["close", show]:
+                        status = close(db, show)
+                    case ["reopen", show]:
+                        status = reopen(db, show)
                     case ["report"]:
                         body, status = db.execute(REPORT).fetchone()[0], 200
         except (psycopg.Error, redis.RedisError):
