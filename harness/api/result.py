@@ -188,7 +188,7 @@ class Result:
         for other in self.others:
             kept = _unseen(other).smallest or other
             places = [excerpt.place for excerpt in kept._explanation.excerpts] if kept._explanation else []
-            say("", f"Another failure is kept in {kept.path}:")
+            say("", f"Another failure is explained in {kept.report}:")
             say(*textwrap.wrap(reason_of(other), width, initial_indent="  ", subsequent_indent="  "))
             say(*[f"  see {', '.join(places)}"] * bool(places))
         shrunk = [f"Shrunk from {_size(self)} to {_size(shown)}."] * (shown.path != self.path)

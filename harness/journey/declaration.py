@@ -101,6 +101,7 @@ class Journey(Scenario):
         self._stage = Stage(node, states, self.parts.compared)
         _check_ignored(self.options.ignore, columns_of(self._stage.read()), self.parts.compared)
         self._recorder = Recorder(self._stage, self.parts.has_workers)
+        self._recorder.wait_for_workers()
 
     @set_up
     def walk(self) -> Any:

@@ -70,6 +70,11 @@ class Recorder:
         self._watch_s = WATCH_S[has_workers, stage.node.is_simulated]
         self._is_setting_up = False
 
+    def wait_for_workers(self) -> None:
+        """Nothing shows when a worker is ready, and a job that waits for it becomes part of the contents."""
+        if self._has_workers:
+            self._stage.sleep(self._watch_s)
+
     @contextmanager
     def setting_up(self) -> Iterator[None]:
         """The requests within the block are not recorded."""
@@ -113,11 +118,13 @@ class Recorder:
                 stage.watch(latest_s)
             changed = stage.changes(before)
             all_changes += changed
-            refused.update(it.table for it in changed if 400 <= status < 500)
+            if changed and 400 <= status < 500:
+                refused |= {it.table for it in changed} - self._written_anyway(before)
             requests.append((request.title, status, changed, play.statuses[0] == status))
         for request, _, before, _ in self.stops[:1]:
             play, _ = stage.play(before, [request._replace(method="GET", target=NO_PAGE, body=b"")])
-            refused.update(it.table for it in play.changes if 400 <= play.statuses[0] < 500)
+            if play.changes and 400 <= play.statuses[0] < 500:
+                refused |= {it.table for it in play.changes} - self._written_anyway(before)
         stage.restore(end)
         stage.pause_s = 2 * max(latest_s, LOOKS_S[0])  # a job may have been over before the first look
         summaries = [
@@ -125,6 +132,15 @@ class Recorder:
             for title, status, changed, repeats in requests
         ]
         return Survey(summaries, stage.pause_s, self._has_workers, sorted(refused), _falling(all_changes))
+
+    def _written_anyway(self, contents: Contents) -> set[str]:
+        """The tables that workers change without any request, because these contents have a job that was
+        still waiting. They are no bookkeeping of the request that happened to come next."""
+        if not self._has_workers:
+            return set()
+        self._stage.restore(contents)
+        self._stage.sleep(self._watch_s)
+        return {it.table for it in self._stage.changes(contents)}
 
 
 def _falling(changes: Sequence[Change]) -> list[str]:

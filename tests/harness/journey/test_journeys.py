@@ -113,6 +113,14 @@ def test_rows_in_memory_are_no_finding():
 
 
 @simulated
+def test_waiting_job_is_no_bookkeeping():
+    result = run(box_office("late"), sell_out, **SEARCH, skip_aims=["twins", "holds", "steps"])
+    assert [note for note in result.notes if note.endswith("a refused request writes them: visits")], (
+        result.text
+    )
+
+
+@simulated
 def test_file_accepts_a_finding(tmp_path):
     file = tmp_path / "accepted.txt"
     file.write_text(

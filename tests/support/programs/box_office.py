@@ -11,6 +11,7 @@
     error     lets the unique index of a double click end in a 500
     memory    is correct, but remembers in its memory which tickets it has sold
     start     is correct, but changes the show "closed" at each start
+    late      is correct, but its worker needs four seconds to start
     add       adds a seat and its receipt without a transaction
 """
 
@@ -152,6 +153,7 @@ class Handler(BaseHTTPRequestHandler):
 def work():
     """A job stays in the list `writing` until it is done."""
     began_s = time.monotonic()
+    time.sleep(4 if BUG == "late" else 0)
     while True:
         try:
             with connect() as db, queue() as jobs:
