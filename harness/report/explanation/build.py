@@ -129,7 +129,9 @@ class _Builder:
         self._contests = [
             pair for own, pair in zip(rivals, self._contests, strict=True) if own in pointed or not pointed
         ]
-        self._contests = [it for it in self._contests if it[0].access.name == focus] or self._contests
+        if focus is not None:  # the hold has decided the outcome, so its table is a cause, too
+            held = {it.access.name for it in scene.touches if _is_held(it.step)}
+            self._contests = [it for it in self._contests if it[0].access.name in (focus, *held)]
         self._before_crash = {step for fault in faults for step in self._last_steps(fault)}
         self._calls = self._only_calls()
         self._receivers: dict[tuple[str, bool], set[str]] = {}
@@ -412,7 +414,11 @@ def _harm(step: Step) -> str:
     """What a fault did to a step. A hold is none, because it only chooses an order that may occur anyway."""
     if step.mishap is not None:
         return step.mishap.phrase
-    return "" if re.search(r"\bheld\b", step.interference) else step.interference
+    return "" if _is_held(step) else step.interference
+
+
+def _is_held(step: Step) -> bool:
+    return bool(re.search(r"\bheld\b", step.interference))
 
 
 def _unfolded(events: Sequence[Event], rows: Sequence[Row]) -> set[int]:

@@ -301,3 +301,6 @@ def test_harmless_lost_update_is_not_blamed():
     assert explained(script).diagnosis.name == "lost update"
     explanation = explained(script, spoiled=["carts"])
     assert (explanation.diagnosis, explanation.contested) == (None, ("carts (id = 1)",))
+    steps = play(script)
+    steps[4].interference = "held for 1 ms"
+    assert len(explain("", Recording(steps), spoiled=["carts"]).contested) == 2
