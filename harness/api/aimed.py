@@ -184,7 +184,11 @@ def _rank(suspect: Suspect) -> tuple[int, bool, int]:
     if (found := finding_in(suspect.tried.history)) is None:
         return 0, False, 0
     kind = ("data", "error", "other").index(found.kind)
-    return 2 * kind + (not found.name.startswith("race")), not found.has_consequences, -len(found.tables)
+    return (
+        2 * kind + found.name.startswith(("crash", "retry")),
+        not found.has_consequences,
+        -len(found.tables),
+    )
 
 
 def _origin(suspect: Suspect) -> object:

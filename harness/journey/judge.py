@@ -24,6 +24,9 @@ READS_MAX: Final = 6
 NEXT_SECOND_S: Final = 1.1
 """The pause before an order is played again, so that values which come from the clock differ."""
 
+SESSIONS: Final = "django_session"
+"""Django saves a session after the view's transaction, so even an atomic view can lose a flash message."""
+
 Order = tuple[int, ...]
 """Positions of requests in the journey."""
 
@@ -180,7 +183,7 @@ class _Trial:
             if not (matching := list(filter(self._matches, allowed))):
                 return self._wrong_data(allowed)
             if not self._has_crashed:
-                return self._new_error() or self._other_status(matching)
+                return self._new_error() or self._lost_change(matching) or self._other_status(matching)
         return self._repeated_by_retry() if self._has_crashed else None
 
     def _reference(self, order: Sequence[Sent]) -> Reference:
@@ -196,6 +199,7 @@ class _Trial:
         """The rows that only a server error adds are its log."""
         found = self._noise.differences(got, reference.play)
         found = [it for it in found if (it.table, it.key) not in self._left_out]
+        found = [it for it in found if not (it.table == SESSIONS and self._has_crashed)]
         if any(status >= 500 for status in got.statuses):
             usual = {change.table for each in self._whole for change in each.play.changes}
             return [it for it in found if it.table in usual or it.key or it.kind != "extra"]
@@ -291,6 +295,39 @@ class _Trial:
                 name = f"{each.status or 'no response'}: {request.shape}"
                 return Finding("error", name, sentence, self._serial_statuses())
         return None
+
+    def _lost_change(self, matching: Sequence[Reference]) -> Finding | None:
+        """Two users both take a ticket, and both get 200. The contents are those of an order that refuses one
+        of them, so that one's change was overwritten. A row that is gone does not count, because it would
+        have been deleted with the change, too."""
+        for each in self._racing:
+            at = self._sent.index(each)
+            if each.has_failed or not all((it.statuses[at] or 0) >= 400 for it in matching):
+                continue
+            alone = self._reference([it for it in self._sent if it is each or it not in self._racing])
+            if not self._overwritten(alone) or self._judge.forgotten(each.position):
+                continue
+            if self._judge.learn(self._base, [alone.order]) and (found := self._overwritten(alone)):
+                what = ", ".join(sorted({name for it in found for name in it.names})[:NAMES_MAX])
+                sentence = f"a request got {each.status} instead of a refusal, and its change is lost: {what}"
+                lines = [f"  {describe(it, self._noise.generated)}" for it in found[:LINES_MAX]]
+                lines = [*self._serial_statuses(), f"compared with {self._in_words(alone)}:", *lines]
+                return Finding("data", f"lost: {what}", sentence, lines, [it.table for it in found])
+        return None
+
+    def _overwritten(self, alone: Reference) -> list[Difference]:
+        """The columns that a request changes by itself, and that now have other values."""
+        changed = {
+            (it.table, it.key, column)
+            for it in alone.play.changes
+            for column, value in it.values.items()
+            if it.kind == "changed" and value != it.before[column]
+        }
+        found = [
+            it._replace(columns=tuple([own for own in it.columns if (it.table, it.key, own) in changed]))
+            for it in self._differences(self._got, alone)
+        ]
+        return [it for it in found if it.columns]
 
     def _other_status(self, matching: Sequence[Reference]) -> Finding | None:
         """A refusal that leaves no trace is allowed."""

@@ -14,7 +14,7 @@ import msgspec
 
 from stormcellar.harness.journey.messages import Request, Response
 from stormcellar.harness.journey.proxy import Proxy
-from stormcellar.harness.journey.rows import Change, Contents
+from stormcellar.harness.journey.rows import READS, Change, Contents
 from stormcellar.harness.journey.stage import LOOKS_S, Stage
 
 REQUESTS_MAX: Final = 100
@@ -44,7 +44,7 @@ class RequestSummary(msgspec.Struct, frozen=True):
     @property
     def may_be_refused(self) -> bool:
         """A form is usually refused with the status 200 or a redirect, and then changes nothing."""
-        is_read = self.title.startswith(("GET ", "HEAD ", "OPTIONS "))
+        is_read = self.title.partition(" ")[0] in READS
         return 400 <= self.status < 500 or not (is_read or self.writes or self.status >= 500)
 
 

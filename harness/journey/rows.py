@@ -13,6 +13,7 @@ from stormcellar.harness.state.redis import RedisContents
 from stormcellar.harness.systems.fakes.messages import Email, HttpRequest
 
 NULL: Final = "\\N"
+READS: Final = ("GET", "HEAD", "OPTIONS")
 _NUMBERED: Final = re.compile(r"[^:/.{}]*\d[^:/.{}]*")
 
 Contents = Mapping[str, Any]
@@ -33,7 +34,7 @@ class Change(NamedTuple):
 
 def changes(before: Contents, after: Contents, nodes: Collection[str]) -> list[Change]:
     """Those at the `nodes`. The keys of Redis are rows of a table for each pattern, and each fake is a table
-    with a row for each message."""
+    with a row for each message that is not a read."""
     found: list[Change] = []
     for node in nodes:
         old, new = before[node], after[node]
@@ -44,7 +45,7 @@ def changes(before: Contents, after: Contents, nodes: Collection[str]) -> list[C
         elif isinstance(new, Mapping):
             found += _of_redis(node, old, new)
         else:
-            found += [_of_message(node, message) for message in new[len(old) :]]
+            found += [_of_message(node, message) for message in new[len(old) :] if not _is_read(message)]
     return found
 
 
@@ -97,6 +98,11 @@ def _of_redis(node: str, old: RedisContents, new: RedisContents) -> Iterator[Cha
                 after,
                 before,
             )
+
+
+def _is_read(message: HttpRequest | Email) -> bool:
+    """Asking an outside service twice, or not at all, leaves no wrong data."""
+    return isinstance(message, HttpRequest) and message.method in READS
 
 
 def _of_message(fake: str, message: HttpRequest | Email) -> Change:

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from stormcellar.harness.journey.differences import Noise, Play
 from stormcellar.harness.journey.rows import NULL, Change, changes
 from stormcellar.harness.state.postgres import PostgresContents, Table
+from stormcellar.harness.systems.fakes.messages import HttpRequest
 
 NOON = 1_700_049_600
 
@@ -75,3 +76,8 @@ def test_ignored_parts_never_differ():
     got, expected = play(new(v="a"), new(v="b")), play(new(v="c"))
     assert names(Noise(["t.v"]), got, expected) == ["extra row in t"]
     assert names(Noise(["t"]), got, expected) == []
+
+
+def test_reads_of_a_fake_are_no_changes():
+    sent = [HttpRequest(method, "/products", {}, b"") for method in ("GET", "POST")]
+    assert [it.values["method"] for it in changes({"shop": []}, {"shop": sent}, ["shop"])] == ["POST"]

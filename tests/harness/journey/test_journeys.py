@@ -120,6 +120,21 @@ def test_waiting_job_is_no_bookkeeping():
     )
 
 
+@journey
+def move_a_ticket(node, set_up):
+    with set_up:
+        post(node, "/buy/hamlet/a")
+    assert [post(node, f"/move/a/{show}") for show in ("lear", "othello")] == [200, 409]
+
+
+@simulated
+@pytest.mark.parametrize(("bug", "found"), [("move", ["lost: tickets.show"]), ("none", [])])
+def test_success_instead_of_refusal(bug, found):
+    """The correct service also shows that a flash message which a crash loses is no finding."""
+    result = run(box_office(bug), move_a_ticket, **SEARCH)
+    assert (names(result), result.valid) == (found, not found), result.text
+
+
 @simulated
 def test_file_accepts_a_finding(tmp_path):
     file = tmp_path / "accepted.txt"

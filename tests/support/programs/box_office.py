@@ -12,6 +12,7 @@
     memory    is correct, but remembers in its memory which tickets it has sold
     start     is correct, but changes the show "closed" at each start
     late      is correct, but its worker needs four seconds to start
+    move      lets two clients both move a ticket that can only be moved once
     add       adds a seat and its receipt without a transaction
 """
 
@@ -35,6 +36,7 @@ CREATE TABLE tickets (id text PRIMARY KEY, show text, number serial, code uuid,
     sold timestamptz DEFAULT now());
 CREATE TABLE receipts (ticket text);
 CREATE TABLE letters (ticket text PRIMARY KEY);
+CREATE TABLE django_session (message text PRIMARY KEY);
 CREATE TABLE visits (id serial, path text)
 """
 sold_here = set()
@@ -101,6 +103,17 @@ def reopen(db, show):
     return 200
 
 
+def move(db, id, show):
+    """Moves a ticket for Hamlet to another show."""
+    with db.transaction():
+        lock = "" if BUG == "move" else " FOR UPDATE"
+        if db.execute(f"SELECT show FROM tickets WHERE id = %s{lock}", (id,)).fetchone() != ("hamlet",):
+            return 409
+        db.execute("UPDATE tickets SET show = %s WHERE id = %s", (show, id))
+    db.execute("INSERT INTO django_session VALUES ('Your ticket was moved.') ON CONFLICT DO NOTHING")
+    return 200
+
+
 def add_seat(db, show):
     db.execute("INSERT INTO shows VALUES (%s, %s) ON CONFLICT DO NOTHING", (show, SEATS))
     with db.transaction():
@@ -136,6 +149,8 @@ class Handler(BaseHTTPRequestHandler):
                         status = close(db, show)
                     case ["reopen", show]:
                         status = reopen(db, show)
+                    case ["move", id, show]:
+                        status = move(db, id, show)
                     case ["report"]:
                         body, status = db.execute(REPORT).fetchone()[0], 200
         except (psycopg.Error, redis.RedisError):
