@@ -250,9 +250,10 @@ class ProgramHost:
 
 
 def last_line(log: Path) -> str:
-    """The last line that a program has written."""
+    """The last line of text that a program has written, without the frame around a group of exceptions."""
     try:
         lines = log.read_text(errors="replace").strip().splitlines()
     except OSError:
         lines = []
-    return lines[-1] if lines else "it has written nothing"
+    texts = [line.strip(" |") for line in lines if any(map(str.isalnum, line))]
+    return texts[-1] if texts else "it has written nothing"
