@@ -84,7 +84,7 @@ def make_hunt(options):
 
 
 def run_test(options):
-    return pytest(options.requirements.split(","), options.arguments).returncode
+    return pytest(options.requirements.split(","), options.arguments).wait()
 
 
 if __name__ == "__main__":

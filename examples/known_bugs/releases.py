@@ -46,9 +46,9 @@ def _normalized(name):
 
 
 def pytest(requirements, arguments, **options):
-    """Runs `pytest --chaos` in this folder. It finds these packages before any other versions of them, and
-    loads none of their plugins. `options` are those of `subprocess.run`."""
+    """Starts `pytest --chaos` in this folder. It finds these packages before any other versions of them, and
+    loads none of their plugins. `options` are those of `subprocess.Popen`."""
     path = os.pathsep.join([str(installed(requirements)), str(HERE)])
     env = {**os.environ, "PYTHONPATH": path, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     command = [sys.executable, "-m", "pytest", "-p", "stormcellar.harness.pytest_plugin", "--chaos"]
-    return subprocess.run([*command, *arguments], cwd=HERE, env=env, check=False, **options)
+    return subprocess.Popen([*command, *arguments], cwd=HERE, env=env, **options)

@@ -1,11 +1,21 @@
 """Runs the search of one test with given releases, and returns what it found and what it cost."""
 
 import json
+import math
+import signal
+from contextlib import suppress
+from subprocess import TimeoutExpired
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from releases import Problem, pytest
+
+from stormcellar.harness.one_run.processor_time import processor_time_s
+
+DEFAULT_LIMIT_S = 120
+"""A default search is stopped after this much processor time, which is twice what it may need for a bug."""
+STOPPED = "stopped"
 
 
 @dataclass(frozen=True)
@@ -44,14 +54,29 @@ def search(requirements, test, *, seed, runs, shrink_s, replay=""):
 def default_search(requirements, test, folder):
     """What `pytest --chaos --chaos-sim` does the first time, with a random seed, but without shrinking. The
     runs are kept in `folder`."""
-    return _measured(requirements, test, f"--keep={folder}")
+    return _measured(requirements, test, f"--keep={folder}", limit_s=DEFAULT_LIMIT_S)
 
 
-def _measured(requirements, test, *options):
-    with TemporaryDirectory() as folder:
+def _measured(requirements, test, *options, limit_s=math.inf):
+    with TemporaryDirectory() as folder, Path(folder, "log").open("w+") as log:
         file = Path(folder, "outcome.json")
         arguments = ["-p", "measure", f"--outcome={file}", test, "--chaos-sim", *options]
-        ended = pytest(requirements, arguments, capture_output=True, text=True)
-        if not file.exists():
-            raise Problem(f"{test} did not run with {' '.join(requirements)}:\n{ended.stdout}{ended.stderr}")
-        return Outcome(**json.loads(file.read_text()))
+        with pytest(requirements, arguments, stdout=log, stderr=log) as process:
+            was_stopped = _wait(process, limit_s)
+        if file.exists():
+            return Outcome(**json.loads(file.read_text()))
+        log.seek(0)
+        if was_stopped:
+            return Outcome(STOPPED, {}, limit_s, 0, [], log.read())
+        raise Problem(f"{test} did not run with {' '.join(requirements)}:\n{log.read()}")
+
+
+def _wait(process, limit_s):
+    """Returns whether it had to interrupt the process."""
+    end_s = processor_time_s() + limit_s
+    while processor_time_s() < end_s:
+        with suppress(TimeoutExpired):
+            process.wait(1)
+            return False
+    process.send_signal(signal.SIGINT)
+    return True

@@ -11,7 +11,7 @@ from dataclasses import asdict
 from statistics import median
 
 from releases import RESULTS
-from searches import Outcome, default_search
+from searches import STOPPED, Outcome, default_search
 
 FOLDER = RESULTS / "trial"
 OUTCOME = "outcome.json"
@@ -66,6 +66,6 @@ def _causes(outcomes):
 
 
 def _cells(outcomes):
-    """Any status but `valid` fails a test."""
-    failed = sum(outcome.status != "valid" for outcome in outcomes)
+    """A vacuous search fails a test, too."""
+    failed = sum(outcome.status not in ("valid", STOPPED) for outcome in outcomes)
     return [f"{failed} of {len(outcomes)}", f"{median(outcome.cpu_s for outcome in outcomes):.0f}"]
