@@ -62,8 +62,6 @@ def test_files_in_documents_exist() -> None:
     assert broken == []
 
 
-def test_readme_repeats_figures_unchanged() -> None:
-    figures = (ROOT / "README.md").read_text().partition("## Figures\n")[2].partition("\n## ")[0]
-    rows = [line for line in figures.splitlines() if line.startswith("|")]
-    assert rows
-    assert set(rows) <= set((ROOT / "benchmarks/README.md").read_text().splitlines())
+def test_readme_repeats_the_blind_figure() -> None:
+    (figure,) = re.findall(r"\*\*(\d+ of \d+) closed bugs\*\*", (ROOT / "README.md").read_text())
+    assert f"**The search found {figure} bugs.**" in (ROOT / "docs/evidence/blind-trial.md").read_text()
