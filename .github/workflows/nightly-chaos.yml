@@ -153,6 +153,14 @@ jobs:
   known-bugs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {name: table, options: ""}
+          - {name: trial, options: "--seeds=1"}
+    env:
+      COMMAND: ${{ matrix.name }} ${{ matrix.options }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -165,13 +173,16 @@ jobs:
           sudo apt-get install -y --no-install-recommends redis-server postgresql
       - run: make setup
       - shell: bash
-        run: .venv/bin/python examples/known_bugs table | tee -a "$GITHUB_STEP_SUMMARY"
+        run: |
+          read -ra words <<<"$COMMAND"
+          .venv/bin/python examples/known_bugs "${words[@]}" | tee -a "$GITHUB_STEP_SUMMARY"
       - if: always()
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
-          name: known-bugs
+          name: known-bugs-${{ strategy.job-index }}
           path: |
             runs/known-bugs/table.json
+            runs/known-bugs/trial/
             examples/known_bugs/runs/
   # The simulator's C libraries must have no undefined behaviour while they run the shop.
   ubsan:

@@ -72,8 +72,7 @@ def make_table(options):
 def make_trial(options):
     bugs = chosen(options, table.Bug)
     trial.measure(bugs, options.seeds)
-    trial.report(bugs)
-    return 0
+    return 0 if trial.report(bugs) else 1
 
 
 def make_hunt(options):

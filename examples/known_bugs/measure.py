@@ -64,6 +64,7 @@ def pytest_pyfunc_call(pyfuncitem):
             "causes": [str(each.cause) for each in (result, *result.others) if each.cause],
         }
         option("--outcome").write_text(json.dumps(outcome))
+        assert result, "only a test that fails keeps its runs"
         return result
 
     pyfuncitem.funcargs["chaos_run"] = measured

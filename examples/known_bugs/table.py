@@ -21,7 +21,7 @@ HEADER = (
 
 @dataclass(frozen=True)
 class Bug:
-    """An entry of bugs.toml."""
+    """An entry of bugs.toml or blind.toml."""
 
     project: str
     summary: str
@@ -33,6 +33,8 @@ class Bug:
     beside: list[str] = field(default_factory=list)
     is_missed: bool = False
     fixed_fails_too: bool = False
+    finding: str = ""
+    """Words of the explanation that tell this bug from the others of its release."""
 
     def requirements(self, version):
         return [f"{self.package}=={version}", *self.beside]

@@ -1,8 +1,5 @@
-"""Gives both releases of each bug the search that a user gets by default, several times.
-
-It reports what failed, and not whether that was the listed bug, because only the explanation can tell. See
-docs/evidence/blind-trial.md.
-"""
+"""Gives both releases of each bug the search that a user gets by default. See
+docs/evidence/blind-trial.md."""
 
 import json
 import shutil
@@ -17,8 +14,8 @@ FOLDER = RESULTS / "trial"
 OUTCOME = "outcome.json"
 RELEASES = ("bad", "fixed")
 HEADER = (
-    "| project | bug | bad | failed | CPU s | fixed | failed | CPU s | failures of the bad release alone |",
-    "|---|---|---|---|---:|---|---|---:|---|",
+    "| project | bug | bad | found | CPU s | fixed | failed | CPU s |",
+    "|---|---|---|---|---:|---|---|---:|",
 )
 
 
@@ -39,21 +36,24 @@ def measure(bugs, seeds):
 
 
 def report(bugs):
-    """Prints the table in Markdown."""
+    """Prints the table in Markdown. Returns whether all results are as good as the list expects."""
+    found, surprises = 0, []
     print(*HEADER, sep="\n")
     for name, bug in bugs.items():
         bad, fixed = (_outcomes(name, release) for release in RELEASES)
-        own = ", ".join(f"`{cause}`" for cause in sorted(_causes(bad) - _causes(fixed)))
-        cells = [
-            bug.project,
-            f"[{bug.summary}]({bug.link})",
-            bug.bad,
-            *_cells(bad),
-            bug.fixed,
-            *_cells(fixed),
-        ]
-        print(f"| {' | '.join([*cells, own])} |")
-    print(f"\nThe explanations are in {FOLDER}. Remove that folder to search again.")
+        hits = [each for each in bad if each.has_failed and bug.finding in " ".join(each.text.split())]
+        alarms = [each for each in fixed if each.status not in ("valid", STOPPED)]
+        cells = [bug.project, f"[{bug.summary}]({bug.link})"]
+        cells += [bug.bad, *_cells(hits, bad), bug.fixed, *_cells(alarms, fixed)]
+        print(f"| {' | '.join(cells)} |")
+        found += (is_found := 2 * len(hits) > len(bad))
+        if not (is_found or bug.is_missed):
+            surprises.append(f"{name} was not found:\n{bad[-1].text}")
+        if alarms and not bug.fixed_fails_too:
+            surprises.append(f"The fixed release of {name} is {alarms[0].status}:\n{alarms[0].text}")
+    summary = f"{found} of {len(bugs)} bugs were found. To search again, remove the explanations in {FOLDER}."
+    print(f"\n{summary}", *surprises, sep="\n\n")
+    return not surprises
 
 
 def _outcomes(name, release):
@@ -61,11 +61,5 @@ def _outcomes(name, release):
     return [Outcome(**json.loads(file.read_text())) for file in files]
 
 
-def _causes(outcomes):
-    return {cause for outcome in outcomes for cause in outcome.causes}
-
-
-def _cells(outcomes):
-    """A vacuous search fails a test, too."""
-    failed = sum(outcome.status not in ("valid", STOPPED) for outcome in outcomes)
-    return [f"{failed} of {len(outcomes)}", f"{median(outcome.cpu_s for outcome in outcomes):.0f}"]
+def _cells(some, outcomes):
+    return [f"{len(some)} of {len(outcomes)}", f"{median(each.cpu_s for each in outcomes):.0f}"]

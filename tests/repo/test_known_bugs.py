@@ -22,7 +22,7 @@ class Sums(Scenario):
         assert tiny.add(1, 1) == 2
 
 def test_sums(chaos_run):
-    assert chaos_run(Sums, faults=[], time_limit=0.05).valid
+    chaos_run(Sums, faults=[], time_limit=0.05)
 """
 BUG = "project='Tiny'\nsummary='sums'\nlink='url'\ntest='{test}'\npackage='tiny'\nbad='1'\nfixed='2'"
 
@@ -66,8 +66,10 @@ def test_table_has_both_releases(command, tmp_path):
 def test_trial_keeps_its_first_result(command, tmp_path):
     (tmp_path / "test_tiny.py").write_text(TEST.replace("faults=[]", "faults=[], runs=2"))
     first, second = (command("trial", BUG, "--seeds=1") for _ in range(2))
-    assert re.search(r"\| 1 \| 1 of 1 \| \d+ \| 2 \| 0 of 1 \| \d+ \| `rules: add` \|", first.stdout), first
-    assert (second.stderr, second.stdout) == ("", first.stdout)
+    assert re.search(r"\| 1 \| 1 of 1 \| \d+ \| 2 \| 0 of 1 \| \d+ \|", first.stdout), first
+    assert (second.returncode, second.stderr, second.stdout) == (0, "", first.stdout)
+    other = command("trial", f"{BUG}\nfinding='another bug'", "--seeds=1")
+    assert (other.returncode, "tiny was not found" in other.stdout) == (1, True), other
 
 
 @pytest.mark.real
@@ -89,6 +91,11 @@ def test_listed_tests_exist():
         for name in re.findall(r"^def (test_\w+)", file.read_text(), re.MULTILINE)
     }
     assert hunted == written - {"test_pyraft.py::test_writes_are_kept"}  # which is for real processes
+
+
+def test_each_blind_test_is_listed():
+    listed = {bug["test"] for bug in tomllib.loads((FOLDER / "blind.toml").read_text()).values()}
+    assert listed == {str(file.relative_to(FOLDER)) for file in FOLDER.glob("blind/*/test_*.py")}
 
 
 def test_hunt_passes_unused_time_on(monkeypatch):
