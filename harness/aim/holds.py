@@ -42,7 +42,7 @@ def races(first: Observation, *others: Observation) -> Iterator[Attempt]:
         draft.reach("request", held.of(own))
         _finish(draft, own, first.pause_ns)
         identity = *paths, held.name.shape, held.name.number * (not held.is_job)
-        yield Attempt(part, rank, identity, draft, subject, is_likely=not _doubt(first, held))
+        yield Attempt(part, rank, identity, draft, subject, is_likely=_doubt(first, held) <= 0)
 
 
 def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:
@@ -126,8 +126,18 @@ def _between(steps: Sequence[Seen], theirs: Sequence[Seen]) -> Iterator[Seen]:
 
 
 def _doubt(seen: Observation, held: Seen) -> int:
-    """The usual race is a change that depends on an earlier read, so those holds come first."""
-    reads = [it for it in seen.steps[: seen.steps.index(held)] if it.footprint.reads and not it.changes]
+    """The usual race is a change that depends on an earlier read, so those holds come early. A commit just
+    after a change at another server comes first, because that change may release a lock or clear a cache too
+    soon."""
+    earlier = seen.steps[: seen.steps.index(held)]
+    if (
+        held.commits_changes
+        and earlier
+        and earlier[-1].changes
+        and earlier[-1].name.receiver != held.name.receiver
+    ):
+        return -1
+    reads = [it for it in earlier if it.footprint.reads and not it.changes]
     return 0 if held.changes and held.meets(reads) else 1
 
 

@@ -14,7 +14,7 @@ import msgspec
 
 from stormcellar.harness.journey.differences import Difference, Noise, Play, describe
 from stormcellar.harness.journey.recording import Stop
-from stormcellar.harness.journey.rows import Contents
+from stormcellar.harness.journey.rows import Contents, expired
 from stormcellar.harness.journey.stage import NO_RESPONSE, Stage
 
 AFTERWARDS: Final = "afterwards"
@@ -255,16 +255,22 @@ class _Trial:
         return [each for each in self._sent if each.status == NO_RESPONSE or each.status >= 500]
 
     def _after_retry(self) -> list[Difference]:
-        """How the contents differ from those of a single request, once the client has sent it again."""
-        self._stage.restore(self._after)
-        for each in self._unanswered:
-            self._stage.send(self._judge.stops[each.position].request)
+        """How the contents differ from those of a single request, once the client has sent it again. If that
+        fails, the crashed request may still hold a lock, so the client tries again when that has expired."""
+        found, has_failed = self._retried(self._after)
+        later = expired(self._judge.stops[self._base].before, self._after)
+        return self._retried(later)[0] if found and has_failed and later != self._after else found
+
+    def _retried(self, contents: Contents) -> tuple[list[Difference], bool]:
+        """Also returns whether a request has failed again."""
+        self._stage.restore(contents)
+        statuses = [self._stage.send(self._judge.stops[each.position].request) for each in self._unanswered]
         got = Play(
             (), self._stage.changes(self._judge.stops[self._base].before), self._got.began_s, time.time()
         )
         if self._differences(got, self._whole[0]):
             self._judge.learn(self._base, [self._whole[0].order])
-        return self._differences(got, self._whole[0])
+        return self._differences(got, self._whole[0]), any(it == NO_RESPONSE or it >= 400 for it in statuses)
 
     def _repeated_by_retry(self) -> Finding | None:
         """A second effect is only a finding if the application ignores a repeated request without a crash."""

@@ -49,6 +49,16 @@ def changes(before: Contents, after: Contents, nodes: Collection[str]) -> list[C
     return found
 
 
+def expired(before: Contents, after: Contents) -> Contents:
+    """The contents `after` as they will be once the keys of Redis that are new in them have expired."""
+    return {
+        node: {place: it for place, it in own.items() if place in before[node] or not it.ttl_ms}
+        if isinstance(own, Mapping)
+        else own
+        for node, own in after.items()
+    }
+
+
 def columns_of(contents: Contents) -> dict[str, Sequence[str]]:
     """The columns of each table of PostgreSQL."""
     databases = [each for each in contents.values() if isinstance(each, PostgresContents)]

@@ -128,9 +128,11 @@ def move_a_ticket(node, set_up):
 
 
 @simulated
-@pytest.mark.parametrize(("bug", "found"), [("move", ["lost: tickets.show"]), ("none", [])])
-def test_success_instead_of_refusal(bug, found):
-    """The correct service also shows that a flash message which a crash loses is no finding."""
+@pytest.mark.parametrize(
+    ("bug", "found"), [("move", ["lost: tickets.show"]), ("stuck", ["retry: tickets.show"]), ("none", [])]
+)
+def test_moved_ticket(bug, found):
+    """The correct service also shows that a crash may lose a flash message, and leave a lock that expires."""
     result = run(box_office(bug), move_a_ticket, **SEARCH)
     assert (names(result), result.valid) == (found, not found), result.text
 

@@ -13,6 +13,7 @@
     start     is correct, but changes the show "closed" at each start
     late      is correct, but its worker needs four seconds to start
     move      lets two clients both move a ticket that can only be moved once
+    stuck     has a lock for moving a ticket that never expires
     add       adds a seat and its receipt without a transaction
 """
 
@@ -105,6 +106,15 @@ def reopen(db, show):
 
 def move(db, id, show):
     """Moves a ticket for Hamlet to another show."""
+    if not queue().set(f"moving {show}", 1, nx=True, ex=None if BUG == "stuck" else 120):
+        return 423
+    try:
+        return move_alone(db, id, show)
+    finally:
+        queue().delete(f"moving {show}")
+
+
+def move_alone(db, id, show):
     with db.transaction():
         lock = "" if BUG == "move" else " FOR UPDATE"
         if db.execute(f"SELECT show FROM tickets WHERE id = %s{lock}", (id,)).fetchone() != ("hamlet",):
