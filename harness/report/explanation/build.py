@@ -104,8 +104,7 @@ class _Builder:
         self._scene = scene = Scene(steps, requests)
         self._stops = [stop for stop in recording.stops if stop.operation in scene.requests]
         self._jobs = {job.take: job for job in jobs_in(scene.steps)}
-        fought_over = {first.access.name for first, _ in scene.contests()} if spoiled else ()
-        focus = next((table for table in spoiled if table in fought_over), None)
+        focus = _focus(scene, spoiled)
         self._pattern = find_pattern(scene, list(self._jobs.values()), focus)
         self._acknowledgements = {
             step: job for job in self._jobs.values() for step in scene.steps if job.is_acknowledged_by(step)
@@ -408,6 +407,17 @@ class _Builder:
         for (file, line), (function, is_last) in sorted(list(places.items())[:EXCERPTS_MAX]):
             if lines := source(self._recording, file, line, is_last):
                 yield Excerpt(f"{short_path(file)}:{line}{function}", lines)
+
+
+def _focus(scene: Scene, spoiled: Collection[str]) -> str | None:
+    """The first spoiled table for which requests have competed. If both only added rows to it, as for two
+    payments, that is a consequence of the race, and not its cause."""
+    contested = {
+        first.access.name
+        for first, second in (scene.contests() if spoiled else ())
+        if not {first.access.use, second.access.use} <= {"insert", "write"}
+    }
+    return next((table for table in spoiled if table in contested), None)
 
 
 def _harm(step: Step) -> str:

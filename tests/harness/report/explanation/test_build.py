@@ -304,3 +304,9 @@ def test_harmless_lost_update_is_not_blamed():
     steps = play(script)
     steps[4].interference = "held for 1 ms"
     assert len(explain("", Recording(steps), spoiled=["carts"]).contested) == 2
+
+
+def test_added_rows_hide_no_lost_update():
+    payment = "INSERT INTO payments (id) VALUES (1) ON CONFLICT (id) DO NOTHING => 1 row"
+    script = LOST_UPDATE.replace("A COMMIT", f"B {payment}\nA {payment}\nA COMMIT")
+    assert explained(script, spoiled=["payments"]).diagnosis.name == "lost update"
