@@ -61,7 +61,6 @@ def pytest_pyfunc_call(pyfuncitem):
             "text": smallest.text,
             "notes": [note for note in result.notes if " of the search, " in note],
             "path": str(smallest.path.absolute()),
-            "causes": [str(each.cause) for each in (result, *result.others) if each.cause],
         }
         option("--outcome").write_text(json.dumps(outcome))
         assert result, "only a test that fails keeps its runs"

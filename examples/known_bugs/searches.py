@@ -22,7 +22,7 @@ STOPPED = "stopped"
 class Outcome:
     """`runs` counts the runs by status. `cpu_s` is the processor time of the search without shrinking.
     `operations`, `faults`, `text` and `path` describe the shrunk run, if there is one. `notes` describe the
-    exceptions that the search tolerated. `causes` name its failures, of which a journey can have several."""
+    exceptions that the search tolerated."""
 
     status: str
     runs: dict[str, int]
@@ -32,7 +32,6 @@ class Outcome:
     text: str
     path: str = ""
     notes: list[str] = field(default_factory=list)
-    causes: list[str] = field(default_factory=list)
 
     @property
     def has_failed(self):

@@ -41,7 +41,7 @@ def report(bugs):
     print(*HEADER, sep="\n")
     for name, bug in bugs.items():
         bad, fixed = (_outcomes(name, release) for release in RELEASES)
-        hits = [each for each in bad if each.has_failed and bug.finding in " ".join(each.text.split())]
+        hits = [each for each in bad if _shows(each, bug)]
         alarms = [each for each in fixed if each.status not in ("valid", STOPPED)]
         cells = [bug.project, f"[{bug.summary}]({bug.link})"]
         cells += [bug.bad, *_cells(hits, bad), bug.fixed, *_cells(alarms, fixed)]
@@ -59,6 +59,11 @@ def report(bugs):
 def _outcomes(name, release):
     files = sorted(FOLDER.glob(f"{name}/{release}-*/{OUTCOME}"))
     return [Outcome(**json.loads(file.read_text())) for file in files]
+
+
+def _shows(outcome, bug):
+    """A missed bug has no known explanation, so a failure of its release is another bug."""
+    return outcome.has_failed and not bug.is_missed and bug.finding in " ".join(outcome.text.split())
 
 
 def _cells(some, outcomes):
