@@ -144,6 +144,8 @@ class Aiming:
         progress.show("repeating a failure from a fresh start")
         for case in filter(None, cases):
             if (summary := record_case(case, reason, how)) is None:
+                if stop.requested:
+                    raise KeyboardInterrupt
                 continue
             if stop.requested:
                 raise Interrupted(summary)

@@ -21,7 +21,8 @@ SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 class StopRequest:
     """While entered, the first signal only sets `requested`. A second one, unless it is SIGHUP, calls
-    `at_once` and ends the process, and with it its nodes, as by default."""
+    `at_once` and ends the process, and with it its nodes, as by default. A request that lies within another
+    one passes the signal on to it, so that Ctrl-C during a run also stops the search."""
 
     def __init__(self, at_once: Callable[[], object] = lambda: None) -> None:
         self.requested = False
@@ -43,6 +44,9 @@ class StopRequest:
     def __exit__(self, *error: object) -> None:
         for signum, handler in self._before.items():
             signal.signal(signum, handler)
+        outer = getattr(self._before[signal.SIGINT], "__self__", None)
+        if self._signalled and isinstance(outer, StopRequest):
+            outer.requested = outer._signalled = True
         if self._postponed is not None:
             raise self._postponed
 
