@@ -66,7 +66,10 @@ def analyze(
     if in_logs.verdict is not None:
         checkers.append(Itemized(in_logs.verdict, in_logs.violations))
     if (of_responses := http_errors(plan, history, in_logs.unexplained)) is not None:
-        checkers.append(of_responses)
+        of_each = [
+            http_errors(plan, history, in_logs.unexplained, f) for f in of_responses.details["responses"]
+        ]
+        checkers.append(Itemized(of_responses, [*filter(None, of_each)]))
     periods = fault_free_periods(entries, requested)
     recovery = Recovery(periods, coordinator(plan), recorded.stayed_down)
     overloaded = slow = ""

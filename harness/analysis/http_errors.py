@@ -11,10 +11,9 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final
 
-from stormcellar.checkers.history import NEMESIS, Incident, Op, OpPair, pair
+from stormcellar.checkers.history import NEMESIS, Op, pair
 from stormcellar.checkers.operations import counted, operation_details
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.analysis.acceptance import Itemized
 from stormcellar.harness.analysis.node_errors import ALL
 from stormcellar.harness.planning.plan import Plan
 
@@ -23,9 +22,12 @@ ALLOWED_BY: Final = frozenset({"500", ALL})
 CAUSES_MAX: Final = 2
 
 
-def http_errors(plan: Plan, history: Sequence[Op], logged: Sequence[str] | None) -> Itemized | None:
+def http_errors(
+    plan: Plan, history: Sequence[Op], logged: Sequence[str] | None, only: str | None = None
+) -> Verdict | None:
     """None if there is no such response, or if it is allowed. `logged` describes the exceptions in the nodes'
-    logs that may be its cause; it is None if there are some, and `allow_errors` names them all."""
+    logs that may be its cause; it is None if there are some, and `allow_errors` names them all. `only` names
+    the one operation whose responses count."""
     if logged is None or not ALLOWED_BY.isdisjoint(plan.allow_errors):
         return None
     before = list(takewhile(lambda op: op.process != NEMESIS, history))
@@ -36,22 +38,10 @@ def http_errors(plan: Plan, history: Sequence[Op], logged: Sequence[str] | None)
         (each, incident)
         for each in operations
         for incident in (each.completion.incidents if each.completion else ())
-        if incident.kind == "http-500"
+        if incident.kind == "http-500" and only in (None, each.f)
     ]
     if not failed:
         return None
-    names = dict.fromkeys(each.f for each, _ in failed)
-    verdict, *of_each = [
-        _verdict(responses, operations, len(before), logged)
-        for responses in (failed, *([it for it in failed if it[0].f == name] for name in names))
-    ]
-    return Itemized(verdict, of_each)
-
-
-def _verdict(
-    failed: Sequence[tuple[OpPair, Incident]], operations: Sequence[OpPair], end: int, logged: Sequence[str]
-) -> Verdict:
-    """`end` is the index of the first fault in the history."""
     first, incident = failed[0]
     counts = Counter(each.f for each, _ in failed)
     summary = f"{incident.message} was answered with HTTP 500, although no fault had been injected"
@@ -61,7 +51,7 @@ def _verdict(
     overlapping = [
         each
         for each in operations
-        if each is not first and each.start < (first.end or 0) and (each.end or end) > first.start
+        if each is not first and each.start < (first.end or 0) and (each.end or len(before)) > first.start
     ]
     details = {
         "responses": dict(counts),
