@@ -13,9 +13,9 @@ from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried
 from stormcellar.harness.script.naming import Named, Names
 from stormcellar.harness.script.turns import StepName
-from stormcellar.harness.traces.accesses import EVERYTHING
-from stormcellar.harness.traces.footprints import Footprint, footprint
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.steps.accesses import EVERYTHING
+from stormcellar.harness.steps.footprints import Footprint, footprint
+from stormcellar.harness.steps.step import Step
 
 CLIENTS: Final = "clients"
 SLACK_NS: Final = 60_000_000

@@ -14,8 +14,8 @@ from stormcellar.harness.aim.step_faults import fail, failures_of
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried
 from stormcellar.harness.script.turns import WAIT_NS
-from stormcellar.harness.traces.footprints import footprint
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.steps.footprints import footprint
+from stormcellar.harness.steps.step import Step
 
 LENGTH_MAX: Final = 7
 NEW_STEPS_MAX: Final = 3

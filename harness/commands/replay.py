@@ -35,7 +35,7 @@ from stormcellar.harness.report.explanation.text import WIDTH, as_text
 from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.messages import Window, account, messages
 from stormcellar.harness.runner.observer import Observer
-from stormcellar.harness.traces.recording import read_recording
+from stormcellar.harness.steps.recording import read_recording
 
 EXAMPLES: Final = """examples:
   harness replay latest

@@ -14,13 +14,13 @@ from typing import Any, Final, Protocol, overload
 import msgspec
 
 from stormcellar.duration import positive_seconds
+from stormcellar.harness.datastores.base import State
 from stormcellar.harness.journey.differences import Noise
 from stormcellar.harness.journey.judge import Judge, Sent
 from stormcellar.harness.journey.recording import Recorder, Survey
 from stormcellar.harness.journey.rows import Contents, columns_of
 from stormcellar.harness.journey.stage import NO_RESPONSE, Stage
 from stormcellar.harness.scenario.declarations import Scenario, is_scenario, marked_methods, operation, set_up
-from stormcellar.harness.state.saved import State
 from stormcellar.harness.systems.database import parameter_name
 from stormcellar.harness.systems.function_session import service_values
 from stormcellar.harness.systems.node import Node

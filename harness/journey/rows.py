@@ -8,8 +8,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple
 
-from stormcellar.harness.state.postgres import PostgresContents, Table
-from stormcellar.harness.state.redis import RedisContents
+from stormcellar.harness.datastores.postgres.state import PostgresContents, Table
+from stormcellar.harness.datastores.redis.state import RedisContents
 from stormcellar.harness.systems.fakes.messages import Email, HttpRequest
 
 NULL: Final = "\\N"

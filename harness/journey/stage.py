@@ -8,12 +8,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Final
 
+from stormcellar.harness.datastores.base import State
+from stormcellar.harness.datastores.postgres.state import PostgresContents
 from stormcellar.harness.journey.differences import Play
 from stormcellar.harness.journey.messages import Request
 from stormcellar.harness.journey.rows import Change, Contents, changes
 from stormcellar.harness.runner.patience import sleep_patiently
-from stormcellar.harness.state.postgres import PostgresContents
-from stormcellar.harness.state.saved import State
 from stormcellar.harness.systems.node import Node
 from stormcellar.trace_context import traceparent
 

@@ -26,7 +26,7 @@ from stormcellar.harness.runner.run import Pieces, RecordedRun, execute
 from stormcellar.harness.script.naming import Names
 from stormcellar.harness.script.turns import Turn
 from stormcellar.harness.simulator.programs.kept import KeptCluster
-from stormcellar.harness.traces.recording import Recording
+from stormcellar.harness.steps.recording import Recording
 
 
 class Kept(Cluster, Protocol):

@@ -8,7 +8,7 @@
                              results.json       the verdict tree, as `harness run --json` prints it
                              report.html        the report, with plots beside it (*.svg)
                              nodes.jsonl        samples of the nodes' status (harness/runner/node_status.py)
-                             steps.jsonl        simulated programs' requests (harness/traces/recording.py)
+                             steps.jsonl        simulated programs' requests (harness/steps/recording.py)
                              traces.jsonl       traces of the operations, with --traces (harness/traces/)
                              stalls.jsonl       stalls of the harness, if any (harness/runner/stalls.py)
                              processors.jsonl   shortages of processor time (harness/runner/processors.py)

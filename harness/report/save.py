@@ -14,8 +14,8 @@ from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.html import page
 from stormcellar.harness.report.plots import plots
 from stormcellar.harness.runner.node_status import StatusSample
+from stormcellar.harness.steps.recording import Recording, encoded, read_recording
 from stormcellar.harness.traces.exchange import read_traces
-from stormcellar.harness.traces.recording import Recording, encoded, read_recording
 
 
 def save(summary: RunSummary, recording: Recording | None = None) -> str | None:

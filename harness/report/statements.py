@@ -10,8 +10,8 @@ from stormcellar.checkers.operations import counted
 from stormcellar.escape import one_line
 from stormcellar.harness.report.explanation import wording
 from stormcellar.harness.report.explanation.scene import is_blocking, time_of
+from stormcellar.harness.steps.step import Step
 from stormcellar.harness.traces.recorder import CLIENTS
-from stormcellar.harness.traces.steps import Step
 
 
 def lines(steps: Iterable[Step], history: Sequence[Op], start_ns: int) -> list[str]:

@@ -59,8 +59,8 @@ from stormcellar.harness.runner.stalls import Stall, StallDetector
 from stormcellar.harness.runner.virtual import HasClients, HoldsUp, VirtualCluster
 from stormcellar.harness.script.gate import Gate
 from stormcellar.harness.script.turns import Turn, describe_missed
+from stormcellar.harness.steps.recording import Recording, RecordsSteps
 from stormcellar.harness.traces.recorder import SIMULATED_EPOCH_NS, Traceable, TraceRecorder, traced_run
-from stormcellar.harness.traces.recording import Recording, RecordsSteps
 
 FAULT_TIMEOUT_S: Final = 90.0
 """The timeout of a nemesis operation on a real cluster."""

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, Protocol
 
 from stormcellar.harness.script.naming import Named, Names
 from stormcellar.harness.script.turns import Key, Moment, Turn
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.steps.step import Step
 
 SHOWN_NS: Final = 1_000_000
 """A shorter hold is not worth a mention in a report."""

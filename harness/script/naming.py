@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Final, NamedTuple
 
 from stormcellar.harness.script.turns import StepName
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.steps.step import Step
 
 COMMITS: Final = ("COMMIT", "EXEC")
 BEGINNINGS: Final = ("BEGIN", "START TRANSACTION", "SAVEPOINT", "RELEASE", "ROLLBACK", "MULTI")

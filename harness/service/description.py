@@ -17,11 +17,11 @@ from typing import Any, Final
 
 from stormcellar.duration import positive_seconds
 from stormcellar.harness.cluster.local.command_line import CommandLine, filled, words_of
+from stormcellar.harness.datastores.base import State
 from stormcellar.harness.planning.plan import NODES_MAX, SIMULATED, Plan, PlanError, node_names
 from stormcellar.harness.service import arguments
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
 from stormcellar.harness.service.servers import Postgres, Server
-from stormcellar.harness.state.saved import State
 from stormcellar.harness.systems import copies
 from stormcellar.harness.systems.database import NotReady
 from stormcellar.harness.systems.fakes.description import Fake, RunningFake

@@ -18,10 +18,10 @@ from secrets import token_hex
 from typing import Final
 from urllib.parse import quote
 
-from stormcellar.harness.state.postgres import PostgresState
-from stormcellar.harness.state.postgres_client import Login
-from stormcellar.harness.state.redis import RedisState
-from stormcellar.harness.state.saved import State
+from stormcellar.harness.datastores.base import State
+from stormcellar.harness.datastores.postgres.client import Login
+from stormcellar.harness.datastores.postgres.state import PostgresState
+from stormcellar.harness.datastores.redis.state import RedisState
 from stormcellar.harness.systems.node import Node
 
 Setting = str | int | float | bool

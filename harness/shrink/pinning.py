@@ -20,10 +20,10 @@ from stormcellar.harness.one_run.draft import START_NS, Draft
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.script.naming import Named, Names
 from stormcellar.harness.script.turns import Moment, Place, Turn
-from stormcellar.harness.traces.accesses import EVERYTHING, common_rows
-from stormcellar.harness.traces.footprints import footprint
-from stormcellar.harness.traces.recording import Recording
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.steps.accesses import EVERYTHING, common_rows
+from stormcellar.harness.steps.footprints import footprint
+from stormcellar.harness.steps.recording import Recording
+from stormcellar.harness.steps.step import Step
 
 CLIENTS: Final = "clients"
 OF_STEPS: Final = ("reset", "slow")

@@ -37,7 +37,7 @@ from stormcellar.harness.shrink.pytest_file import pytest_file
 from stormcellar.harness.shrink.scripts import ScriptShrinker
 from stormcellar.harness.shrink.search import Shrinker, counterexample_of, processor_time_s
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
-from stormcellar.harness.traces.recording import read_recording
+from stormcellar.harness.steps.recording import read_recording
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)

@@ -13,7 +13,7 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Any, ClassVar, NamedTuple
 
-from stormcellar.harness.state.saved import State
+from stormcellar.harness.datastores.base import State
 from stormcellar.harness.systems.clients import Client
 from stormcellar.harness.systems.fakes.description import Fake, RunningFake
 from stormcellar.harness.systems.node import Node

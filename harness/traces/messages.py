@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from stormcellar.harness.traces import passwords
+from stormcellar.harness.steps import passwords
 from stormcellar.harness.traces.recorder import OpenSpan, TraceRecorder
 from stormcellar.trace_context import parse
 

@@ -69,8 +69,26 @@ MODULES = {
     "harness.simulator.world.cluster": "harness.bundled_store.sim.cluster",
     "harness.simulator.world.host": "harness.bundled_store.sim.host",
     "harness.simulator.world.session": "harness.bundled_store.sim.session",
+    "harness.state": "harness.datastores",
+    "harness.state.postgres_client": "harness.datastores.postgres.client",
+    "harness.state.saved": "harness.datastores.base",
     "harness.systems.python_programs": "harness.simulator.python_programs",
     "harness.systems.store_session": "harness.bundled_store.session",
+    "harness.traces.accesses": "harness.steps.accesses",
+    "harness.traces.footprints": "harness.steps.footprints",
+    "harness.traces.helpers": "harness.steps.helpers",
+    "harness.traces.http_wire": "harness.steps.http_wire",
+    "harness.traces.other_wire": "harness.steps.other_wire",
+    "harness.traces.passwords": "harness.steps.passwords",
+    "harness.traces.postgres_values": "harness.datastores.postgres.values",
+    "harness.traces.postgres_wire": "harness.datastores.postgres.wire",
+    "harness.traces.recording": "harness.steps.recording",
+    "harness.traces.redis_accesses": "harness.datastores.redis.accesses",
+    "harness.traces.redis_wire": "harness.datastores.redis.wire",
+    "harness.traces.sql_accesses": "harness.datastores.sql_accesses",
+    "harness.traces.sql_text": "harness.datastores.sql_text",
+    "harness.traces.steps": "harness.steps.step",
+    "harness.traces.wire": "harness.steps.wire",
     "harness.trial": "harness.one_run.trial",
     "harness.user_class": "harness.planning.user_class",
     "harness.workload": "harness.interfaces.workload",
@@ -99,6 +117,15 @@ ATTRIBUTES = {
         "harness.bundled_store.operator",
     ),
     "harness.commands.compare": {"SIGNIFICANCE": "harness.compare.words"},
+    "harness.datastores.postgres": dict.fromkeys(
+        ("PostgresContents", "PostgresState", "Table"), "harness.datastores.postgres.state"
+    ),
+    "harness.datastores.postgres.wire": dict.fromkeys(
+        ("BOOL", "NUMBERS"), "harness.datastores.postgres.values"
+    ),
+    "harness.datastores.redis": dict.fromkeys(
+        ("RedisContents", "RedisState", "Value"), "harness.datastores.redis.state"
+    ),
     "harness.fuzz.draw": {
         **dict.fromkeys(
             ("AT_ALL_LEVELS", "BY_PROMISES", "CONCURRENCIES", "FAULT_S", "INJECTIONS_MAX", "WORKLOADS"),
@@ -146,7 +173,6 @@ ATTRIBUTES = {
     "harness.simulator.world.disk": dict.fromkeys(
         ("DiskOptions", "SimDisk"), "harness.bundled_store.sim.disk"
     ),
-    "harness.traces.postgres_wire": dict.fromkeys(("BOOL", "NUMBERS"), "harness.traces.postgres_values"),
     "store.net.address": {"is_loopback": "loopback"},
     "store.net.channel": {"dial": "dialing"},
 }

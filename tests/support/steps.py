@@ -1,8 +1,8 @@
 """Makes steps from text, as if a run had recorded them."""
 
-from stormcellar.harness.traces import sql_text
-from stormcellar.harness.traces.recording import Decoded
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.datastores import sql_text
+from stormcellar.harness.steps.recording import Decoded
+from stormcellar.harness.steps.step import Step
 
 SERVERS = {"sql": "db", "redis": "cache", "http": "provider"}
 

@@ -17,7 +17,7 @@ from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.journey.workload import JourneyWorkload
 from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.script.gate import Gate
-from stormcellar.harness.traces.recording import Recording
+from stormcellar.harness.steps.recording import Recording
 
 ASLEEP_S: Final = 1.0
 """A worker that sends nothing has started once it has needed no processor for this long."""

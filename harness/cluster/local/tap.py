@@ -10,8 +10,8 @@ import trio
 from stormcellar.harness.cluster.base import Side
 from stormcellar.harness.cluster.local.attribution import Attribution
 from stormcellar.harness.script.gate import Gate
+from stormcellar.harness.steps.step import Dialogue, Step, Steps
 from stormcellar.harness.traces.recorder import CLIENTS, operation_id
-from stormcellar.harness.traces.steps import Dialogue, Step, Steps
 from stormcellar.trace_context import TraceContext
 
 ROUNDING_S: Final = 1e-6

@@ -17,10 +17,10 @@ from stormcellar.harness.report.explanation.scene import Request, Scene, is_bloc
 from stormcellar.harness.report.explanation.source import source
 from stormcellar.harness.report.explanation.value import Diagnosis, Excerpt, Explanation, Mark, Row
 from stormcellar.harness.report.explanation.weights import Weight, is_idle, mentions, weigh
-from stormcellar.harness.traces.footprints import footprint
+from stormcellar.harness.steps.footprints import footprint
+from stormcellar.harness.steps.recording import Recording, ThreadStop
+from stormcellar.harness.steps.step import Step
 from stormcellar.harness.traces.recorder import CLIENTS
-from stormcellar.harness.traces.recording import Recording, ThreadStop
-from stormcellar.harness.traces.steps import Step
 
 LINES_MAX: Final = 23
 """The lines for the rows. With the headline, the assertion and the source code, they add up to less than

@@ -10,10 +10,10 @@ import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from stormcellar.harness.traces.accesses import EVERYTHING
-from stormcellar.harness.traces.footprints import footprint
-from stormcellar.harness.traces.redis_wire import words_of
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.datastores.redis.wire import words_of
+from stormcellar.harness.steps.accesses import EVERYTHING
+from stormcellar.harness.steps.footprints import footprint
+from stormcellar.harness.steps.step import Step
 
 _PUSHES: Final = ("LPUSH ", "RPUSH ", "XADD ")
 _TAKES: Final = re.compile(r"B?[LR]POP(LPUSH)? |B?LM(OVE|POP) |LINDEX |XREAD(GROUP)? |XAUTOCLAIM ")

@@ -8,7 +8,7 @@ from string import ascii_uppercase
 
 from stormcellar.harness.report.explanation.scene import Request, Scene, time_of
 from stormcellar.harness.report.explanation.value import Lane
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.steps.step import Step
 
 
 class Lanes:

@@ -23,9 +23,9 @@ from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.explanation.weights import mentions, words_of
 from stormcellar.harness.report.explanation.wording import enumerated
 from stormcellar.harness.report.fault_table import describe
+from stormcellar.harness.steps.recording import Recording, read_recording
+from stormcellar.harness.steps.step import Step
 from stormcellar.harness.traces.recorder import CLIENTS
-from stormcellar.harness.traces.recording import Recording, read_recording
-from stormcellar.harness.traces.steps import Step
 
 OPERATIONS_MAX: Final = 8
 """Up to this many operations are all shown. Of more, only those that the failure points to."""

@@ -14,10 +14,10 @@ from typing import Final, NamedTuple
 
 from stormcellar.harness.report.explanation.jobs import Job
 from stormcellar.harness.report.explanation.scene import Scene, Touch, time_of
-from stormcellar.harness.traces.accesses import EVERYTHING, may_meet
-from stormcellar.harness.traces.footprints import footprint
+from stormcellar.harness.steps.accesses import EVERYTHING, may_meet
+from stormcellar.harness.steps.footprints import footprint
+from stormcellar.harness.steps.step import Step
 from stormcellar.harness.traces.recorder import CLIENTS
-from stormcellar.harness.traces.steps import Step
 
 DEADLOCK, UNIQUE_VIOLATION = "40P01", "23505"
 _ADDING: Final = re.compile(r"(H?INCR|DECR|[LR]PUSH|APPEND|XADD|ZINCRBY)")

@@ -8,9 +8,9 @@ from functools import cached_property
 from itertools import combinations
 from typing import Final, NamedTuple
 
-from stormcellar.harness.traces.accesses import EVERYTHING, Access, common_rows, may_meet
-from stormcellar.harness.traces.footprints import footprint
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.steps.accesses import EVERYTHING, Access, common_rows, may_meet
+from stormcellar.harness.steps.footprints import footprint
+from stormcellar.harness.steps.step import Step
 
 COMPARED_MAX: Final = 48
 """The touches of one table that are compared with each other. Some patterns take four of them."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import takewhile
 from textwrap import dedent
 
-from stormcellar.harness.traces.recording import SOURCE_LINES, Recording
+from stormcellar.harness.steps.recording import SOURCE_LINES, Recording
 
 
 def source(recording: Recording, file: str, line: int, with_following: bool) -> tuple[str, ...]:

@@ -8,8 +8,8 @@ from enum import IntEnum
 from typing import Final
 
 from stormcellar.harness.report.explanation.scene import Scene, is_blocking
-from stormcellar.harness.traces.footprints import footprint
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.steps.footprints import footprint
+from stormcellar.harness.steps.step import Step
 
 _WORD: Final = re.compile(r"\w[\w@.-]*\w")
 

@@ -7,8 +7,8 @@ import re
 from pathlib import PurePath
 from typing import Final
 
-from stormcellar.harness.traces import sql_text
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.datastores import sql_text
+from stormcellar.harness.steps.step import Step
 
 VALUE_CHARS: Final = 44
 _RESERVED: Final = (

@@ -17,12 +17,12 @@ import trio
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import ClusterError, Evidence, Session
+from stormcellar.harness.datastores.base import Saved
 from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.simulator.inside.files import set_clients_working
 from stormcellar.harness.simulator.inside.sharing import inherited
-from stormcellar.harness.state.saved import Saved
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.fakes.serving import FakeServers
 from stormcellar.harness.systems.node import Node

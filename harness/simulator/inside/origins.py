@@ -31,7 +31,7 @@ _ENTRIES = (
 request on, so they are not the cause of what a framework sends by itself."""
 WAITERS_MAX = 20
 FRAMES_MAX = 4
-"""The innermost frames may be those of a helper (`traces/helpers.py`)."""
+"""The innermost frames may be those of a helper (`steps/helpers.py`)."""
 
 Role = Literal["application", "framework", "entry"]
 

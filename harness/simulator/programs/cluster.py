@@ -47,15 +47,15 @@ from stormcellar.harness.simulator.world.host_faults import SERVE_LIMIT_S, HostF
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions, Packet
 from stormcellar.harness.simulator.world.network_faults import NetworkFaults
 from stormcellar.harness.simulator.world.world import MS, SECOND, ShuffledWorld, World
+from stormcellar.harness.steps.helpers import skip_helpers
+from stormcellar.harness.steps.recording import Recording, ThreadStop
+from stormcellar.harness.steps.step import Steps
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.fakes.serving import failures_of
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_lines
-from stormcellar.harness.traces.helpers import skip_helpers
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import TraceRecorder, operation_id
-from stormcellar.harness.traces.recording import Recording, ThreadStop
-from stormcellar.harness.traces.steps import Steps
 from stormcellar.old_names import keep_attributes
 from stormcellar.trace_context import TraceContext
 

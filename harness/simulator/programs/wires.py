@@ -22,9 +22,9 @@ from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.protocol import actions, events
 from stormcellar.harness.simulator.world.network import Network, Packet
 from stormcellar.harness.simulator.world.world import MS, SECOND, US, World
+from stormcellar.harness.steps.step import Dialogue, Origin, Step, StepMishap, Steps
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import OpenSpan
-from stormcellar.harness.traces.steps import Dialogue, Origin, Step, StepMishap, Steps
 
 LOOPBACK_NS: Final = 20 * US
 RESEND_NS: Final = 200 * MS

@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from stormcellar.harness.datastores.postgres.state import PostgresContents, Table
 from stormcellar.harness.journey.differences import Noise, Play
 from stormcellar.harness.journey.rows import NULL, Change, changes
-from stormcellar.harness.state.postgres import PostgresContents, Table
 from stormcellar.harness.systems.fakes.messages import HttpRequest
 
 NOON = 1_700_049_600

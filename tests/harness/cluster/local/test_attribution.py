@@ -3,8 +3,8 @@
 from itertools import count
 
 from stormcellar.harness.cluster.local.attribution import TURN_NS, Attribution
-from stormcellar.harness.traces.recording import Decoded
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.steps.recording import Decoded
+from stormcellar.harness.steps.step import Step
 
 
 class Traffic:

@@ -14,8 +14,8 @@ from stormcellar.harness.report.explanation.scene import Request
 from stormcellar.harness.report.explanation.source import source
 from stormcellar.harness.report.explanation.text import as_text
 from stormcellar.harness.report.html.explanation import section
-from stormcellar.harness.traces.recording import Recording, ThreadStop
-from stormcellar.harness.traces.steps import Origin
+from stormcellar.harness.steps.recording import Recording, ThreadStop
+from stormcellar.harness.steps.step import Origin
 from tests.support.golden import assert_golden
 from tests.support.steps import step
 

@@ -5,7 +5,7 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.report.explanation.build import explain
 from stormcellar.harness.report.explanation.of_run import explanation_of
 from stormcellar.harness.report.explanation.text import as_text
-from stormcellar.harness.traces.recording import Recording
+from stormcellar.harness.steps.recording import Recording
 from tests.support.sample_run import summary
 from tests.support.steps import step
 

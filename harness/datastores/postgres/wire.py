@@ -14,9 +14,10 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from stormcellar.harness.traces import passwords, sql_text
-from stormcellar.harness.traces.postgres_values import literal
-from stormcellar.harness.traces.wire import Content, Wire
+from stormcellar.harness.datastores import sql_text
+from stormcellar.harness.datastores.postgres.values import literal
+from stormcellar.harness.steps import passwords
+from stormcellar.harness.steps.wire import Content, Wire
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from hashlib import md5
 from typing import Final, NamedTuple
 
-from stormcellar.harness.state.errors import NotRestorable
+from stormcellar.harness.datastores.errors import NotRestorable
 
 TIMEOUT_S: Final = 30.0
 _OK, _CLEARTEXT, _MD5 = 0, 3, 5

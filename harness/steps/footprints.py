@@ -8,10 +8,11 @@ import re
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from stormcellar.harness.traces import redis_accesses, sql_text
-from stormcellar.harness.traces.accesses import EVERYTHING, Access, may_meet
-from stormcellar.harness.traces.redis_wire import words_of
-from stormcellar.harness.traces.steps import Step
+from stormcellar.harness.datastores import sql_text
+from stormcellar.harness.datastores.redis import accesses as redis_accesses
+from stormcellar.harness.datastores.redis.wire import words_of
+from stormcellar.harness.steps.accesses import EVERYTHING, Access, may_meet
+from stormcellar.harness.steps.step import Step
 
 _COMMIT: Final = re.compile(r"(?:^|; )(?:COMMIT|END)\b|^EXEC$", re.IGNORECASE)
 _SETTING: Final = re.compile(r"_timeout'?\s*(?:=|TO|,)\s*'?(\d+\s*[a-z]*)", re.IGNORECASE)
@@ -66,7 +67,7 @@ def _of_database(server: str, protocol: str, text: str, is_commit: bool) -> Foot
         words = words_of(text)
         found, timeouts = redis_accesses.accesses(words), redis_accesses.times_to_live_s(words)
     else:
-        from stormcellar.harness.traces import sql_accesses  # because importing sqlglot takes long
+        from stormcellar.harness.datastores import sql_accesses  # because importing sqlglot takes long
 
         found, timeouts = sql_accesses.accesses(text), _timeouts_s(text)
     return Footprint(server, tuple(found), tuple([each for each in timeouts if each > 0]), is_commit)

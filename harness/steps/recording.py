@@ -11,8 +11,8 @@ from typing import Final, NamedTuple, Protocol, runtime_checkable
 
 import msgspec
 
-from stormcellar.harness.traces.steps import Origin, Step, StepMishap
-from stormcellar.harness.traces.wire import Content, ProtocolName
+from stormcellar.harness.steps.step import Origin, Step, StepMishap
+from stormcellar.harness.steps.wire import Content, ProtocolName
 
 FORMAT: Final = 1
 SOURCE_LINES: Final = range(-2, 4)

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final
 
-from stormcellar.harness.traces.steps import Origin, Step
+from stormcellar.harness.steps.step import Origin, Step
 
 SHAPES_MIN: Final = 3
 

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from stormcellar.harness.state.errors import NotRestorable
-from stormcellar.harness.state.postgres_client import Answer, Login, PostgresClient
+from stormcellar.harness.datastores.errors import NotRestorable
+from stormcellar.harness.datastores.postgres.client import Answer, Login, PostgresClient
 
 _SESSION: Final = (
     "SET session_replication_role = replica; SET lock_timeout = '2s'; SET statement_timeout = 0;"

@@ -6,8 +6,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from stormcellar.harness.traces import passwords
-from stormcellar.harness.traces.wire import Content, Wire
+from stormcellar.harness.steps import passwords
+from stormcellar.harness.steps.wire import Content, Wire
 
 KEPT_BYTES: Final = 2_000
 _VERB: Final = re.compile(rb"(?:[A-Z]{2,12}|ehlo|helo|mail|rcpt|data|rset|noop|quit)\b")

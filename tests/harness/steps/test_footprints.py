@@ -2,7 +2,7 @@
 
 import pytest
 
-from stormcellar.harness.traces.footprints import conflict, footprint
+from stormcellar.harness.steps.footprints import conflict, footprint
 from tests.support.steps import step
 
 

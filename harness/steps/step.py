@@ -11,9 +11,11 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Final, Literal, NamedTuple
 
-from stormcellar.harness.traces import http_wire, postgres_wire, redis_wire
-from stormcellar.harness.traces.other_wire import OtherWire
-from stormcellar.harness.traces.wire import Content, ProtocolName, Wire
+from stormcellar.harness.datastores.postgres import wire as postgres_wire
+from stormcellar.harness.datastores.redis import wire as redis_wire
+from stormcellar.harness.steps import http_wire
+from stormcellar.harness.steps.other_wire import OtherWire
+from stormcellar.harness.steps.wire import Content, ProtocolName, Wire
 
 _RUN, _OPERATION = slice(3, 19), slice(19, 35)
 """The two halves of the trace's id in a `traceparent`."""

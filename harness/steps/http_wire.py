@@ -7,8 +7,8 @@ from collections import deque
 from functools import cached_property
 from typing import Final
 
-from stormcellar.harness.traces import passwords
-from stormcellar.harness.traces.wire import Content, Wire
+from stormcellar.harness.steps import passwords
+from stormcellar.harness.steps.wire import Content, Wire
 
 STARTUP: Final = re.compile(rb"(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) [!-~]")
 BODY_MAX_BYTES: Final = 2_000

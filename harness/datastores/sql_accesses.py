@@ -14,8 +14,8 @@ from typing import Final, NamedTuple
 import sqlglot
 from sqlglot import exp
 
-from stormcellar.harness.traces import sql_text
-from stormcellar.harness.traces.accesses import EVERYTHING, Access, Use
+from stormcellar.harness.datastores import sql_text
+from stormcellar.harness.steps.accesses import EVERYTHING, Access, Use
 
 ADVISORY_LOCK: Final = "advisory lock"
 _WITHOUT_DATA: Final = re.compile(

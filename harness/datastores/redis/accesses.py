@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
-from stormcellar.harness.traces.accesses import EVERYTHING, Access, Use
+from stormcellar.harness.steps.accesses import EVERYTHING, Access, Use
 
 
 def _table(use: Use, keys: slice | str, names: str) -> dict[str, tuple[Use, slice | str]]:

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from io import BufferedReader
 from typing import Any, Final, NamedTuple
 
-from stormcellar.harness.state.errors import NotRestorable
+from stormcellar.harness.datastores.errors import NotRestorable
 
 TIMEOUT_S: Final = 30.0
 _ALL_KEYS: Final = b"""

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from stormcellar.harness.traces import sql_text
-from stormcellar.harness.traces.footprints import footprint
-from stormcellar.harness.traces.recording import Recording, ThreadStop, encoded, read_recording
-from stormcellar.harness.traces.steps import Dialogue, Origin, Steps
+from stormcellar.harness.datastores import sql_text
+from stormcellar.harness.steps.footprints import footprint
+from stormcellar.harness.steps.recording import Recording, ThreadStop, encoded, read_recording
+from stormcellar.harness.steps.step import Dialogue, Origin, Steps
 
 LOGIN = [b"\0\0\0\x08\x04\xd2\x16\x2f", b"N", b"\0\0\0\x12\0\x03\0\0user\0ann\0\0", b"Z\0\0\0\x05I"]
 

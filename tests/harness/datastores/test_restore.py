@@ -14,7 +14,7 @@ import pytest
 import redis
 
 from stormcellar import Node, Postgres, Redis
-from stormcellar.harness.state.errors import NotRestorable
+from stormcellar.harness.datastores.errors import NotRestorable
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.needs("linux", "postgres", "redis-server")]
 SCHEMA = """

@@ -1,7 +1,7 @@
 """The line that is shown for a statement is not that of the application's own database helper."""
 
-from stormcellar.harness.traces.helpers import skip_helpers
-from stormcellar.harness.traces.steps import Origin
+from stormcellar.harness.steps.helpers import skip_helpers
+from stormcellar.harness.steps.step import Origin
 from tests.support.steps import step
 
 HELPER, COMMIT = Origin("db.py", 1, "execute"), Origin("db.py", 2, "execute")

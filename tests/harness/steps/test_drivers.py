@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from stormcellar import Postgres, Redis, Service, run
-from stormcellar.harness.traces.recording import read_recording
+from stormcellar.harness.steps.recording import read_recording
 from tests.support.programs import talkers
 
 pytestmark = [

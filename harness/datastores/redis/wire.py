@@ -14,8 +14,8 @@ from functools import cached_property
 from hashlib import sha1
 from typing import Final
 
-from stormcellar.harness.traces import passwords
-from stormcellar.harness.traces.wire import Content, Wire
+from stormcellar.harness.steps import passwords
+from stormcellar.harness.steps.wire import Content, Wire
 
 STARTUP: Final = re.compile(rb"\*\d+\r\n\$\d+\r\n")
 CHATTER: Final = frozenset({"AUTH", "CLIENT", "COMMAND", "HELLO", "PING", "QUIT", "SCRIPT", "SELECT"})
