@@ -3,23 +3,36 @@ after each of its steps."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import replace
 from itertools import combinations
-from typing import Final
+from typing import Final, Self
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.operations import counted
+from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.aim import holds
 from stormcellar.harness.aim.attempts import Attempt, Rank
-from stormcellar.harness.aim.observations import SLACK_NS, Observation, Pace, one_by_one
+from stormcellar.harness.aim.observations import CLIENTS, SLACK_NS, Observation, Pace, one_by_one
 from stormcellar.harness.aim.planner import Allowed, Look, Planner
 from stormcellar.harness.aim.step_faults import step_faults
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.journey.accepted import advice_on
+from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.journey.recording import Survey
-from stormcellar.harness.journey.workload import SURVEY, survey_in
+from stormcellar.harness.journey.workload import (
+    LESSER,
+    NAME,
+    SURVEY,
+    UNCOMPARED,
+    JourneyWorkload,
+    finding_in,
+    survey_in,
+)
+from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried, Tries
-from stormcellar.harness.planning.plan import SIMULATED
+from stormcellar.harness.planning.plan import SIMULATED, Plan
 
 LEAD_NS: Final = {True: 2_500_000_000, False: 1_200_000_000}
 """The time for which idle workers are watched, in the simulator and on real processes."""
@@ -36,12 +49,18 @@ NAMED_MAX: Final = 3
 class JourneyPlanner(Planner):
     """Requests are given by their numbers in the journey, which count from 1."""
 
-    def __init__(self, allowed: Allowed) -> None:
+    def __init__(self, journey: Journey, allowed: Allowed) -> None:
         super().__init__(allowed._replace(faults=[name for name in allowed.faults if name == "kill"]))
+        self.accepted_file = journey.options.accepted
+        self._journey = journey
         self._survey = Survey([], 0.0, False, [], [])
         self._alone: dict[int, Observation] = {}
         self._near: list[Sequence[Op]] = []
         self._crashed: set[object] = set()
+
+    @classmethod
+    def of(cls, workload: Workload, plan: Plan, allowed: Allowed) -> Self | None:
+        return cls(workload.journey, allowed) if isinstance(workload, JourneyWorkload) else None
 
     def watch(self, play: Callable[[Draft], Tried], tries: Tries) -> Iterator[Tried]:
         draft = Draft()
@@ -120,6 +139,46 @@ class JourneyPlanner(Planner):
                 f"not compared, because even a refused request writes them: {', '.join(survey.bookkeeping)}"
             )
         return notes
+
+    def is_minimal(self, case: Case) -> bool:
+        """A try can only be shrunk if it sends other requests before those that overlap."""
+        return sum(op.f == "request" for op in case.operations) <= 2
+
+    def rank(self, failed: Tried) -> tuple[int, ...]:
+        """Lasting wrong data come first, races before crashes, and then server errors. Among equals, a
+        finding that changes later responses matters more, and then one that spoils more tables."""
+        if (found := finding_in(failed.history)) is None:
+            return 0, False, False, 0
+        kind = ("data", "error", "other").index(found.kind)
+        return kind, found.name.startswith(("crash", "retry")), not found.has_consequences, -len(found.tables)
+
+    def origin(self, failed: Tried) -> Hashable:
+        """Is equal for findings of one kind that come from a hold at the same statement, in requests of the
+        same shapes. One missing lock can spoil different tables, depending on the values. One missing
+        transaction shows at each of a request's own steps, so those crashes are one finding."""
+        found = finding_in(failed.history)
+        turn = next((turn for turn in failed.case.turns if turn.step), None)
+        if found is None or turn is None:
+            return super().origin(failed)
+        kind = found.name.partition(":")[0]
+        held = None if kind == "crash" and turn.operation is not None else turn.step
+        own = {op.index for op in failed.case.operations if op.f == "request"}
+        names = [name for index, name in failed.names.of_requests.values() if index in own]
+        return kind, held, frozenset(name.shape for name in names if name.sender == CLIENTS)
+
+    def family(self, failed: Tried) -> str:
+        """The name lists columns, and a fresh start may learn that one more or one less is generated."""
+        found, cause = finding_in(failed.history), failed.trial.reason
+        return found.name.partition(":")[0] if found and cause and cause.kinds == (found.name,) else ""
+
+    def name_of(self, cause: Cause) -> str | None:
+        return cause.kinds[0] if cause.checker == NAME else None
+
+    def advice(self, shown: Sequence[Cause | None], alike: Sequence[Cause | None]) -> list[str]:
+        return advice_on(self._journey, shown, alike)
+
+    def kind_of_remark(self, remark: str) -> str:
+        return remark if remark.startswith((LESSER, UNCOMPARED)) else super().kind_of_remark(remark)
 
     def _path(self, number: int) -> object:
         """Requests that send the same statements, and cause the same jobs, are only crashed once."""

@@ -1,18 +1,23 @@
-"""What the planners of scenarios and of journeys share: the queue of what to try next."""
+"""The interface of a planner, and the queue of what to try next."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from heapq import heappop, heappush
 from itertools import count
-from typing import NamedTuple
+from pathlib import Path
+from typing import NamedTuple, Self
 
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.aim.attempts import Attempt, Part, Rank
 from stormcellar.harness.aim.observations import Background, Observation, Pace
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried, Tries
+from stormcellar.harness.planning.plan import Plan
 
 
 class Look(NamedTuple):
@@ -35,16 +40,26 @@ class Allowed(NamedTuple):
 
 class Planner(ABC):
     """Decides what to try next, from what the earlier tries have shown. `attempts` has everything that was
-    ever planned, by its digest. `is_ready` becomes true if `watch` has found something to aim at."""
+    ever planned, by its digest, and the search adds to `covered` the digests of those that have reached
+    their step and were judged. `is_ready` becomes true if `watch` has found something to aim at."""
+
+    accepted_file: Path | None = None
+    """The file in which the user accepts findings, one `name_of` on each line."""
 
     def __init__(self, allowed: Allowed) -> None:
         self.allowed = allowed
         self.attempts: dict[str, Attempt] = {}
+        self.covered: set[str] = set()
         self.background = Background()
         self.pace = Pace()
         self.is_ready = False
         self._waiting: list[tuple[Rank, int, int, Look | Attempt]] = []
         self._numbers = count()
+
+    @classmethod
+    @abstractmethod
+    def of(cls, workload: Workload, plan: Plan, allowed: Allowed) -> Self | None:
+        """Returns None if this kind of planner is not for the test."""
 
     @abstractmethod
     def watch(self, play: Callable[[Draft], Tried], tries: Tries) -> Iterator[Tried]:
@@ -74,6 +89,44 @@ class Planner(ABC):
     def notes(self) -> list[str]:
         """What the user should know about the reach of the plan."""
         return []
+
+    def gaps(self) -> list[str]:
+        """The reasons why a search without a failure is vacuous, given what is `covered`."""
+        return []
+
+    def is_minimal(self, case: Case) -> bool:
+        """Whether shrinking could take nothing away from a try."""
+        return False
+
+    def rank(self, failed: Tried) -> tuple[int, ...]:
+        """Sorts failures by their harm, the worst first."""
+        return ()
+
+    def origin(self, failed: Tried) -> Hashable:
+        """Is equal for failures that one fix would remove. Only the worst of them is shrunk and shown."""
+        return failed.trial.reason
+
+    def family(self, failed: Tried) -> str:
+        """If a repetition of the failure may get another name, the beginning that these names share."""
+        return ""
+
+    def with_past(self, failed: Tried) -> Case | None:
+        """One case that plays the earlier tries of the same cluster and then this one, if that is
+        possible."""
+        return None
+
+    def name_of(self, cause: Cause) -> str | None:
+        """The line that accepts a finding in `accepted_file`, if it can be accepted there."""
+        return None
+
+    def advice(self, shown: Sequence[Cause | None], alike: Sequence[Cause | None]) -> list[str]:
+        """Says how to accept the failures. `alike` were not shown, because they have the origin of another
+        one."""
+        return []
+
+    def kind_of_remark(self, remark: str) -> str:
+        """Only the first remark of each kind is shown."""
+        return remark[:40]
 
     def add(self, task: Look | Attempt, place: int = 0) -> None:
         """Within a rank, the tasks with the same `place` come together, so that all operations get their

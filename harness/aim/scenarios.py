@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import pairwise, permutations
 from random import Random
-from typing import Final
+from typing import Final, Self
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.aim import holds
@@ -20,11 +20,15 @@ from stormcellar.harness.aim.observations import (
     one_by_one,
 )
 from stormcellar.harness.aim.planner import Allowed, Look, Planner
-from stormcellar.harness.aim.sequences import IDS_APART, reuses_result, sequence_of
+from stormcellar.harness.aim.sequences import IDS_APART, joined, reuses_result, sequence_of
 from stormcellar.harness.aim.step_faults import step_faults
+from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried, Tries
+from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.scenario.declarations import Declared
+from stormcellar.harness.scenario.workload import ScenarioWorkload
 
 REPEATS: Final = 6
 """An operation is repeated this often, so that it reaches small limits, such as the last item in stock."""
@@ -42,6 +46,8 @@ IDLE_NS: Final = 240_000_000_000
 IDLE_STEPS_MAX: Final = 3000
 """A service that polls a lot is left idle for less than `IDLE_NS`, so that it sends about this many steps."""
 NEAR_MAX: Final = 6
+JOINED_MAX: Final = 30
+"""The most tries that are repeated as one run."""
 
 
 class ScenarioPlanner(Planner):
@@ -60,6 +66,12 @@ class ScenarioPlanner(Planner):
         self._pairs: set[tuple[str, str]] = set()
         self._single_use: set[str] = set()
         """The operations whose results the scenario does not allow to be used twice."""
+
+    @classmethod
+    def of(cls, workload: Workload, plan: Plan, allowed: Allowed) -> Self | None:
+        if allowed.parts and isinstance(workload, ScenarioWorkload) and plan.cluster in SIMULATED:
+            return cls(workload.declared, allowed, plan.seed)
+        return None
 
     def watch(self, play: Callable[[Draft], Tried], tries: Tries) -> Iterator[Tried]:
         """Runs all operations once, to learn what nodes send by themselves, and how long jobs take. After a
@@ -141,6 +153,9 @@ class ScenarioPlanner(Planner):
         if task.part == "idle" and not any(kind in declared for kind in cause.kinds):
             return "the clients had been idle for minutes, so their logins may have expired"
         return ""
+
+    def with_past(self, failed: Tried) -> Case | None:
+        return joined(self.declared, failed.before[-JOINED_MAX:], failed.case) if failed.before else None
 
     def plan_ends(self) -> None:
         self.add(Attempt("twins", Rank.AT_ONCE, ("at once",), self._twins_at_once(), is_calm=False))

@@ -23,14 +23,12 @@ from stormcellar.harness.aim.variations import Variations
 from stormcellar.harness.analysis.acceptance import accepting_text
 from stormcellar.harness.analysis.tolerated import Tolerated
 from stormcellar.harness.interfaces import progress
-from stormcellar.harness.journey.workload import LESSER, UNCOMPARED
 from stormcellar.harness.one_run.case import without_chance
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.planning.plan import Plan
 
-THREADS: Final = 3
 VARIATIONS_MAX: Final = 150
 REMARKS_MAX: Final = 8
 SECOND_CHANCES_MAX: Final = 2
@@ -58,7 +56,7 @@ class AimedSearch:
 
     def __init__(self, plan: Plan, planner: Planner, tries: Tries, done: Collection[str] = ()) -> None:
         self.plan = replace(plan, faults=(), concurrency=planner.allowed.threads)
-        self.done = set(done)
+        self.done = planner.covered = set(done)
         self.count = 0
         self.exceptions: list[tuple[Tolerated, ...]] = []
         """Those that the verdict of each try has tolerated."""
@@ -66,7 +64,7 @@ class AimedSearch:
         self._remarks: dict[str, str] = {}
         """By their beginnings, so that each kind is only made once."""
         self._earlier = frozenset(done)
-        self._planner = planner
+        self.planner = planner
         self._variations = Variations(planner) if isinstance(planner, ScenarioPlanner) else None
         self._tries = tries
         self._misled = self._varied = self._second_chances = 0
@@ -77,7 +75,7 @@ class AimedSearch:
     def begin_with(self, operations: Sequence[Op], is_all: bool = False) -> None:
         """Begins near an earlier failure, which had these operations. With `is_all`, nothing else is
         tried."""
-        self._planner.begin_near(operations)
+        self.planner.begin_near(operations)
         self._is_near = self._has_ends = is_all
 
     def accept(self, *causes: str) -> None:
@@ -115,16 +113,16 @@ class AimedSearch:
 
     @property
     def is_finished(self) -> bool:
-        return self._planner.is_ready and self._has_ends and not self._left()
+        return self.planner.is_ready and self._has_ends and not self._left()
 
     def notes(self) -> list[str]:
         """Two or three lines on what was covered."""
-        if not (self._planner.is_ready and self.count):
+        if not (self.planner.is_ready and self.count):
             return []
         unseen = [it.subject for it in self._left() if isinstance(it, Look) and it.subject]
-        if not (text := covered(self._planner.attempts.values(), self.done, unseen)):
+        if not (text := covered(self.planner.attempts.values(), self.done, unseen)):
             text = "no conflict, and no failure of a step"
-        earlier = len(self._earlier & self._planner.attempts.keys())
+        earlier = len(self._earlier & self.planner.attempts.keys())
         text += f", with {earlier:,} tries of earlier commands" * bool(earlier)
         notes = [f"{self.count:,} aimed {'try' if self.count == 1 else 'tries'} covered {text}"]
         if not self.is_finished:
@@ -140,19 +138,19 @@ class AimedSearch:
                 f"{len(self._unreached):,} of the tries did not reach their step or could not be judged, "
                 "and so do not count as covered"
             )
-        return [*notes, *self._planner.notes(), *list(self._remarks.values())[:REMARKS_MAX]]
+        return [*notes, *self.planner.notes(), *list(self._remarks.values())[:REMARKS_MAX]]
 
     @property
     def remarks(self) -> list[str]:
         return list(self._remarks.values())
 
     def _left(self) -> list[Look | Attempt]:
-        return [it for it in self._planner.waiting() if isinstance(it, Look) or it.digest not in self.done]
+        return [it for it in self.planner.waiting() if isinstance(it, Look) or it.digest not in self.done]
 
     # The order of the work. Each of these generators yields every try that it plays. ------------------
 
     def _steps(self, may_vary: Callable[[], bool]) -> Iterator[Tried]:
-        planner = self._planner
+        planner = self.planner
         yield from planner.watch(self._play, self._tries)
         if not planner.is_ready:
             return
@@ -180,10 +178,10 @@ class AimedSearch:
         return is_open and self._variations is not None and self._variations.are_possible
 
     def _observe(self, look: Look) -> Tried:
-        pace = self._planner.pace
+        pace = self.planner.pace
         tried = self._play(one_by_one(look.operations, pace.pause_ns, pace.draft()))
         if not tried.trial.is_failure:
-            self._planner.learn(look, list(observations_of(tried, pace, self._planner.background)))
+            self.planner.learn(look, list(observations_of(tried, pace, self.planner.background)))
         return tried
 
     def _attempt(self, attempt: Attempt) -> Tried:
@@ -208,7 +206,7 @@ class AimedSearch:
         if not tried.trial.is_failure:
             if self._variations is not None:
                 self._variations.note(task, tried)
-        elif why := self._planner.excuse(task, tried):
+        elif why := self.planner.excuse(task, tried):
             self._remarks.setdefault(
                 why, f"one try did not count, because {why}; in it, {tried.trial.summary}"
             )
@@ -219,16 +217,14 @@ class AimedSearch:
         """Only faults can leave a service stuck, so the other tries need no quiet phase."""
         plan = without_chance(self.plan) if is_calm else replace(self.plan, seed=self.plan.seed + later_seed)
         plan = plan if draft.faults else replace(plan, recovery_limit_s=0.0)
-        left = f", {len(self._left()):,} more planned" * self._planner.is_ready
+        left = f", {len(self._left()):,} more planned" * self.planner.is_ready
         progress.show(f"aimed try {self.count + 1:,}{left}")
         self.count += 1
         tried = self._tries.play(draft.case(plan))
         self.exceptions.append(tried.trial.exceptions)
         for remark in tried.trial.evidence.remarks:
             if (text := accepting_text(remark, plan.accept)) is None:
-                self._remarks.setdefault(
-                    remark if remark.startswith((LESSER, UNCOMPARED)) else remark[:40], remark
-                )
+                self._remarks.setdefault(self.planner.kind_of_remark(remark), remark)
             elif text in self._accepted:
                 self._remarks.setdefault(text, remark)
         return tried

@@ -16,6 +16,7 @@ from stormcellar.harness.analysis.evidence import Evidence
 from stormcellar.harness.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.options import seconds_of
+from stormcellar.harness.assembly.catalog import has_random_runs
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.planning.plan import Plan, replay_command
@@ -145,8 +146,8 @@ class Result:
         verdict = _unseen(self).verdict
         ended = Counter(op.type for op in self.history if is_users(op, verdict))
         rests_on = [f"{ended['ok']:,} of {ended['invoke']:,} operations succeeded"]
-        if journey := next((part for part in verdict.parts if part.checker == "journey"), None):
-            rests_on = [journey.summary]
+        if verdict.parts and not has_random_runs(self._definition.workload):
+            rests_on = [verdict.parts[0].summary]
         injected = Counter(entry.asked or entry.fault for entry in self.ledger)
         effective = Counter(entry.asked or entry.fault for entry in self.ledger if entry.observed)
         rests_on += [f"{name} took effect {effective[name]} of {injected[name]} times" for name in injected]

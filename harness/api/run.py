@@ -22,11 +22,11 @@ from stormcellar.harness.api.caller import Caller, current_caller
 from stormcellar.harness.api.options import Operations, Options, System, read_arguments, seconds_of
 from stormcellar.harness.api.result import SHRINK_S, Result, with_notes
 from stormcellar.harness.api.search import DEFAULT_RUNS, DEFAULT_S, RecordedSearch, shrunk
+from stormcellar.harness.assembly.catalog import has_random_runs
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.fuzz.search import Limits
 from stormcellar.harness.interfaces.progress import showing
-from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.one_run.repetition import first_difference
 from stormcellar.harness.one_run.run_plan import prepare, run_plan
 from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
@@ -70,8 +70,8 @@ def _run(system: System | None, operations: Operations | None, options: dict[str
     handover.offer(caller.calls, definition, given)
     plan = complete(given, (), definition)
     prepare(plan, definition)
-    is_journey = isinstance(definition.workload, Journey)
-    limits = _limits(plan, given, of_search, is_journey)
+    is_only_aimed = not has_random_runs(definition.workload)
+    limits = _limits(plan, given, of_search, is_only_aimed)
     if repeats and plan.cluster not in SIMULATED:
         raise PlanError(f"check_determinism is only for the cluster sim, and this is {plan.cluster}")
     if shrink is None or isinstance(shrink, bool):
@@ -91,7 +91,7 @@ def _run(system: System | None, operations: Operations | None, options: dict[str
                 caller,
                 limits,
                 record,
-                bool(of_search.get("keep_going", is_journey)),
+                bool(of_search.get("keep_going", is_only_aimed)),
             )
             result = search.run(plan, shrink_s)
     result = _compared(result, record(result.plan, False)) if repeats else result
@@ -120,17 +120,17 @@ def _on_clocks(result: Result) -> list[str]:
 
 
 def _limits(
-    plan: Plan, given: Mapping[str, Any], asked: Mapping[str, Any], is_journey: bool
+    plan: Plan, given: Mapping[str, Any], asked: Mapping[str, Any], is_only_aimed: bool
 ) -> Limits | None:
     """Returns None for a single run. A journey is always searched, unless it repeats a schedule. Raises
     `PlanError`."""
-    is_possible = (is_journey or plan.cluster in SIMULATED) and not plan.schedule
-    if is_journey and (unused := sorted(asked.keys() & {"jobs", "dask"})):
+    is_possible = (is_only_aimed or plan.cluster in SIMULATED) and not plan.schedule
+    if is_only_aimed and (unused := sorted(asked.keys() & {"jobs", "dask"})):
         raise PlanError(f"{unused[0]} is for random runs, and a journey has none")
     if asked and not is_possible:
         why = "a schedule is a single run" if plan.schedule else f"the cluster is {plan.cluster}"
         raise PlanError(f"{next(iter(asked))} is for a search in the simulator, but {why}")
-    if not (asked or (is_possible and plan.objects and (is_journey or "seed" not in given))):
+    if not (asked or (is_possible and plan.objects and (is_only_aimed or "seed" not in given))):
         return None
     for name in asked.keys() & {"runs", "jobs"}:
         if type(asked[name]) is not int or asked[name] < 1:

@@ -26,12 +26,11 @@ from stormcellar.harness.api.aimed import Aiming
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.memory import Memory
 from stormcellar.harness.api.result import Result, with_notes
+from stormcellar.harness.assembly.catalog import has_random_runs
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.search import Limits, Search
 from stormcellar.harness.interfaces import progress
-from stormcellar.harness.journey.accepted import advice_on
-from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import FAILURES, Trial
 from stormcellar.harness.planning.plan import SIMULATED, Plan
@@ -88,7 +87,8 @@ class RecordedSearch:
             memory.keep((first.smallest or first).path)
         failures = tuple([other for other in others if other.status in FAILURES])
         covered = aiming.notes() if self.keeps_going and first.status == "invalid" else []
-        advice = advice_on(self.definition.workload, [it.cause for it in (first, *failures)], aiming.alike)
+        causes = [result.cause for result in (first, *failures)]
+        advice = aiming.search.planner.advice(causes, aiming.alike) if aiming.search else []
         return with_notes(replace(first, others=failures), *covered, *memory.notes, *advice)
 
     @property
@@ -121,7 +121,7 @@ class RecordedSearch:
                 if result.cause is None:
                     return
                 known += (str(result.cause),)
-        if self._is_journey:
+        if not has_random_runs(self.definition.workload):
             if known == own.accept:  # a run that only records it says whether the journey can show anything
                 yield self._with_coverage(self.record(own, True), own, aiming, ())
             return
@@ -147,19 +147,18 @@ class RecordedSearch:
             seen = {(it.kind, it.place) for trial in trials for it in trial.exceptions}
             new = [[it for it in each if (it.kind, it.place) not in seen] for each in search.exceptions]
             result = with_notes(result, *notes_of_search(new, FORBIDDING))
+            if result.valid and (gaps := search.planner.gaps()):
+                vacuous = Verdict("search", Status.VACUOUS, "; ".join(gaps))
+                result = replace(result, verdict=_joined(vacuous, result.verdict))
         unused = needless(own.accept, [*remarks, *(search.remarks if search else ())])
         return with_notes(
             result, *aiming.notes(), *unused * (result.valid and (search is None or search.is_finished))
         )
 
-    @property
-    def _is_journey(self) -> bool:
-        return isinstance(self.definition.workload, Journey)
-
     def _budget(self, own: Plan) -> Budget:
         """The aimed tries get as much as the random runs, and leave them the time that they do not need."""
         limits = self.limits
-        if self._is_journey:  # which has no random runs
+        if not has_random_runs(self.definition.workload):
             is_default = math.isfinite(limits.processor_s)
             runs = math.inf if is_default or limits.runs is None else limits.runs
             seconds = JOURNEY_WALL_S if is_default and own.cluster not in SIMULATED else limits.seconds

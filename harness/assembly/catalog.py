@@ -117,6 +117,12 @@ def places_of(system: object) -> tuple[str, ...]:
     return tuple([name for name, place in CLUSTERS.items() if place.fits(system)])
 
 
+def has_random_runs(workload: object) -> bool:
+    """Whether a seed can choose the operations of a test's workload. Otherwise its aimed tries are the whole
+    test, so it is searched in every place, and through its whole plan."""
+    return not isinstance(workload, Journey)
+
+
 def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     """Raises `PlanError` for an unknown name, a fault that the cluster does not support, or an operation
     that the system does not have."""

@@ -99,6 +99,9 @@ class Workload(ABC):
     def restore(self) -> None:  # noqa: B027
         """Forgets all that has happened since `save`."""
 
+    def close(self) -> None:  # noqa: B027
+        """Closes what `set_up` has opened, even if that has failed."""
+
     def final_generator(self, history: Sequence[Op]) -> Generator | None:
         """The operations after all faults are undone, such as a read of every key, given the history until
         then; None for none."""

@@ -54,6 +54,9 @@ class JourneyWorkload(ScenarioWorkload):
                 offered = ", ".join((*OWN_PARAMETERS, *of_service))
                 raise ValueError(f"{self.name} asks for {name!r}; it can ask for {offered}")
 
+    def close(self) -> None:
+        self.journey.disconnect()
+
     def generator(self, seed: int) -> Generator:
         return once(SURVEY)
 

@@ -21,7 +21,7 @@ from stormcellar.harness.api.caller import Caller, calling
 from stormcellar.harness.api.options import Operations, Placed, RunOptions
 from stormcellar.harness.api.result import Result, is_ignored, reason_of, with_notes
 from stormcellar.harness.api.run import run
-from stormcellar.harness.journey.declaration import Journey
+from stormcellar.harness.assembly.catalog import has_random_runs
 from stormcellar.harness.planning.plan_file import read_plan_file
 from stormcellar.harness.plugin.clusters import MakeCluster as MakeCluster
 from stormcellar.harness.plugin.coverage import counting_lines
@@ -77,7 +77,7 @@ class MakeRun:
             if not isinstance(cluster, Placed):
                 raise InvalidInput(f"cluster is {cluster!r}; it must be the return value of chaos_cluster")
             cluster, moved = _as_recorded(cluster, options)
-            arguments, unused = self._with_defaults(cluster, options, isinstance(operations, Journey))
+            arguments, unused = self._with_defaults(cluster, options, not has_random_runs(operations))
             with calling(self.caller):
                 result = with_notes(run(cluster, operations, **arguments), *moved, *unused)
         except (InvalidInput, run_dir.ArtifactsError, RecorderError) as error:
@@ -90,7 +90,9 @@ class MakeRun:
             sentence = f"{broken[0].checker}: {broken[0].summary}"
         pytest.fail(f"chaos_run: {sentence}", pytrace=False)
 
-    def _with_defaults(self, cluster: Placed, options: RunOptions, is_journey: bool) -> tuple[Any, list[str]]:
+    def _with_defaults(
+        self, cluster: Placed, options: RunOptions, is_only_aimed: bool
+    ) -> tuple[Any, list[str]]:
         """Adds pytest's options, unless the test names a run of its own. Also returns a note on the options
         and arguments that are not used.
 
@@ -108,7 +110,7 @@ class MakeRun:
         own |= {} if fixed else {"seed": seed}
         if fixed:
             flags += ["--chaos-seed"] * (seed is not None)
-        if is_journey and fixed in (None, "seed"):
+        if is_only_aimed and fixed in (None, "seed"):
             parallel = [flag for flag in flags if flag in ("--chaos-jobs", "--chaos-dask")]
             asked = {name: value for name, value in asked.items() if name not in ("jobs", "dask")}
             search = {

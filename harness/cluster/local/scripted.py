@@ -1,4 +1,4 @@
-"""The cluster `local` for a journey: the relay records every step, and holds it if the script says so."""
+"""The cluster `local` for scripts: the relay records every step, and holds it if the script says so."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ from stormcellar.harness.cluster.local.cluster import ACCEPT_SHARE, LocalCluster
 from stormcellar.harness.cluster.local.relay import Watcher
 from stormcellar.harness.cluster.local.tap import Tap
 from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.journey.workload import JourneyWorkload
 from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.script.gate import Gate
 from stormcellar.harness.steps.recording import Recording
@@ -28,7 +27,7 @@ class ScriptedCluster(LocalCluster):
     """Also implements `FollowsScripts`, `RecordsSteps` and `SetsUpClients`. Each operation must send at most
     one request (`attribution.py`)."""
 
-    _journey: JourneyWorkload | None = None
+    _workload: Workload | None = None
 
     async def setup(self, run_dir: Path) -> None:
         self._tap = Tap(self.database.queried)
@@ -36,8 +35,7 @@ class ScriptedCluster(LocalCluster):
         self._serve_limit_s = self._ready_s  # no script cuts a node off, so only a busy machine delays it
 
     async def clients(self, workload: Workload) -> ClientThreads:
-        assert isinstance(workload, JourneyWorkload)
-        self._journey = workload
+        self._workload = workload
         clients = AttributedClients(self, workload, self._tap)
         await clients.set_up()
         self._tap.begin_run()
@@ -45,8 +43,8 @@ class ScriptedCluster(LocalCluster):
 
     async def teardown(self) -> None:
         await super().teardown()
-        if self._journey is not None:
-            self._journey.journey.disconnect()
+        if self._workload is not None:
+            self._workload.close()
 
     def follow(self, gate: Gate) -> None:
         self._tap.gate = gate
