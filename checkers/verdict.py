@@ -9,6 +9,7 @@ from typing import Any, Protocol
 import msgspec
 
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.notes import RunNote
 
 
 class Status(Enum):
@@ -46,7 +47,8 @@ class Verdict(msgspec.Struct, frozen=True):
     `parts` are the verdicts that this one combines.
 
     `kinds` names the violations that were found, such as the broken rules. `explains_others` means that the
-    same problem may have caused other checkers to fail, or left them too little to judge."""
+    same problem may have caused other checkers to fail, or left them too little to judge. `notes` are what
+    the user should know even if the verdict is valid."""
 
     checker: str
     status: Status
@@ -55,6 +57,12 @@ class Verdict(msgspec.Struct, frozen=True):
     parts: tuple[Verdict, ...] = ()
     explains_others: bool = False
     kinds: tuple[str, ...] = ()
+    notes: tuple[RunNote, ...] = ()
+
+    @property
+    def all_notes(self) -> list[RunNote]:
+        """Its own notes, followed by those of its parts."""
+        return [*self.notes, *(note for part in self.parts for note in part.all_notes)]
 
     @property
     def cause(self) -> Cause | None:

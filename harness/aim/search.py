@@ -11,6 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.notes import Accepted, LeftScript, NodeExited, Note, Remark
 from stormcellar.harness.aim.attempts import Attempt, Rank
 from stormcellar.harness.aim.coverage import covered
 from stormcellar.harness.aim.observations import (
@@ -20,7 +21,6 @@ from stormcellar.harness.aim.observations import (
 from stormcellar.harness.aim.planner import Look, Planner
 from stormcellar.harness.aim.scenarios import ScenarioPlanner
 from stormcellar.harness.aim.variations import Variations
-from stormcellar.harness.analysis.acceptance import accepting_text
 from stormcellar.harness.analysis.tolerated import Tolerated
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.one_run.case import without_chance
@@ -28,6 +28,7 @@ from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.report.notes import in_words
 
 VARIATIONS_MAX: Final = 150
 REMARKS_MAX: Final = 8
@@ -61,8 +62,8 @@ class AimedSearch:
         self.exceptions: list[tuple[Tolerated, ...]] = []
         """Those that the verdict of each try has tolerated."""
         self._accepted = plan.accept
-        self._remarks: dict[str, str] = {}
-        """By their beginnings, so that each kind is only made once."""
+        self._remarks: dict[object, Note] = {}
+        """By their topics, so that each kind is only made once."""
         self._earlier = frozenset(done)
         self.planner = planner
         self._variations = Variations(planner) if isinstance(planner, ScenarioPlanner) else None
@@ -138,10 +139,10 @@ class AimedSearch:
                 f"{len(self._unreached):,} of the tries did not reach their step or could not be judged, "
                 "and so do not count as covered"
             )
-        return [*notes, *self.planner.notes(), *list(self._remarks.values())[:REMARKS_MAX]]
+        return [*notes, *self.planner.notes(), *map(in_words, self.remarks[:REMARKS_MAX])]
 
     @property
-    def remarks(self) -> list[str]:
+    def remarks(self) -> list[Note]:
         return list(self._remarks.values())
 
     def _left(self) -> list[Look | Attempt]:
@@ -208,7 +209,7 @@ class AimedSearch:
                 self._variations.note(task, tried)
         elif why := self.planner.excuse(task, tried):
             self._remarks.setdefault(
-                why, f"one try did not count, because {why}; in it, {tried.trial.summary}"
+                why, Remark(why, f"one try did not count, because {why}; in it, {tried.trial.summary}")
             )
             return _passed(tried)
         return tried
@@ -222,11 +223,10 @@ class AimedSearch:
         self.count += 1
         tried = self._tries.play(draft.case(plan))
         self.exceptions.append(tried.trial.exceptions)
-        for remark in tried.trial.evidence.remarks:
-            if (text := accepting_text(remark, plan.accept)) is None:
-                self._remarks.setdefault(self.planner.kind_of_remark(remark), remark)
-            elif text in self._accepted:
-                self._remarks.setdefault(text, remark)
+        for note in tried.trial.evidence.notes:
+            is_ours = isinstance(note, Accepted) and note.text not in self._accepted
+            if not is_ours and not isinstance(note, LeftScript | NodeExited):
+                self._remarks.setdefault(note.topic, note)
         return tried
 
 

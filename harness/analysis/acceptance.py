@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Final, Protocol, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.notes import Accepted, Note, first_of
 from stormcellar.checkers.verdict import Checker, Status, Verdict
-
-ACCEPTED: Final = "accepted by "
-"""The beginning of the remark on an accepted violation. The accepting text follows in quotes."""
+from stormcellar.harness.report.notes import in_words
 
 
 @runtime_checkable
@@ -48,13 +47,14 @@ class _Accepting:
         found = self.checker.check(history)
         if not isinstance(found, Verdict) or found.cause is None or (text := self._text_for(found)) is None:
             return found
-        remarks = {text: f"{ACCEPTED}{text!r}: {found.summary}"}
+        accepted = {text: Accepted(text, found.summary)}
         for item in self.checker.violations(history) if isinstance(self.checker, Itemizing) else ():
             if (own := self._text_for(item)) is not None:
-                remarks.setdefault(own, f"{ACCEPTED}{own!r}: {item.summary}")
+                accepted.setdefault(own, Accepted(own, item.summary))
             elif not (str(found.cause) in self.texts and found.cause.covers(item.cause)):
                 return item
-        return Verdict(found.checker, Status.VALID, remarks[text], {"remarks": list(remarks.values())})
+        notes = (*accepted.values(), *found.notes)
+        return Verdict(found.checker, Status.VALID, in_words(accepted[text]), notes=notes)
 
     def _text_for(self, found: Verdict) -> str | None:
         return next((text for text in self.texts if text in found.summary or text == str(found.cause)), None)
@@ -66,19 +66,14 @@ def accepting(texts: Sequence[str], checkers: list[Checker]) -> list[Checker]:
 
 
 def accepted_in(verdict: Verdict) -> list[str]:
-    return [part.summary for part in verdict.parts if part.summary.startswith(ACCEPTED)]
+    return [part.summary for part in verdict.parts if first_of(Accepted, part.notes)]
 
 
-def accepting_text(remark: str, texts: Sequence[str]) -> str | None:
-    """The text that has accepted a violation, if the remark is about that."""
-    return next((text for text in texts if remark.startswith(f"{ACCEPTED}{text!r}")), None)
-
-
-def needless(texts: Sequence[str], remarks: Iterable[str]) -> list[str]:
+def needless(texts: Sequence[str], notes: Iterable[Note]) -> list[str]:
     """The notes for the texts that have accepted nothing in a whole search."""
-    said = "\n".join(remarks)
+    needed = {note.text for note in notes if isinstance(note, Accepted)}
     return [
         f"no failure needed accept={text!r}, so you can remove it if the bug is fixed"
         for text in texts
-        if f"{ACCEPTED}{text!r}" not in said
+        if text not in needed
     ]

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.availability import Availability
 from stormcellar.checkers.compose import check_all
 from stormcellar.checkers.history import Op, PairedHistory
+from stormcellar.checkers.notes import NodeExited, Remark
 from stormcellar.checkers.read_back import ReadBack
 from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.stats import Stats
@@ -33,6 +34,7 @@ from stormcellar.harness.interfaces.store_rules import store_rules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.records.run_dir import RunDir, read_lines
+from stormcellar.harness.report.notes import in_words
 from stormcellar.harness.runner.observer import Observer
 from stormcellar.harness.runner.processors import describe_shortages, united
 from stormcellar.harness.runner.quiet_phase import has_own_clients, served_by
@@ -77,11 +79,12 @@ def analyze(
         everything = [*recorded.history, *recorded.quiet]
         overloaded = overload(plan, everything, entries)
         slow = "" if overloaded else slow_recovery(everything, served_by(plan, workload), periods, entries)
-    remarks = [remark for remark in (overloaded, slow) if remark]
+    observed = {"overload": overloaded, "slow recovery": slow}
+    remarks = [Remark(subject, text) for subject, text in observed.items() if text]
 
     def judge_recovery(events: list[Op]) -> Verdict:
         found = with_quiet_phase(recovery.check(events), plan, workload, requested, recorded, entries)
-        return replace(found, details={**found.details, "remarks": remarks}) if remarks else found
+        return replace(found, notes=(*found.notes, *remarks))
 
     checkers += [
         FunctionChecker(recovery.name, judge_recovery),
@@ -109,9 +112,12 @@ def analyze(
     if observer is not None:
         checkers = observer.watched(checkers)
     verdict = check_all(checkers, history, "run")
-    notes = [*_demo_note(plan), *notes, *recorded.notes, *errors.notes, *describe_stalls(recorded.stalls)]
+    verdict = replace(verdict, parts=tuple(map(_with_remarks, verdict.parts)))
+    notes = [*_demo_note(plan), *notes]
+    notes += [in_words(note) for note in recorded.typed_notes if not isinstance(note, NodeExited)]
+    notes += [*recorded.notes, *errors.notes, *describe_stalls(recorded.stalls)]
     notes += accepted_in(verdict)
-    notes += [*in_logs.notes, *remarks, *filter(None, [unused])]
+    notes += [*in_logs.notes, *map(in_words, remarks), *filter(None, [unused])]
     if any(part.details.get("stuck") for part in verdict.parts):
         notes += waiting_places(plan, run_dir)
     if verdict.status is Status.INVALID:
@@ -129,7 +135,15 @@ def analyze(
         stalls=recorded.stalls,
         shortages=recorded.shortages,
         stayed_down=recorded.stayed_down,
+        typed_notes=[*recorded.typed_notes, *verdict.all_notes],
     )
+
+
+def _with_remarks(verdict: Verdict) -> Verdict:
+    """Adds the notes in words to the details, where the readers of `results.json` find them."""
+    if not verdict.notes:
+        return verdict
+    return replace(verdict, details={**verdict.details, "remarks": list(map(in_words, verdict.notes))})
 
 
 @dataclass

@@ -13,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from stormcellar.checkers.notes import RunNote
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.stats import Stats
 from stormcellar.checkers.verdict import Status, Verdict
@@ -65,12 +66,13 @@ class Tally(msgspec.Struct, frozen=True):
 class Evidence(msgspec.Struct, frozen=True):
     """`faults` says for each kind of fault of the run whether it took effect. `gap` is the reason why the run
     could not have shown a violation, and is empty if it is conclusive. `remarks` are for the user, even if
-    the search keeps another run."""
+    the search keeps another run. `notes` are the run's typed notes."""
 
     operations: Mapping[str, Tally] = {}
     faults: Mapping[str, bool] = {}
     gap: str = ""
     remarks: tuple[str, ...] = ()
+    notes: tuple[RunNote, ...] = ()
 
 
 def evidence_of(run: RunSummary, workload: Workload) -> Evidence:
@@ -91,7 +93,7 @@ def evidence_of(run: RunSummary, workload: Workload) -> Evidence:
     if not any(each.has_worked for each in operations.values()):
         gap = "no operation succeeded"
     remarks = [remark for part in run.verdict.parts for remark in part.details.get("remarks", ())]
-    return Evidence(operations, faults, gap, tuple(remarks))
+    return Evidence(operations, faults, gap, tuple(remarks), tuple(run.typed_notes))
 
 
 def _grouped(errors: Mapping[str, int]) -> dict[str, int]:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from stormcellar.checkers.notes import Remark
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief
@@ -135,12 +136,15 @@ def node_errors(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> NodeE
         kinds = ", ".join(dict.fromkeys(group.first.kind for group in usual))
         logged = counted(sum(group.count for group in usual), "connection error")
         notes.append(f"the nodes logged {logged}, which is normal during faults ({kinds})")
+    remarks = tuple(
+        Remark("deadlock", f"the nodes logged {group}") for group in others[:1] if group.is_deadlock
+    )
     details = {
         "errors": [
             {**group.first._asdict(), "count": group.count, "nodes": list(group.nodes), "when": group.when}
             for group in groups
         ],
-        "remarks": [f"the nodes logged {group}" for group in others if group.is_deadlock][:1],
+        "remarks": [remark.text for remark in remarks],
         "uncaught": list(
             dict.fromkeys(
                 f"{each.first.kind} ended a {each.first.ended}" for each in groups if each.first.ended
@@ -151,11 +155,13 @@ def node_errors(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> NodeE
         count = sum(group.count for group in groups)
         logged = "1 error, which is not" if count == 1 else f"{count:,} errors, none of them"
         summary = f"the nodes logged {logged} forbidden"
-        return NodeErrors(Verdict(NAME, Status.VALID, summary, details), notes, causes)
+        return NodeErrors(Verdict(NAME, Status.VALID, summary, details, notes=remarks), notes, causes)
     summary = "; ".join(map(str, forbidden[:NOTES_MAX]))
     named = tuple(dict.fromkeys(group.first.kind for group in forbidden))
     each = [Verdict(NAME, Status.INVALID, str(it), details, kinds=(it.first.kind,)) for it in forbidden]
-    return NodeErrors(Verdict(NAME, Status.INVALID, summary, details, kinds=named), notes, causes, each)
+    return NodeErrors(
+        Verdict(NAME, Status.INVALID, summary, details, kinds=named, notes=remarks), notes, causes, each
+    )
 
 
 def _is_condition(error: LoggedError) -> bool:

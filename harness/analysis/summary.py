@@ -12,6 +12,7 @@ import msgspec
 from stormcellar.checkers.compose import title
 from stormcellar.checkers.durability import Durability
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.notes import RunNote
 from stormcellar.checkers.promises import Promises
 from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.harness.analysis import performance
@@ -30,7 +31,7 @@ class RunSummary:
     `interrupted_s`: when the run was stopped early, in seconds since its start. `failures` are the reasons
     why the run was not completed; `notes` are sentences for the reader, also about the `stalls` of the
     harness. `shortages` of processor time. `stayed_down`: by node, why it did not run again after a fault had
-    ended it."""
+    ended it. `typed_notes` are the notes of the run and of its verdict that code can ask for."""
 
     plan: Plan
     history: Sequence[Op]
@@ -44,6 +45,7 @@ class RunSummary:
     stalls: Sequence[Stall] = ()
     shortages: Sequence[Shortage] = ()
     stayed_down: Mapping[str, str] = field(default_factory=dict)
+    typed_notes: Sequence[RunNote] = ()
 
     @property
     def status(self) -> str:
@@ -150,6 +152,7 @@ def as_json(run: RunSummary) -> dict[str, Any]:
         "interrupted_s": run.interrupted_s,
         "failures": list(run.failures),
         "notes": list(run.notes),
+        "typed_notes": msgspec.to_builtins(list(run.typed_notes)),
         "stalls": list(run.stalls),
         "stood_still": list(run.stalls),  # the name in earlier releases
         "shortages": list(run.shortages),

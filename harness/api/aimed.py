@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from stormcellar.checkers.notes import LeftScript, first_of
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.aim.planners import planner_for
@@ -24,7 +25,6 @@ from stormcellar.harness.one_run.case import Case, is_without_chance
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.runner.signals import StopRequest
-from stormcellar.harness.script.turns import LEFT_SCRIPT
 from stormcellar.harness.shrink.smallest import Interrupted, Reason, Shrinking, record_case, smallest_script
 
 NEAR_S: Final = 30.0
@@ -152,7 +152,7 @@ class Aiming:
 def searched_near(result: Result, given: Mapping[str, Any], definition: Definition, caller: Caller) -> Result:
     """A run that has left its script has not tried what it was asked to. So the holds and the failures of
     steps are tried anew for its operations, and the first one that fails replaces the result."""
-    if not (result.valid and any(note.startswith(LEFT_SCRIPT) for note in result.notes)):
+    if not (result.valid and first_of(LeftScript, result.typed_notes)):
         return result
     given = {name: value for name, value in given.items() if name != "faults"}  # those of the recorded plan
     aiming = Aiming(result.plan, given, definition, caller)

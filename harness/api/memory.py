@@ -17,6 +17,7 @@ from typing import Any, Final
 
 import msgspec
 
+from stormcellar.checkers.notes import LeftScript, first_of
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.aim.coverage import read_done, write_done
 from stormcellar.harness.aim.search import AimedSearch
@@ -27,7 +28,7 @@ from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.case import is_without_chance
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.planning.plan_file import SCHEDULE, read_plan_file
-from stormcellar.harness.script.turns import LEFT_SCRIPT
+from stormcellar.harness.report.notes import in_words
 
 EARLIER: Final = "the failure of an earlier search"
 OTHER_SEEDS: Final = 3
@@ -82,12 +83,12 @@ class Memory:
             self.notes.append(f"{EARLIER} no longer fits the test, and was forgotten ({error})")
             self._forget()
             return None
-        left = next((note for note in result.notes if note.startswith(LEFT_SCRIPT)), "")
+        left = first_of(LeftScript, result.typed_notes)
         if is_scripted and not left:
             self.notes.append(f"{EARLIER} is gone: the same order of steps now passes")
             self._forget()
             return None
-        why = left or "it depends on timing, which any change of the code shifts"
+        why = in_words(left) if left else "it depends on timing, which any change of the code shifts"
         self.notes.append(f"{EARLIER} could not be tried exactly ({why}), so the search began near it")
         self._is_in_doubt = True
         if search is not None:

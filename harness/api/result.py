@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.notes import Note
 from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
 from stormcellar.errors import Failed
 from stormcellar.harness.analysis.evidence import Evidence
@@ -27,6 +28,7 @@ from stormcellar.harness.report.explanation.of_run import explanation_of, is_use
 from stormcellar.harness.report.explanation.text import as_text
 from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.fault_table import ledger_table
+from stormcellar.harness.report.notes import in_words
 from stormcellar.harness.shrink.smallest import Shrinking, shrink
 from stormcellar.terminal import Console
 
@@ -62,6 +64,8 @@ class Result:
     digest: str = ""
     others: tuple[Result, ...] = ()
     """The further failures of a search with `keep_going`."""
+    typed_notes: tuple[Note, ...] = ()
+    """The notes that a program can tell apart by their classes, whereas `notes` has sentences."""
     _evidence: Evidence = field(default_factory=Evidence)
     _explanation: Explanation | None = None
     """None unless the run is invalid, and has recorded the steps of its programs."""
@@ -89,6 +93,7 @@ class Result:
             raise KeyboardInterrupt
         recorded = list(run.history), list(run.entries), tuple(run.failures), tuple(run.notes)
         made = cls(run.verdict, *recorded, run.run_dir, run.plan, definition, caller, digest=run.digest)
+        made = replace(made, typed_notes=tuple(run.typed_notes))
         explanation = explanation_of(run)
         return replace(made, _explanation=explanation) if explanation.rows else made
 
@@ -207,9 +212,16 @@ class Result:
         return f"<chaos run: {reason_of(self)}>"
 
 
-def with_notes(result: Result, *notes: str) -> Result:
+def with_notes(result: Result, *notes: Note | str) -> Result:
     """Adds notes that concern the whole call of `run`."""
-    return replace(result, notes=(*result.notes, *notes), _of_call=(*result._of_call, *notes))
+    typed = [note for note in notes if isinstance(note, Note)]
+    sentences = [in_words(note) if isinstance(note, Note) else note for note in notes]
+    return replace(
+        result,
+        notes=(*result.notes, *sentences),
+        typed_notes=(*result.typed_notes, *typed),
+        _of_call=(*result._of_call, *sentences),
+    )
 
 
 def reason_of(result: Result) -> str:

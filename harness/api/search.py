@@ -141,7 +141,7 @@ class RecordedSearch:
     @staticmethod
     def _with_coverage(result: Result, own: Plan, aiming: Aiming, trials: Sequence[Trial]) -> Result:
         """Only a finished plan can show that an acceptance is no longer needed."""
-        remarks = [*result.notes, *(remark for trial in trials for remark in trial.evidence.remarks)]
+        remarks = [*result.typed_notes, *(note for trial in trials for note in trial.evidence.notes)]
         search = aiming.search
         if search is not None:  # the exceptions of the random runs have their notes already
             seen = {(it.kind, it.place) for trial in trials for it in trial.exceptions}
@@ -254,7 +254,7 @@ def _joined(of_search: Verdict, of_run: Verdict) -> Verdict:
 
 def shrunk(result: Result, limit_s: float | None) -> Result:
     """Adds the smallest run to a violation or to the crash of a node, unless `limit_s` is None."""
-    is_crash = has_crashed(result.failures) and bool(result.history)
+    is_crash = has_crashed(result.typed_notes) and bool(result.history)
     if limit_s is None or not (result.status == "invalid" or is_crash):
         return result
     began_s = processor_time_s()

@@ -7,6 +7,15 @@ every other death fails the run.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Protocol, runtime_checkable
+
+from stormcellar.checkers.notes import NodeExited
+
+
+@runtime_checkable
+class NotesExits(Protocol):
+    def exits(self) -> list[NodeExited]:
+        """The cluster's `unexpected_deaths`, each with its node."""
 
 
 class Deaths(dict[str, str]):
@@ -41,7 +50,11 @@ class Deaths(dict[str, str]):
                 self.notes.append(f"{self.pop(node)}. It was started once more, and runs again")
 
     def unexpected(self) -> list[str]:
-        return [why for node, why in self.items() if node not in self._after_fault | self.excused]
+        return [note.account for note in self.exits()]
+
+    def exits(self) -> list[NodeExited]:
+        expected = self._after_fault | self.excused
+        return [NodeExited(node, why) for node, why in self.items() if node not in expected]
 
     def stayed_down(self) -> dict[str, str]:
         """Those that a fault had ended before."""

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 
 import trio
 
+from stormcellar.checkers.notes import NodeExited
 from stormcellar.harness.cluster.base import Evidence, listed
 from stormcellar.harness.cluster.deaths import Deaths
 
@@ -48,6 +49,9 @@ class RealNodes:
     async def _is_ready(self, node: str) -> bool:
         """Whether a running node serves, if clients use it."""
         return True
+
+    def exits(self) -> list[NodeExited]:
+        return self._deaths.exits()
 
     def unexpected_deaths(self) -> list[str]:
         return self._deaths.unexpected()

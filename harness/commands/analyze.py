@@ -65,6 +65,7 @@ def _analyze(args: argparse.Namespace, run_dir: RunDir, plan: plans.Plan, defini
     if recorded is None:
         recorded = RecordedRun(interrupted_s=span_s if span_s < plan.time_limit_s else None)
     recorded.history = history
+    recorded.typed_notes = run_dir.read_notes()
     recorded.digest = sha256(run_dir.history.read_bytes()).hexdigest()
     recorded.quiet = list(map(upgraded, read_lines(run_dir.quiet, Op)))
     recorded.stalls = read_lines(run_dir.stalls, Stall)

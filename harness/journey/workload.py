@@ -10,6 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
+from stormcellar.checkers.notes import Remark
 from stormcellar.checkers.operations import operation_details
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.generators import once, phases
@@ -105,13 +106,13 @@ class LikeOneAtATime:
         remarks += [f"{OF_RESTART}{table}" for table in compared.of_restart]
         if found is not None and found.kind == "unjudged":
             return Verdict(
-                NAME, Status.UNKNOWN, found.sentence, {"remarks": [f"{UNCOMPARED}{found.sentence}"]}
+                NAME, Status.UNKNOWN, found.sentence, notes=_notes([f"{UNCOMPARED}{found.sentence}"])
             )
         if found is not None and (found.kind != "other" or self.strict):
             return self._violation(found, operations)
         remarks += [f"{LESSER}{found.sentence}"] if found else []
         return Verdict(
-            NAME, Status.VALID, "the requests did what they do one at a time", {"remarks": remarks}
+            NAME, Status.VALID, "the requests did what they do one at a time", notes=_notes(remarks)
         )
 
     def _violation(self, found: Finding, operations: Sequence[OpPair]) -> Verdict:
@@ -124,6 +125,10 @@ class LikeOneAtATime:
             ],
         }
         return Verdict(NAME, Status.INVALID, found.sentence, details, kinds=(found.name,))
+
+
+def _notes(remarks: Sequence[str]) -> tuple[Remark, ...]:
+    return tuple(Remark(remark, remark) for remark in remarks)
 
 
 def survey_in(history: Sequence[Op]) -> Survey | None:

@@ -38,11 +38,11 @@ RECORDED: Final = frozenset(
     }
 )
 """Fields of `plan.json` that are no settings."""
-FORMAT: Final = 3
+FORMAT: Final = 4
 """The format of run directories and of the folders of searches, which is written into their plans. Format 1
 has no number. Format 2 added `max_skew_s` to plans, `incidents` to events, and `evidence` to the runs of a
 search. Format 3 added `steps.jsonl`, the turns of a script to schedules, and shared choices to the operations
-of a scenario."""
+of a scenario. Format 4 added typed notes to results, verdicts and evidence."""
 SCHEDULE: Final = "schedule.jsonl"
 """The operations and faults of a shrunk run, in its directory."""
 

@@ -32,10 +32,11 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from stormcellar.checkers.notes import RunNote
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.records import recorded_plan
+from stormcellar.harness.records import old_results, recorded_plan
 from stormcellar.harness.records.atomic_write import ArtifactsError as ArtifactsError
 from stormcellar.harness.records.atomic_write import sync_directory, write_atomically
 
@@ -50,6 +51,11 @@ class NoSuchRun(ArtifactsError, InvalidInput):
 
 class _Judged(msgspec.Struct):
     verdict: Verdict
+
+
+class _Noted(msgspec.Struct):
+    failures: list[str] = []
+    typed_notes: list[RunNote] | None = None
 
 
 class RunDir:
@@ -103,6 +109,15 @@ class RunDir:
         """None as for `read_results`."""
         found = self.read_results(_Judged)
         return None if found is None else found.verdict
+
+    def read_notes(self) -> list[RunNote]:
+        """The typed notes of the run itself, without those of its verdict."""
+        found, verdict = self.read_results(_Noted), self.read_verdict()
+        if found is None or verdict is None:
+            return []
+        if found.typed_notes is None:
+            return old_results.notes_in(found.failures)
+        return [note for note in found.typed_notes if note not in verdict.all_notes]
 
 
 def append_lines(path: Path, *values: object) -> None:

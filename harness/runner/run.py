@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from stormcellar import marks
 from stormcellar.checkers.history import NEMESIS, QUIET, Op
+from stormcellar.checkers.notes import RunNote
 from stormcellar.harness.cluster.base import (
     Cluster,
     ClusterError,
@@ -31,6 +32,7 @@ from stormcellar.harness.cluster.base import (
     Timed,
     client_nodes,
 )
+from stormcellar.harness.cluster.deaths import NotesExits
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.interfaces.fault import RequestedFault
 from stormcellar.harness.interfaces.workload import Workload
@@ -58,7 +60,7 @@ from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.runner.stalls import Stall, StallDetector
 from stormcellar.harness.runner.virtual import HasClients, HoldsUp, VirtualCluster
 from stormcellar.harness.script.gate import Gate
-from stormcellar.harness.script.turns import Turn, describe_missed
+from stormcellar.harness.script.turns import Turn, left_script
 from stormcellar.harness.steps.recording import Recording, RecordsSteps
 from stormcellar.harness.traces.recorder import SIMULATED_EPOCH_NS, Traceable, TraceRecorder, traced_run
 
@@ -127,6 +129,7 @@ class RecordedRun:
     recording: Recording = field(default_factory=Recording)
     gate: Gate = field(default_factory=Gate, compare=False)
     """It knows which turns of the script took place."""
+    typed_notes: list[RunNote] = field(default_factory=list)
 
 
 def execute(
@@ -417,7 +420,9 @@ class _Run:
     def _conclude(self, cluster: Cluster) -> None:
         """Records what the cluster knows at the end."""
         self.recorded.failures += cluster.unexpected_deaths()
-        self.recorded.notes += describe_missed(self.recorded.gate.missed())
+        if isinstance(cluster, NotesExits):
+            self.recorded.typed_notes += cluster.exits()
+        self.recorded.typed_notes += left_script(self.recorded.gate.missed())
         if isinstance(cluster, Noting):
             self.recorded.notes += cluster.notes()
         if isinstance(cluster, Restarted):

@@ -10,10 +10,9 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.formats.jsonl import encode_line
 from stormcellar.checkers.history import Op
-from stormcellar.escape import brief
+from stormcellar.checkers.notes import LeftScript
 
 WAIT_NS: Final = 2_000_000_000
-LEFT_SCRIPT: Final = "the run could not follow its schedule"
 
 Moment = Literal["start", "end", "sent", "request", "answered", "response", "pause", "stop"]
 """The `start` and the `end` of an operation or a fault, or one of the four moments of a step. Its request is
@@ -99,10 +98,7 @@ def in_sequence(operations: Iterable[Op], wait_ns: int, pause_ns: int = 0) -> li
     ]
 
 
-def describe_missed(missed: Sequence[Turn]) -> list[str]:
+def left_script(missed: Sequence[Turn]) -> list[LeftScript]:
     """The note for a run that has left its script, if it has."""
-    return [
-        f"{LEFT_SCRIPT}, because {step.sender} never sent {brief(step.shape)} to {step.receiver}"
-        for step in [turn.step for turn in missed[:1]]
-        if step is not None
-    ]
+    step = missed[0].step if missed else None
+    return [] if step is None else [LeftScript(step.sender, step.receiver, step.shape)]

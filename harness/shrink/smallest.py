@@ -7,13 +7,13 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.notes import NodeExited, Note, first_of
 from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.verdict import Cause, Verdict
-from stormcellar.harness.analysis.summary import FAILED, RunSummary
+from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.generators.recorded import read_invocations
@@ -60,23 +60,24 @@ class Shrinking(NamedTuple):
 
 
 class Reason(NamedTuple):
-    """Why a run has failed. Runs that were not completed all have the same cause, so `beginning` has the
-    first words of their reason, such as `worker ended with status`. With `family`, any cause of the same
-    checker counts if its kind begins with that."""
+    """Why a run has failed. Runs that were not completed all have the same cause, so `node` names the one
+    that has exited, if any. With `family`, any cause of the same checker counts if its kind begins with
+    that."""
 
     cause: Cause
-    beginning: str = ""
+    node: str = ""
     family: str = ""
 
     @classmethod
     def of(cls, trial: Trial) -> Reason:
         assert trial.reason is not None
-        return cls(trial.reason, _first_words(trial.summary) if trial.status == FAILED else "")
+        return cls(trial.reason, _exited(trial.evidence.notes))
 
-    def is_of(self, cause: Cause | None, sentence: str) -> bool:
+    def is_of(self, cause: Cause | None, notes: Sequence[Note]) -> bool:
+        """Whether a run with this cause and these typed notes has failed for the same reason."""
         if self.family and cause is not None and cause.checker == self.cause.checker:
             return any(kind.startswith(self.family) for kind in cause.kinds)
-        return self.cause.covers(cause) and sentence.startswith(self.beginning)
+        return self.cause.covers(cause) and _exited(notes) == self.node
 
 
 class Interrupted(KeyboardInterrupt):
@@ -86,10 +87,6 @@ class Interrupted(KeyboardInterrupt):
     def __init__(self, smallest: RunSummary) -> None:
         super().__init__()
         self.smallest = smallest
-
-
-class _Failures(msgspec.Struct):
-    failures: list[str] = []
 
 
 @warm_starts()
@@ -118,21 +115,22 @@ def shrink(run: RunDir, how: Shrinking) -> RunSummary | None:
 
 def _failure_of(run: RunDir) -> tuple[Verdict, Reason]:
     """A node that exits by itself is a failure, too. Raises `PlanError`."""
-    verdict, results = run.read_verdict(), run.read_results(_Failures)
+    verdict = run.read_verdict()
+    if verdict is not None and (node := _exited(run.read_notes())):
+        return verdict, Reason(NOT_COMPLETED, node)
     if verdict is not None and verdict.cause is not None:
         return verdict, Reason(verdict.cause)
-    if verdict is not None and results is not None and has_crashed(results.failures):
-        return verdict, Reason(NOT_COMPLETED, _first_words(results.failures[0]))
     raise PlanError(f"{run.path} has no violation to shrink")
 
 
-def has_crashed(failures: Sequence[str]) -> bool:
-    """Whether the first reason why a run was not completed is that a program exited."""
-    return bool(failures) and " ended with status " in failures[0]
+def has_crashed(notes: Sequence[Note]) -> bool:
+    """Whether a node of the run with these typed notes has exited by itself."""
+    return bool(_exited(notes))
 
 
-def _first_words(sentence: str) -> str:
-    return " ".join(sentence.split()[:3])
+def _exited(notes: Sequence[Note]) -> str:
+    note = first_of(NodeExited, notes)
+    return "" if note is None else note.node
 
 
 def _with_and_without_quiet_phase(run: RunDir, plan: Plan, reason: Reason) -> list[Plan]:
@@ -199,7 +197,7 @@ def _script_shrinker(
 ) -> ScriptShrinker:
     return ScriptShrinker(
         tries,
-        lambda trial: reason.is_of(trial.reason, trial.summary),
+        lambda trial: reason.is_of(trial.reason, trial.evidence.notes),
         lambda: is_stopped() or processor_time_s() > end_s,
         lambda case: progress.show(f"shrinking, now at {size_of(case)}"),
     )
@@ -252,7 +250,7 @@ def record_case(case: Case, reason: Reason, how: Shrinking) -> RunSummary | None
     run_dir.write_plan(plan)
     pieces = catalog.assemble(plan, how.definition)
     summary = run_plan(plan, pieces, run_dir)
-    if not reason.is_of(cause_of(summary), summary.reason):
+    if not reason.is_of(cause_of(summary), summary.typed_notes):
         shutil.rmtree(path, ignore_errors=True)
         return None
     write_atomically(path / PAGE_FILE, f"{reproduction(summary, pieces.workload.keys)}\n".encode())

@@ -15,6 +15,7 @@ from typing import Final, cast
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.notes import NodeExited
 from stormcellar.harness.cluster.base import (
     ClusterError,
     Evidence,
@@ -304,6 +305,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
 
     def held_up_s(self) -> float:
         return max(host.held_up_s for host in self._hosts.values())
+
+    def exits(self) -> list[NodeExited]:
+        return self._deaths.exits()
 
     def unexpected_deaths(self) -> list[str]:
         of_fakes = failures_of(self.fakes, self._logs) if self._hosts else []

@@ -24,6 +24,7 @@ def test_json_keys_of_run():
         "interrupted_s",
         "failures",
         "notes",
+        "typed_notes",
         "stalls",
         "stood_still",
         "shortages",

@@ -1,0 +1,72 @@
+"""Notes: what a reader should know besides a verdict, as values that code can tell apart.
+
+A note has fields and no wording, which `harness/report/notes.py` adds. The kinds in this module are about one
+run, and are stored with it under the names of their classes. To add one, write its class, list it in
+`RunNote`, and give it words. A note that is never stored can subclass `Note` in any other module.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable
+from typing import TypeAlias, TypeVar
+
+import msgspec
+
+
+class Note(msgspec.Struct, frozen=True, tag=True, tag_field="note"):
+    @property
+    def topic(self) -> Hashable:
+        """Is equal for notes that only differ in particulars, so that a search shows one of them."""
+        return self
+
+
+N = TypeVar("N", bound=Note)
+
+
+def first_of(kind: type[N], notes: Iterable[Note]) -> N | None:
+    return next((note for note in notes if isinstance(note, kind)), None)
+
+
+class Accepted(Note, frozen=True):
+    """The user's `text` in `accept=` has matched a violation with this `summary`."""
+
+    text: str
+    summary: str
+
+    @property
+    def topic(self) -> Hashable:
+        return Accepted, self.text
+
+
+class LeftScript(Note, frozen=True):
+    """The run's script waited in vain for this step."""
+
+    sender: str
+    receiver: str
+    shape: str
+
+
+class NodeExited(Note, frozen=True):
+    """A node has exited without a fault. `account` is the cluster's, with the program's last output."""
+
+    node: str
+    account: str
+
+    @property
+    def topic(self) -> Hashable:
+        return NodeExited, self.node
+
+
+class Remark(Note, frozen=True):
+    """An observation that code only needs to know by its `subject`, such as `overload`."""
+
+    subject: str
+    text: str
+
+    @property
+    def topic(self) -> Hashable:
+        return Remark, self.subject
+
+
+RunNote: TypeAlias = Accepted | LeftScript | NodeExited | Remark
+"""The notes that a verdict or a run can carry."""

@@ -1,0 +1,36 @@
+"""The wording of notes (`checkers/notes.py`). Nothing depends on these sentences but their readers."""
+
+from __future__ import annotations
+
+from functools import singledispatch
+
+from stormcellar.checkers.notes import Accepted, LeftScript, NodeExited, Note, Remark
+from stormcellar.escape import brief
+
+
+@singledispatch
+def in_words(note: Note) -> str:
+    raise NotImplementedError(f"the note {type(note).__name__} has no wording")
+
+
+@in_words.register
+def _accepted(note: Accepted) -> str:
+    return f"accepted by {note.text!r}: {note.summary}"
+
+
+@in_words.register
+def _left_script(note: LeftScript) -> str:
+    return (
+        "the run could not follow its schedule, because "
+        f"{note.sender} never sent {brief(note.shape)} to {note.receiver}"
+    )
+
+
+@in_words.register
+def _node_exited(note: NodeExited) -> str:
+    return note.account
+
+
+@in_words.register
+def _remark(note: Remark) -> str:
+    return note.text
