@@ -20,6 +20,7 @@ from stormcellar.harness.journey.judge import Judge, Sent
 from stormcellar.harness.journey.recording import Recorder, Survey
 from stormcellar.harness.journey.rows import Contents, columns_of
 from stormcellar.harness.journey.stage import NO_RESPONSE, Stage
+from stormcellar.harness.journey.transports import SocketTransport
 from stormcellar.harness.scenario.declarations import Scenario, is_scenario, marked_methods, operation, set_up
 from stormcellar.harness.systems.database import parameter_name
 from stormcellar.harness.systems.function_session import service_values
@@ -130,7 +131,7 @@ class Journey(Scenario):
     def request(self, node: Node, id: str) -> int:
         position, began, status = self._position(id), next(self._events), NO_RESPONSE
         try:
-            status = self._judge.stops[position].request.send(node).status
+            status = SocketTransport(node).send(self._judge.stops[position].request).status
             return status
         finally:
             self._sent.append(Sent(position, status, began, next(self._events)))

@@ -1,28 +1,55 @@
-"""A journey's HTTP requests as values, which can be sent again."""
+"""A journey's HTTP requests and responses as values, so that a request can be sent again."""
 
 from __future__ import annotations
 
-import http.client
+import gzip
 import re
-from contextlib import closing
+import zlib
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NamedTuple
 
-from stormcellar.harness.systems.node import Node
-
-TIMEOUT_S: Final = 20.0
-OF_CONNECTION: Final = frozenset(
-    {"connection", "keep-alive", "transfer-encoding", "content-length", "expect", "accept-encoding"}
-)
-"""The headers that are not passed on. Without the last one, responses are not compressed."""
+NO_PAGE: Final = "/stormcellar-no-such-page"
 _GENERATED: Final = re.compile(r"(?<=/)(?!v\d+(?:/|$))[^/]*\d[^/]*")
 
 Headers = tuple[tuple[str, str], ...]
 
 
+def _inflate(body: bytes) -> bytes:
+    """Some servers leave out zlib's header (RFC 9110, section 8.4.1.2)."""
+    try:
+        return zlib.decompress(body)
+    except zlib.error:
+        return zlib.decompress(body, -zlib.MAX_WBITS)
+
+
+DECODERS: Final[Mapping[str, Callable[[bytes], bytes]]] = {
+    "gzip": gzip.decompress,
+    "x-gzip": gzip.decompress,
+    "deflate": _inflate,
+    "identity": bytes,
+}
+
+
 class Response(NamedTuple):
+    """`interim` has the responses that came before this final one, such as 103 Early Hints."""
+
     status: int
     headers: Headers
     body: bytes
+    reason: str = ""
+    trailers: Headers = ()
+    interim: tuple[Response, ...] = ()
+
+    @property
+    def content(self) -> bytes:
+        """The body with its Content-Encoding undone, or the body as it is if it cannot be decoded."""
+        content = self.body
+        try:
+            for coding in reversed(listed(self.headers, "content-encoding")):
+                content = DECODERS[coding](content)
+        except (KeyError, OSError, EOFError, zlib.error):
+            return self.body
+        return content
 
 
 class Request(NamedTuple):
@@ -30,6 +57,7 @@ class Request(NamedTuple):
     target: str
     headers: Headers
     body: bytes
+    trailers: Headers = ()
 
     @property
     def title(self) -> str:
@@ -40,17 +68,28 @@ class Request(NamedTuple):
         """The method and the path without ids, such as `POST /orders/?`. It is the same in every run."""
         return f"{self.method} {_GENERATED.sub('?', self.target.partition('?')[0])}"
 
-    def send(self, node: Node) -> Response:
-        """Uses a connection of its own. Raises OSError."""
-        try:
-            with closing(http.client.HTTPConnection(node.host, node.port, TIMEOUT_S)) as connection:
-                connection.putrequest(self.method, self.target, skip_host=True, skip_accept_encoding=True)
-                for name, value in self.headers:
-                    connection.putheader(name, value)
-                if self.body or self.method not in ("GET", "HEAD"):
-                    connection.putheader("Content-Length", str(len(self.body)))
-                connection.endheaders(self.body)
-                response = connection.getresponse()
-                return Response(response.status, tuple(response.getheaders()), response.read())
-        except http.client.HTTPException as error:
-            raise ConnectionError(f"the response was cut off or garbled ({error!r})") from None
+
+def listed(headers: Headers, name: str) -> list[str]:
+    """The comma-separated items of all headers with this name. The name and the items are in lower case."""
+    values = ",".join(value for key, value in headers if key.lower() == name)
+    return [item.strip().lower() for item in values.split(",") if item.strip()]
+
+
+def without(headers: Headers, *names: str) -> Headers:
+    return tuple((name, value) for name, value in headers if name.lower() not in names)
+
+
+def with_length(headers: Headers, body: bytes) -> Headers:
+    """Makes the headers announce this body, if they do not already."""
+    announced = listed(headers, "content-length") or ["0"]
+    if listed(headers, "transfer-encoding") or announced == [str(len(body))]:
+        return headers
+    return (*without(headers, "content-length"), ("Content-Length", str(len(body))))
+
+
+def from_wire(headers: Iterable[tuple[bytes, bytes]]) -> Headers:
+    return tuple((name.decode("latin-1"), value.decode("latin-1")) for name, value in headers)
+
+
+def to_wire(headers: Headers) -> list[tuple[bytes, bytes]]:
+    return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers]

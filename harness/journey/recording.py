@@ -12,13 +12,12 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from stormcellar.harness.journey.messages import Request, Response
+from stormcellar.harness.journey.messages import NO_PAGE, Request, Response
 from stormcellar.harness.journey.proxy import Proxy
 from stormcellar.harness.journey.rows import READS, Change, Contents
 from stormcellar.harness.journey.stage import LOOKS_S, Stage
 
 REQUESTS_MAX: Final = 100
-NO_PAGE: Final = "/stormcellar-no-such-page"
 WATCH_S: Final = {(True, True): 2.5, (True, False): 1.2, (False, True): 0.3, (False, False): 0.02}
 """How long jobs are awaited at first, by whether the service has workers and whether it is simulated."""
 
@@ -87,7 +86,7 @@ class Recorder:
     def _forward(self, request: Request) -> Response:
         """Waits only briefly for the jobs of earlier requests, because the client has a timeout."""
         if self._is_setting_up:
-            return request.send(self._stage.node)
+            return self._stage.transport.send(request)
         if len(self.stops) >= REQUESTS_MAX:
             raise ValueError(
                 f"a journey can have {REQUESTS_MAX} requests; split it, or send the first ones "
@@ -95,7 +94,7 @@ class Recorder:
             )
         self._stage.watch(min(self._watch_s, LOOKS_S[2]), until_still=True)
         before = self._stage.read()
-        response = request.send(self._stage.node)
+        response = self._stage.transport.send(request)
         tables = frozenset(it.table for it in self._stage.changes(before))
         self.stops.append(Stop(request, response.status, before, tables))
         return response

@@ -13,6 +13,7 @@ from stormcellar.harness.datastores.postgres.state import PostgresContents
 from stormcellar.harness.journey.differences import Play
 from stormcellar.harness.journey.messages import Request
 from stormcellar.harness.journey.rows import Change, Contents, changes
+from stormcellar.harness.journey.transports import SocketTransport
 from stormcellar.harness.runner.patience import sleep_patiently
 from stormcellar.harness.systems.node import Node
 from stormcellar.trace_context import traceparent
@@ -31,6 +32,7 @@ class Stage:
 
     def __init__(self, node: Node, states: Mapping[str, State], compared: Sequence[str]) -> None:
         self.node = node
+        self.transport = SocketTransport(node)
         self.pause_s = 0.0
         self._states = states
         self._compared = compared
@@ -51,7 +53,7 @@ class Stage:
         """Returns the status, or `NO_RESPONSE`, once the request's jobs have had their time."""
         try:
             with for_no_operation():
-                status = request.send(self.node).status
+                status = self.transport.send(request).status
         except OSError:
             status = NO_RESPONSE
         self.wait_for_jobs()

@@ -163,6 +163,11 @@ class SecureSocket(Socket):
     def pending(self) -> int:
         return 0 if self._tls is None else int(self._tls.pending())
 
+    @property
+    def _sslobj(self) -> Any:
+        """The private name of `ssl.SSLSocket` for the TLS state, which httpcore reads."""
+        return self._tls
+
     def __getattr__(self, name: str) -> Any:
         """Passes `getpeercert`, `cipher`, `version` and the like on to `ssl.SSLObject`."""
         if name.startswith("_"):

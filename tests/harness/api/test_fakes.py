@@ -116,6 +116,12 @@ class Libraries(Orders):
             assert (await client.head("/missing")).status_code == 404
 
     @set_up
+    def with_blocking_httpx(self):
+        with httpx.Client(base_url="https://maths.example") as client:
+            assert client.post("/double", json=[1]).json() == [2]
+            assert client.post("/double", json=[2]).json() == [4]
+
+    @set_up
     async def with_asyncio(self):
         reader, writer = await asyncio.open_connection("hook", 443, ssl=True)
         writer.write(b"GET / HTTP/1.0\r\n\r\n")
