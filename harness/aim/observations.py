@@ -130,7 +130,7 @@ class Observation:
 
     @staticmethod
     def _is_request(seen: Seen) -> bool:
-        return seen.name.sender == CLIENTS and seen.step.protocol not in ("sql", "redis")
+        return seen.name.sender == CLIENTS and seen.step.store is None
 
 
 def one_by_one(operations: Sequence[Op], pause_ns: int, draft: Draft | None = None) -> Draft:

@@ -229,7 +229,7 @@ def _changes(seen: Sequence[Observation]) -> list[object]:
     return [
         (
             each.outcome,
-            {it.kind if it.step.protocol == "sql" else it.name.receiver for it in each.own if it.changes},
+            {it.kind if it.step.uses_tables else it.name.receiver for it in each.own if it.changes},
         )
         for each in seen
     ]

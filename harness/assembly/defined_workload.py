@@ -28,7 +28,6 @@ from stormcellar.harness.scenario.declarations import class_of, is_scenario
 from stormcellar.harness.scenario.workload import ScenarioWorkload
 from stormcellar.harness.service import object_calls
 from stormcellar.harness.service.description import Service
-from stormcellar.harness.service.servers import Postgres
 from stormcellar.harness.systems.function_session import Function
 
 OWN = "functions"
@@ -109,7 +108,7 @@ def _placed(journey: Journey, plan: Plan, definition: Definition) -> Journey:
         )
     if unknown := [name for name in journey.options.compare if name not in service.servers]:
         raise ValueError(f"compare has {unknown[0]!r}; allowed: {', '.join(service.servers)}")
-    lasting = [name for name, server in service.servers.items() if isinstance(server, Postgres)]
+    lasting = [name for name, server in service.servers.items() if not server.is_cache]
     compared = dict.fromkeys([*(lasting or service.servers), *journey.options.compare, *service.fakes])
     has_workers = any(name not in (*service.clients, *service.servers) for name in plan.nodes)
     parts = Parts(service.servers, tuple(service.fakes), tuple(compared), has_workers)

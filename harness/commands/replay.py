@@ -114,7 +114,7 @@ def _account(
         return as_text(explanation, shutil.get_terminal_size((WIDTH, 0)).columns)
     shown = next(counterexamples(run.verdict), None)
     window, recording = _window(args, shown), read_recording(RunDir(run.run_dir).steps)
-    if not any(step.protocol in ("sql", "redis") for step in recording.steps):
+    if not any(step.store is not None for step in recording.steps):
         return account(shown, messages(run, window, keys_of))
     chosen = [
         step

@@ -1,9 +1,88 @@
-"""The contents of all databases of a service at one moment."""
+"""What the harness asks of every kind of database.
+
+A `DataStore` understands the statements of one kind, and does no I/O. A `State` reads and restores the
+contents of one running server. `tests/harness/datastores/test_contract.py` is the contract of both.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Protocol
+import re
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from enum import Flag, auto
+from functools import lru_cache
+from typing import Any, Final, Protocol, TypeVar
+
+from stormcellar.harness.steps.accesses import Access
+from stormcellar.harness.steps.wire import Content, ProtocolName, Wire
+
+SHAPES_CACHED: Final = 4_096
+
+C = TypeVar("C")
+
+
+class Role(Flag):
+    """What a statement is for, as far as its shape tells."""
+
+    NONE = 0
+    BEGINS = auto()
+    COMMITS = auto()
+    """This is not set for a write that commits by itself because no transaction is open."""
+    FRAMES = auto()
+    """It begins a transaction, rolls one back, or handles a savepoint."""
+    WAITS = auto()
+    """The server only responds once it has something to return."""
+    QUEUES = auto()
+    """It may put a job into a queue."""
+    TAKES = auto()
+    """It may take a job from a queue."""
+    ACKNOWLEDGES = auto()
+    """It may remove a job from those in progress."""
+    ADDS = auto()
+    """It adds to a value, so it has another effect if it is repeated."""
+    GETS = auto()
+    """It returns the whole value of a key."""
+    SETS = auto()
+    """It replaces the whole value of a key."""
+
+
+class DataStore(ABC):
+    """One kind of database."""
+
+    protocol: ProtocolName
+    is_cache: bool
+    """Whether it usually is only a cache if the service has another kind of database, too."""
+    has_tables: bool
+    """Whether it has rows, which transactions lock and can roll back. Otherwise it has keys."""
+    shapes: Mapping[Role, str]
+    """For each role, a regular expression that is found in the shapes of its statements."""
+    startup: re.Pattern[bytes] | None = None
+    """The first bytes of a client, by which we recognize a server that the user's own command has started."""
+
+    @abstractmethod
+    def wire(self) -> Wire | None:
+        """A reader for a new connection, or None for a database that runs inside the application."""
+
+    @lru_cache(SHAPES_CACHED)  # noqa: B019 (each kind has one instance, which is never freed)
+    def roles(self, shape: str) -> Role:
+        found = Role.NONE
+        for role, pattern in self.shapes.items():
+            if re.search(pattern, shape, re.IGNORECASE):
+                found |= role
+        return found
+
+    @abstractmethod
+    def accesses(self, text: str) -> Sequence[Access]:
+        """What a statement reads and writes. In doubt, it writes everything."""
+
+    @abstractmethod
+    def timeouts_s(self, text: str) -> Sequence[float]:
+        """The times to live, timeouts and intervals that a statement names."""
+
+    @abstractmethod
+    def jobs(self, statement: Content) -> Sequence[str]:
+        """Identifies each job that an answered statement with the role `QUEUES` or `TAKES` has handled. The
+        same job gets the same text in both roles."""
 
 
 class State(Protocol):

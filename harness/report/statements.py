@@ -21,7 +21,7 @@ def lines(steps: Iterable[Step], history: Sequence[Op], start_ns: int) -> list[s
     idle: dict[int, set[str]] = {}
     rows, polls = [], 0
     for step in sorted(steps, key=lambda step: (time_of(step), is_blocking(step))):
-        is_trouble = step.interference or (step.has_failed and step.protocol == "sql")
+        is_trouble = step.interference or (step.has_failed and step.uses_tables)
         if (step.is_chatter and not is_trouble) or (step.sender, step.operation) == (CLIENTS, None):
             continue
         if step.operation is None and step.is_empty and not step.interference:

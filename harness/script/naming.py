@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final, NamedTuple
 
+from stormcellar.harness.datastores.base import Role
 from stormcellar.harness.script.turns import StepName
 from stormcellar.harness.steps.step import Step
 
 COMMITS: Final = ("COMMIT", "EXEC")
-BEGINNINGS: Final = ("BEGIN", "START TRANSACTION", "SAVEPOINT", "RELEASE", "ROLLBACK", "MULTI")
-"""The statements that neither read nor write, and whose loss is no different from that of the next one."""
 
 
 class Named(NamedTuple):
@@ -70,4 +69,5 @@ class Names:
 
 
 def _is_frame(step: Step) -> bool:
-    return step.protocol in ("sql", "redis") and step.shape.upper().startswith(BEGINNINGS)
+    """Such a statement neither reads nor writes, and its loss is no different from that of the next one."""
+    return Role.FRAMES in step.roles

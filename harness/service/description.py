@@ -21,7 +21,7 @@ from stormcellar.harness.datastores.base import State
 from stormcellar.harness.planning.plan import NODES_MAX, SIMULATED, Plan, PlanError, node_names
 from stormcellar.harness.service import arguments
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
-from stormcellar.harness.service.servers import Postgres, Server
+from stormcellar.harness.service.servers import Server
 from stormcellar.harness.systems import copies
 from stormcellar.harness.systems.database import NotReady
 from stormcellar.harness.systems.fakes.description import Fake, RunningFake
@@ -113,8 +113,8 @@ class Service(CommandLine):
         lines = {name: _words(program) for name, program in by_node.items()}
         super().__init__(lines, arguments.variables(env))
         own = tuple(name for name in names if name not in self.servers)
-        has_postgres = any(isinstance(server, Postgres) for server in self.servers.values())
-        self.guards_orms = has_postgres or _mentions(self._env.values(), "data")
+        has_tables = any(server.store and server.store.has_tables for server in self.servers.values())
+        self.guards_orms = has_tables or _mentions(self._env.values(), "data")
         if self.servers:
             self.preparation = token_hex(8)
             self.name = shlex.join(self._by_node[(own or names)[0]])  # type: ignore[misc]

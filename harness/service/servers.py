@@ -18,10 +18,12 @@ from secrets import token_hex
 from typing import Final
 from urllib.parse import quote
 
-from stormcellar.harness.datastores.base import State
+from stormcellar.harness.datastores.base import DataStore, State
 from stormcellar.harness.datastores.postgres.client import Login
 from stormcellar.harness.datastores.postgres.state import PostgresState
+from stormcellar.harness.datastores.postgres.store import POSTGRES
 from stormcellar.harness.datastores.redis.state import RedisState
+from stormcellar.harness.datastores.redis.store import REDIS
 from stormcellar.harness.systems.node import Node
 
 Setting = str | int | float | bool
@@ -60,6 +62,8 @@ REDIS_DEFAULTS: Final[Mapping[str, Setting]] = {"appendonly": True, "appendfsync
 class Server(ABC):
     """A database that a `Service` starts from the programs that are installed."""
 
+    store: DataStore | None = None
+
     def __init__(self, settings: Mapping[str, Setting], reserved: Iterable[str]) -> None:
         for name, value in settings.items():
             if name in reserved:
@@ -69,6 +73,11 @@ class Server(ABC):
                     f"{type(self).__name__}: {name} is {value!r}; allowed: text, a number, True or False"
                 )
         self.settings = dict(settings)
+
+    @property
+    def is_cache(self) -> bool:
+        """As `DataStore.is_cache`."""
+        return self.store is None or self.store.is_cache
 
     @abstractmethod
     def url(self, node: Node) -> str:
@@ -111,6 +120,8 @@ class Postgres(Server):
     Any other keyword is a setting of the server, for example `Postgres(synchronous_commit="off")`.
 
     Raises ValueError, for example if PostgreSQL is not installed."""
+
+    store = POSTGRES
 
     def __init__(
         self,
@@ -217,6 +228,8 @@ class Redis(Server):
     the server, if you want another than `redis-server` or `valkey-server` on `PATH`.
 
     Raises ValueError, for example if neither is installed."""
+
+    store = REDIS
 
     def __init__(self, *, program: str | os.PathLike[str] | None = None, **settings: Setting) -> None:
         super().__init__(settings, ("port", "bind", "dir", "daemonize", "requirepass"))

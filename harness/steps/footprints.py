@@ -4,33 +4,47 @@ server."""
 
 from __future__ import annotations
 
-import re
 from functools import lru_cache
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from stormcellar.harness.datastores import sql_text
-from stormcellar.harness.datastores.redis import accesses as redis_accesses
-from stormcellar.harness.datastores.redis.wire import words_of
+from stormcellar.harness.datastores.base import DataStore, Role
 from stormcellar.harness.steps.accesses import EVERYTHING, Access, may_meet
 from stormcellar.harness.steps.step import Step
 
-_COMMIT: Final = re.compile(r"(?:^|; )(?:COMMIT|END)\b|^EXEC$", re.IGNORECASE)
-_SETTING: Final = re.compile(r"_timeout'?\s*(?:=|TO|,)\s*'?(\d+\s*[a-z]*)", re.IGNORECASE)
-_INTERVAL: Final = re.compile(r"\bINTERVAL\s*'([^']*)'|'([^']*)'::interval|[-+]\s*'(\d[^']*)'", re.IGNORECASE)
-_AMOUNT: Final = re.compile(
-    r"(\d+):(\d\d):(\d+(?:\.\d+)?)|(\d+(?:\.\d+)?)\s*(ms|mil|min|m\b|[shd])", re.IGNORECASE
-)
-_UNITS_S: Final = {"ms": 0.001, "mil": 0.001, "s": 1, "m": 60, "min": 60, "h": 3_600, "d": 86_400}
-
 
 class Footprint(NamedTuple):
-    """`timeouts_s` are the times to live, timeouts and intervals that the step names. `is_commit` is true for
-    `COMMIT` and `EXEC`, but not for a write that commits by itself because no transaction is open."""
+    """`timeouts_s` are the times to live, timeouts and intervals that the step names."""
 
     server: str
     accesses: tuple[Access, ...] = ()
     timeouts_s: tuple[float, ...] = ()
-    is_commit: bool = False
+    roles: Role = Role.NONE
+
+    @property
+    def begins(self) -> bool:
+        return Role.BEGINS in self.roles
+
+    @property
+    def commits(self) -> bool:
+        return Role.COMMITS in self.roles
+
+    @property
+    def waits(self) -> bool:
+        return Role.WAITS in self.roles
+
+    @property
+    def queues(self) -> bool:
+        return Role.QUEUES in self.roles
+
+    @property
+    def takes(self) -> bool:
+        return Role.TAKES in self.roles
+
+    @property
+    def is_commit(self) -> bool:
+        """The earlier name of `commits`."""
+        return self.commits
 
     @property
     def reads(self) -> list[Access]:
@@ -45,8 +59,8 @@ class Footprint(NamedTuple):
 def footprint(step: Step) -> Footprint:
     if step.is_chatter:
         return Footprint(step.receiver)
-    if step.protocol in ("sql", "redis"):
-        return _of_database(step.receiver, step.protocol, step.text, bool(_COMMIT.search(step.shape)))
+    if step.store is not None:
+        return _of_database(step.receiver, step.store, step.text, step.roles)
     is_read = step.protocol == "http" and step.shape.startswith(("GET ", "HEAD ", "OPTIONS "))
     return Footprint(step.receiver, (Access("read" if is_read else "write", EVERYTHING),))
 
@@ -62,26 +76,6 @@ def conflict(first: Footprint, second: Footprint) -> bool:
 
 
 @lru_cache(sql_text.CACHED)
-def _of_database(server: str, protocol: str, text: str, is_commit: bool) -> Footprint:
-    if protocol == "redis":
-        words = words_of(text)
-        found, timeouts = redis_accesses.accesses(words), redis_accesses.times_to_live_s(words)
-    else:
-        from stormcellar.harness.datastores import sql_accesses  # because importing sqlglot takes long
-
-        found, timeouts = sql_accesses.accesses(text), _timeouts_s(text)
-    return Footprint(server, tuple(found), tuple([each for each in timeouts if each > 0]), is_commit)
-
-
-def _timeouts_s(sql: str) -> list[float]:
-    """Those of settings such as `lock_timeout`, and the intervals, as in `now() + interval '30 seconds'`."""
-    settings = [f"{value}ms" if value.strip().isdecimal() else value for value in _SETTING.findall(sql)]
-    return [
-        sum(
-            float(amount) * _UNITS_S[unit.lower()]
-            if unit
-            else int(hours) * 3_600 + int(minutes) * 60 + float(seconds)
-            for hours, minutes, seconds, amount, unit in _AMOUNT.findall(text)
-        )
-        for text in [*settings, *map("".join, _INTERVAL.findall(sql))]
-    ]
+def _of_database(server: str, store: DataStore, text: str, roles: Role) -> Footprint:
+    timeouts_s = [seconds for seconds in store.timeouts_s(text) if seconds > 0]
+    return Footprint(server, tuple(store.accesses(text)), tuple(timeouts_s), roles)

@@ -9,21 +9,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import count
-from typing import Final, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
-from stormcellar.harness.datastores.postgres import wire as postgres_wire
-from stormcellar.harness.datastores.redis import wire as redis_wire
+from stormcellar.harness.datastores.base import DataStore, Role
+from stormcellar.harness.datastores.kinds import BY_PROTOCOL
 from stormcellar.harness.steps import http_wire
 from stormcellar.harness.steps.other_wire import OtherWire
 from stormcellar.harness.steps.wire import Content, ProtocolName, Wire
 
 _RUN, _OPERATION = slice(3, 19), slice(19, 35)
 """The two halves of the trace's id in a `traceparent`."""
-_WIRES: Final = (
-    (postgres_wire.STARTUP, postgres_wire.PostgresWire),
-    (redis_wire.STARTUP, redis_wire.RedisWire),
-    (http_wire.STARTUP, http_wire.HttpWire),
-)
 
 
 class Origin(NamedTuple):
@@ -80,6 +75,24 @@ class Step:
     def suffer(self, mishap: StepMishap) -> None:
         """Notes what a random fault did to it."""
         self.mishap, self.interference = mishap, mishap.phrase
+
+    @property
+    def store(self) -> DataStore | None:
+        """The kind of database to which it was sent, if any."""
+        return BY_PROTOCOL.get(self.protocol)
+
+    @property
+    def uses_tables(self) -> bool:
+        """See `DataStore.has_tables`."""
+        return self.store is not None and self.store.has_tables
+
+    @property
+    def uses_keys(self) -> bool:
+        return self.store is not None and not self.store.has_tables
+
+    @property
+    def roles(self) -> Role:
+        return Role.NONE if self.store is None else self.store.roles(self.shape)
 
     @property
     def text(self) -> str:
@@ -172,7 +185,7 @@ class Steps:
         if not dialogue.number:
             dialogue.number = next(self._connections)
         if dialogue.wire is None:
-            dialogue.wire = next((wire for start, wire in _WIRES if start.match(data)), OtherWire)()
+            dialogue.wire = _wire_for(data)
         try:
             contents = dialogue.wire.request(data)
         except (ValueError, RecursionError):
@@ -204,6 +217,13 @@ class Steps:
     def operation_of(self, cause: str) -> int | None:
         """The position of the invocation that a `traceparent` stands for, if it is of this run."""
         return int(cause[_OPERATION], 16) - 1 if cause[_RUN] == self.run else None
+
+
+def _wire_for(first_bytes: bytes) -> Wire:
+    for store in BY_PROTOCOL.values():
+        if store.startup and store.startup.match(first_bytes) and (wire := store.wire()):
+            return wire
+    return http_wire.HttpWire() if http_wire.STARTUP.match(first_bytes) else OtherWire()
 
 
 def _give_up(dialogue: Dialogue) -> Wire:

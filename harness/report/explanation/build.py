@@ -337,13 +337,13 @@ class _Builder:
 
     def _is_left_behind(self, step: Step) -> bool:
         """Whether an SQL statement has changed something by itself, before its request broke off."""
-        if step.protocol != "sql" or step.operation is None or self._scene.commit(step) is not step:
+        if not step.uses_tables or step.operation is None or self._scene.commit(step) is not step:
             return False
         later = [
             it for it in self._scene.steps if it.operation == step.operation and it.sent_ns > step.sent_ns
         ]
         has_broken_off = step in self._before_crash or any(
-            it.protocol == "sql" and (it.has_failed or it.arrived_ns is None or it in self._before_crash)
+            it.uses_tables and (it.has_failed or it.arrived_ns is None or it in self._before_crash)
             for it in later
         )
         return has_broken_off and any(touch.step is step and touch.changes for touch in self._scene.touches)

@@ -20,7 +20,7 @@ class Lanes:
         jobs = [step for step in steps if step.operation is None]
         uses: dict[tuple[str, int], list[int]] = {}
         for step in jobs:
-            if step.protocol == "sql":
+            if step.uses_tables:
                 uses.setdefault((step.sender, step.connection), []).append(step.sent_ns)
         self._split = {
             node
@@ -55,7 +55,7 @@ class Lanes:
         if step.operation is not None:
             request = self._scene.requests.get(step.operation)
             return request and request.lane
-        is_split = step.sender in self._split and step.protocol == "sql"
+        is_split = step.sender in self._split and step.uses_tables
         return "node", step.sender, step.connection if is_split else 0
 
 

@@ -10,8 +10,9 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Sequence
 from itertools import combinations, permutations
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
+from stormcellar.harness.datastores.base import Role
 from stormcellar.harness.report.explanation.jobs import Job
 from stormcellar.harness.report.explanation.scene import Scene, Touch, time_of
 from stormcellar.harness.steps.accesses import EVERYTHING, may_meet
@@ -20,7 +21,7 @@ from stormcellar.harness.steps.step import Step
 from stormcellar.harness.traces.recorder import CLIENTS
 
 DEADLOCK, UNIQUE_VIOLATION = "40P01", "23505"
-_ADDING: Final = re.compile(r"(H?INCR|DECR|[LR]PUSH|APPEND|XADD|ZINCRBY)")
+
 """The Redis commands whose repetition changes the key again."""
 
 Namer = Callable[[Step], str]
@@ -96,8 +97,8 @@ def _is_answered_first(first: Step, second: Step) -> bool:
 def _overwrites(read: Touch, other: Touch, write: Touch) -> bool:
     """Whether the write puts a constant in the place of a value that was read, and that another has
     changed."""
-    if write.step.protocol == "redis":
-        return read.step.shape == "GET ?" and write.step.shape.split()[0] in ("SET", "SETEX", "PSETEX")
+    if write.step.uses_keys:
+        return Role.GETS in read.step.roles and Role.SETS in write.step.roles
     columns = write.access.overwritten & other.access.columns
     was_read = EVERYTHING in read.access.columns or columns & read.access.columns
     is_one_row = all(re.fullmatch(r"1 row|\((?!.*\), \().*\)", it.step.result) for it in (read, other, write))
@@ -105,7 +106,7 @@ def _overwrites(read: Touch, other: Touch, write: Touch) -> bool:
 
 
 def _lost_update(read: Touch, other: Touch, write: Touch) -> Pattern:
-    subject, is_sql = read.describe(write), read.step.protocol == "sql"
+    subject, is_sql = read.describe(write), read.step.uses_tables
     return Pattern(
         "lost update",
         "a lost update of",
@@ -166,7 +167,7 @@ def _check_then_insert(read: Touch, write: Touch, other_read: Touch, other_write
 def _write_skews(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pattern]:
     pairs = [it for it in _reads_before_writes(scene, touches) if it[1].changes and scene.commit(it[1].step)]
     for (read, write), (other_read, other_write) in combinations(pairs, 2):
-        if scene.actor(read.step) == scene.actor(other_read.step) or read.step.protocol != "sql":
+        if scene.actor(read.step) == scene.actor(other_read.step) or not read.step.uses_tables:
             continue
         are_apart = write.access.use == other_write.access.use == "insert" or not may_meet(
             write.access, other_write.access
@@ -217,7 +218,7 @@ def _early_tasks(scene: Scene, touches: Sequence[Touch], jobs: Sequence[Job]) ->
             is_open = write.step.is_in_transaction and (last is None or last.sent_ns >= push.sent_ns)
             is_own = write.step.operation == push.operation and write.step.sent_ns <= push.sent_ns
             is_jobs = (read.step.operation, read.step.sender) == (None, job.take.sender)
-            if is_own and is_open and is_jobs and write.changes and write.step.protocol == "sql":
+            if is_own and is_open and is_jobs and write.changes and write.step.uses_tables:
                 is_after_take = (job.take.answered_ns or 0) <= read.step.sent_ns
                 if is_after_take and write.is_same(read) and scene.misses(read.step, write.step):
                     yield _early_task(write, push, read, scene.commit(write.step))
@@ -260,8 +261,7 @@ def _repeated_changes(scene: Scene, touches: Sequence[Touch], jobs: Sequence[Job
         for touch in touches
         if touch.changes and scene.commit(touch.step)
         if touch.access.use == "insert"
-        or (touch.access.use == "update" and re.search(r"=\s*\(?[\w.\"]+ [-+] \?", touch.step.shape))
-        or (touch.step.protocol == "redis" and _ADDING.match(touch.step.shape))
+        or (Role.ADDS in touch.step.roles and (touch.access.use == "update" or touch.step.uses_keys))
     ]
     for first, second in combinations(scene.compared(adding), 2):
         if _is_retry(scene, first.step, second.step, jobs):

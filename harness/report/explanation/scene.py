@@ -8,6 +8,7 @@ from functools import cached_property
 from itertools import combinations
 from typing import Final, NamedTuple
 
+from stormcellar.harness.datastores.base import Role
 from stormcellar.harness.steps.accesses import EVERYTHING, Access, common_rows, may_meet
 from stormcellar.harness.steps.footprints import footprint
 from stormcellar.harness.steps.step import Step
@@ -55,11 +56,11 @@ class Touch(NamedTuple):
         """Whether both name the same key, or the same rows."""
         if (self.step.receiver, self.access.name) != (other.step.receiver, other.access.name):
             return False
-        return self.step.protocol == "redis" or bool(self.rows_shared_with(other))
+        return self.step.uses_keys or bool(self.rows_shared_with(other))
 
     def describe(self, other: Touch) -> str:
         """What both use, such as `items (name = 'book')` or `the key visits`."""
-        if self.step.protocol == "redis":
+        if self.step.uses_keys:
             return f"the key {self.access.name}"
         named = [
             (column, values) for column, values in self.rows_shared_with(other).items() if column[0] != "#"
@@ -89,7 +90,7 @@ class Scene:
     def _find_transactions(self) -> None:
         open_ones: dict[int, list[Step]] = {}
         for step in self.steps:
-            if step.protocol != "sql":
+            if not step.uses_tables:
                 continue
             own = self.transactions[step] = open_ones.setdefault(step.connection, [])
             if step.shape.upper().startswith("ROLLBACK TO"):
@@ -114,7 +115,7 @@ class Scene:
         last = self.transactions.get(step, [step])[-1]
         return (
             last
-            if last.answered_ns is not None and not (last.is_in_transaction and last.protocol == "sql")
+            if last.answered_ns is not None and not (last.is_in_transaction and last.uses_tables)
             else None
         )
 
@@ -150,7 +151,7 @@ class Scene:
     def _work(self) -> dict[int | None, list[Step]]:
         found: dict[int | None, list[Step]] = {}
         for step in self.steps:
-            if step.protocol in ("sql", "redis") and not step.is_chatter:
+            if step.store is not None and not step.is_chatter:
                 found.setdefault(step.operation, []).append(step)
         return found
 
@@ -160,7 +161,7 @@ class Scene:
         return [
             Touch(step, access)
             for step in self.steps
-            if step.protocol in ("sql", "redis") and step.answered_ns is not None
+            if step.store is not None and step.answered_ns is not None
             for access in footprint(step).accesses
             if access.name != EVERYTHING
         ]
@@ -192,7 +193,7 @@ class Scene:
                     yield first, second
 
     def _overlap(self, first: Step, second: Step) -> bool:
-        is_one_worker = first.operation is None and second.operation is None and first.protocol == "redis"
+        is_one_worker = first.operation is None and second.operation is None and first.uses_keys
         if self.actor(first) == self.actor(second) or (is_one_worker and first.sender == second.sender):
             return False
         (start, end), (other_start, other_end) = self.span(first), self.span(second)
@@ -201,7 +202,7 @@ class Scene:
     def held_against(self, waiting: Step) -> Iterator[Touch]:
         """The changes and locks of other transactions that were in force while this step waited for its
         response, and that it has to wait for."""
-        if waiting.protocol != "sql" or waiting.arrived_ns is None:
+        if not waiting.uses_tables or waiting.arrived_ns is None:
             return
         for access in footprint(waiting).writes:
             for held in self.by_name.get((waiting.receiver, access.name), ()):
@@ -215,8 +216,8 @@ class Scene:
 
 
 def is_blocking(step: Step) -> bool:
-    """Whether it asks Redis to wait until there is something to return."""
-    return step.protocol == "redis" and step.shape.startswith(("BL", "BR", "BZ", "XREAD"))
+    """Whether it asks a database to wait until there is something to return."""
+    return Role.WAITS in step.roles
 
 
 def time_of(step: Step) -> int:

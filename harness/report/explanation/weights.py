@@ -7,6 +7,7 @@ from collections.abc import Collection, Sequence
 from enum import IntEnum
 from typing import Final
 
+from stormcellar.harness.datastores.base import Role
 from stormcellar.harness.report.explanation.scene import Scene, is_blocking
 from stormcellar.harness.steps.footprints import footprint
 from stormcellar.harness.steps.step import Step
@@ -41,7 +42,7 @@ def mentions(step: Step, words: Collection[str]) -> bool:
 def is_idle(step: Step) -> bool:
     """Whether a worker has asked Redis for a job in vain."""
     is_waiting = step.answered_ns is None and is_blocking(step)
-    return step.operation is None and step.protocol == "redis" and (step.is_empty or is_waiting)
+    return step.operation is None and step.uses_keys and (step.is_empty or is_waiting)
 
 
 def weigh(
@@ -66,7 +67,7 @@ def _weight(scene: Scene, step: Step, values: Collection[str]) -> Weight:
     if not scene.is_applications(step):
         return Weight.NONE
     if step.is_chatter or (step.sender == "clients" and step.protocol == "other"):
-        return Weight.RELATED if step.has_failed and step.protocol == "sql" else Weight.NONE
+        return Weight.RELATED if step.has_failed and step.uses_tables else Weight.NONE
     found = footprint(step)
     if step.has_failed and step.error != "NOSCRIPT":
         return Weight.CONTESTED
@@ -89,5 +90,5 @@ def _frame(transaction: Sequence[Step], weights: dict[Step, Weight]) -> None:
             shape = step.shape.upper()
             if shape.startswith(("COMMIT", "END", "ROLLBACK")):
                 weights[step] = max(weights[step], heaviest)
-            elif shape.startswith(("BEGIN", "START ")):
+            elif Role.BEGINS in step.roles:
                 weights[step] = max(weights[step], Weight.CONTEXT)

@@ -24,7 +24,7 @@ _LONG_WORD: Final = re.compile(r"""'(?:[^'\\]|\\.)*'|\S+""")
 def whole(step: Step) -> str:
     """The text on one line. Only white space changes, and the form of comments that a line's end had
     ended."""
-    if step.protocol != "sql":
+    if not step.uses_tables:
         return step.text
     parts = [
         re.sub(r"\s+", " ", f"/* {text[2:].strip()} */" if kind == "comment" and text[0] == "-" else text)
@@ -36,9 +36,9 @@ def whole(step: Step) -> str:
 
 
 def short(step: Step) -> str:
-    if step.protocol == "redis":
+    if step.uses_keys:
         return _LONG_WORD.sub(lambda word: _cut(word[0]), step.text)
-    if step.protocol != "sql":
+    if not step.uses_tables:
         return " ".join(step.text.split()) if step.protocol == "other" else step.text
     code, values = sql_text.separated(step.text)
     code = re.sub(rf'"(?!(?:{_RESERVED})")([a-z_][a-z0-9_]*)"', r"\1", code)

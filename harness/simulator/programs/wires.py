@@ -259,9 +259,7 @@ class Wires:
         span = None
         if self._traces:
             name = "; ".join(
-                step.result if end.is_server else step.text
-                for step in steps
-                if step.protocol in ("sql", "redis")
+                step.result if end.is_server else step.text for step in steps if step.store is not None
             )
             span = self._traces.sent(end.station.name, end.other.station.name, data, cause, name)
         if span and span.traceparent[:TRACE_CHARS] == cause[:TRACE_CHARS]:

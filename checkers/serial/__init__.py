@@ -1,0 +1,1 @@
+"""Judges whether overlapping requests had an outcome that they can also have one at a time."""

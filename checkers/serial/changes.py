@@ -1,0 +1,18 @@
+"""What has changed in a data store or a fake, as rows of tables."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+
+
+class Change(msgspec.Struct, frozen=True):
+    """A row that is new, changed or gone. `key` names it, as in `id = 3`. `values` has the text of each
+    column, or None for NULL, and is empty for a row that is gone. `before` is empty for a new row."""
+
+    table: str
+    kind: Literal["new", "changed", "gone"]
+    key: str
+    values: dict[str, str | None]
+    before: dict[str, str | None] = {}

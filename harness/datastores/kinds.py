@@ -1,0 +1,12 @@
+"""All kinds of data store."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from stormcellar.harness.datastores.base import DataStore
+from stormcellar.harness.datastores.postgres.store import POSTGRES
+from stormcellar.harness.datastores.redis.store import REDIS
+
+BY_PROTOCOL: Final[Mapping[str, DataStore]] = {store.protocol: store for store in (POSTGRES, REDIS)}
