@@ -18,6 +18,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
 
+from stormcellar.checkers.op_errors import ASSERTION_PREFIX
 from stormcellar.errors import InvalidInput
 from stormcellar.old_names import keep_attributes
 
@@ -34,10 +35,6 @@ history."""
 Type = Literal["invoke", "ok", "fail", "info"]
 
 _REFUSED_BY_VALUE: Final = re.compile(r"\W*(?:mismatch|precondition-failed|did-not-succeed|cas-failed)\b")
-
-
-ASSERTION_PREFIX: Final = "assertion failed: "
-"""The start of the error of an operation in which an assertion failed."""
 
 
 class Incident(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -58,16 +58,18 @@ class Promises:
     def check(self, history: list[Op]) -> Verdict:
         operations = [operation for operation in pair(history) if operation.f in (*READS, CAS)]
         sessions = in_sessions(history)
-        parts = {}
+        parts, beyond = {}, {}
         for level in self._asked(operations):
             others = [operation for operation in operations if self._of(operation) != level]
-            parts[level] = self._level(level, _without(history, others), _without(sessions, others))
+            parts[level], beyond[level] = self._level(
+                level, _without(history, others), _without(sessions, others)
+            )
         details = {
             "expect": self.expect,
             "levels": {level: part.details["level"] for level, part in parts.items()},
         }
         status = worst([part.status for part in parts.values()]) if parts else Status.VACUOUS
-        text = self._summary(status, parts)
+        text = self._summary(status, parts, beyond)
         if not self.expect:
             return Verdict(self.name, status, text, details, tuple(parts.values()))
         expected = _implied(self.expect, self._judged(history, sessions))
@@ -87,11 +89,12 @@ class Promises:
         asked = dict.fromkeys(map(self._of, operations)) if self.levels else {}
         return [level for level in dict.fromkeys([*self.levels, *asked]) if level in asked]
 
-    def _level(self, level: str, history: list[Op], sessions: list[Op]) -> Verdict:
+    def _level(self, level: str, history: list[Op], sessions: list[Op]) -> tuple[Verdict, str]:
+        """Also returns how a level that keeps its promise falls short of linearizability, if it does."""
         model, name = self.levels.get(level), f"level {level}"
         if model is None:
             text = f"{self.system} has no such level; it has {', '.join(self.levels)}"
-            return Verdict(name, Status.UNKNOWN, text, {"level": {"status": Status.UNKNOWN.value}})
+            return Verdict(name, Status.UNKNOWN, text, {"level": {"status": Status.UNKNOWN.value}}), ""
         judged = self._judged(history, sessions)
         promised, linear = _implied(model, judged), judged[LINEARIZABLE]
         figures = {
@@ -105,13 +108,14 @@ class Promises:
         if promised.status is Status.INVALID:
             text = f"promised {model}, but {promised.summary}"
             evidence = {} if self.expect else with_operations(promised).details
-            return Verdict(name, promised.status, text, evidence | {"level": figures})
-        text = promised.summary
+            return Verdict(name, promised.status, text, evidence | {"level": figures}), ""
+        text, beyond = promised.summary, ""
         if promised.status is Status.VALID:
             text = f"{MODELS[model]}, as promised"
             if linear.status is Status.INVALID:
-                text += f"; {_not_linearizable(linear)}"
-        return Verdict(name, promised.status, text, {"level": figures})
+                beyond = _not_linearizable(linear)
+                text += f"; {beyond}"
+        return Verdict(name, promised.status, text, {"level": figures}), beyond
 
     def _judged(self, history: list[Op], sessions: list[Op]) -> dict[str, Verdict]:
         """The verdicts from linearizability down to the first model that holds."""
@@ -124,16 +128,16 @@ class Promises:
             found[EVENTUAL] = thin_air or valid
         return found
 
-    def _summary(self, status: Status, parts: Mapping[str, Verdict]) -> str:
+    def _summary(self, status: Status, parts: Mapping[str, Verdict], beyond: Mapping[str, str]) -> str:
         if not parts:
             return "there are no reads"
         telling = {level: part.summary for level, part in parts.items() if part.status is status}
         if status is not Status.VALID:
             return "; ".join(f"level {level} of {self.system}: {text}" for level, text in telling.items())
         text = f"{self.system} keeps its promises"
-        for level, summary in telling.items():
-            if beyond := summary.partition("; ")[2]:
-                text += f"; {f'level {level} is ' if len(parts) > 1 else ''}{beyond}"
+        for level in telling:
+            if beyond[level]:
+                text += f"; {f'level {level} is ' if len(parts) > 1 else ''}{beyond[level]}"
         return text
 
 

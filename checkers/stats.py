@@ -8,7 +8,6 @@ of a working system, such as a lock that another client holds, count for the sha
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -18,25 +17,17 @@ from typing import Any, Final, NamedTuple
 from msgspec import Struct
 
 from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import ASSERTION_PREFIX, NEMESIS, Op, OpPair, is_mismatch, pair
+from stormcellar.checkers.history import NEMESIS, Op, OpPair, is_mismatch, pair
+from stormcellar.checkers.op_errors import ANSWERS, ErrorKind, kind_of, raised_in, without_prefix
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 CAS: Final = "cas"
 MIN_OK: Final = 0.05
 """The default share of each kind of operation that must succeed. Random faults may leave three nodes without
 a majority for nine tenths of a short run, and such a run still finds lost data."""
-
-DECLINED_PREFIX: Final = "declined: "
-"""The start of the error of an operation that the service turned down for a reason of its own, such as "sold
-out"."""
-
-ANSWERS: Final = re.compile(
-    rf"{DECLINED_PREFIX}|{ASSERTION_PREFIX}"
-    r"|\W*(?:mismatch|precondition-failed|did-not-succeed|cas-failed|held|locked|empty|exists|not-found)\b"
-    r"|.*(?:\bconflict|\baborted\b|deadlock|serializ|another transaction|already exists)",
-    re.IGNORECASE | re.DOTALL,
-)
-"""Errors with which a working system answers: another value, client or transaction was there first."""
 
 CONDITIONAL: Final = frozenset({CAS, "acquire", "release", "dequeue"})
 """Operations that other tools record as failed, without an error, if their condition was not met."""
@@ -44,19 +35,6 @@ CONDITIONAL: Final = frozenset({CAS, "acquire", "release", "dequeue"})
 SAMPLE: Final = 5_000
 """The number of errors, evenly spaced, among which the most telling one is sought."""
 
-GARBLED_PREFIX: Final = "garbled: "
-"""The start of the error of an operation whose response has a value that no client can have written."""
-
-EXCEPTION_PREFIX: Final = "exception: "
-REFUSAL_PREFIX: Final = "refusal: "
-"""The start of the error of an operation that ended in a bug of the client, or in a refusal by the database
-that the client did not translate. The exception follows: `KeyError: 'value' (client.py, line 12)`."""
-NO_VALUE_PREFIX: Final = "no value: "
-"""The start of the error of a successful read that found no value, if the client reported that by an
-exception, which follows."""
-RAISE_OP_TIMEOUT: Final = "raise --op-timeout"
-SET_TIMEOUT: Final = "set a timeout in the client"
-"""The ends of errors that name their remedy."""
 REFUSED: Final = "refused"
 """The error of an operation that the client refused without a reason."""
 
@@ -75,12 +53,6 @@ class ClientException(Struct):
     operations: dict[str, int] = {}
     """Their number by `f`."""
     no_value: bool = False
-
-
-_EXCEPTION: Final = re.compile(
-    rf"(?P<mark>{EXCEPTION_PREFIX}|{REFUSAL_PREFIX}|{NO_VALUE_PREFIX})(?P<type>[^:]+): (?P<message>.*?)"
-    r"(?: \((?P<file>[^()]+), line (?P<line>\d+)\))?"
-)
 
 
 class Shortage(NamedTuple):
@@ -147,7 +119,7 @@ def sufficiency(
 def _judged(history: Sequence[Op], found: Sequence[Shortage], min_ok: float) -> tuple[Status, str]:
     garbled = [op for op in history if _is_garbled(op)]
     if garbled:
-        first = str(garbled[0].error).removeprefix(GARBLED_PREFIX)
+        first = without_prefix(garbled[0].error)
         were = "operation was" if len(garbled) == 1 else "operations were"
         return (
             Status.INVALID,
@@ -226,16 +198,15 @@ def _found_another(history: Sequence[Op], unexplained: bool) -> bool:
 
 def client_exceptions(history: Iterable[Op]) -> list[ClientException]:
     """The distinct exceptions in the errors of a history, the most frequent first."""
-    found: dict[tuple[str | None, ...], ClientException] = {}
+    found: dict[tuple[object, ...], ClientException] = {}
     for op in history:
-        match = _EXCEPTION.fullmatch(op.error) if isinstance(op.error, str) else None
-        if match is None:
+        if (raised := raised_in(op.error)) is None:
             continue
-        mark, kind, message, file, line = match.groups()
+        kind, name, message, file, line = raised
         new = ClientException(
-            kind, message, file, int(line or 0), mark == REFUSAL_PREFIX, no_value=mark == NO_VALUE_PREFIX
+            name, message, file, line, kind is ErrorKind.REFUSAL, no_value=kind is ErrorKind.NO_VALUE
         )
-        exception = found.setdefault((mark, kind, file, line), new)
+        exception = found.setdefault((kind, name, file, line), new)
         exception.count += 1
         exception.operations[op.f] = exception.operations.get(op.f, 0) + 1
     return sorted(found.values(), key=lambda each: -each.count)
@@ -248,7 +219,7 @@ def quantile(ordered: Sequence[float], fraction: float) -> float:
 
 
 def _is_garbled(op: Op) -> bool:
-    return op.error is not None and str(op.error).startswith(GARBLED_PREFIX)
+    return kind_of(op.error) is ErrorKind.GARBLED
 
 
 def _outcomes(operations: Iterable[OpPair]) -> dict[str, int]:

@@ -28,9 +28,10 @@ from stormcellar.harness.analysis.recovery import coordinator, crashes, fault_fr
 from stormcellar.harness.analysis.slowness import overload, slow_recovery
 from stormcellar.harness.analysis.stuck import waiting_places, with_quiet_phase
 from stormcellar.harness.analysis.summary import RunSummary
+from stormcellar.harness.assembly.catalog import placement_of
 from stormcellar.harness.interfaces import fault_ledger
 from stormcellar.harness.interfaces.fault import RequestedFault
-from stormcellar.harness.interfaces.store_rules import store_rules
+from stormcellar.harness.interfaces.store_rules import Replicas
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.records.run_dir import RunDir, read_lines
@@ -61,8 +62,8 @@ def analyze(
     checkers = checkers_of(plan, workload)
     if plan.repair != "all":
         checkers.append(FunctionChecker(liveness.NAME, partial(liveness.judge, plan, workload, requested)))
-    if "replicas" in plan.offers:  # of other systems it is not known when they should answer
-        judge_availability = partial(_availability, plan, workload, requested, recorded)
+    if placement := placement_of(plan):  # of other systems it is not known when they should answer
+        judge_availability = partial(_availability, plan, workload, requested, recorded, placement)
         checkers.append(FunctionChecker(Availability.name, judge_availability))
     in_logs = node_errors(plan, run_dir, entries)
     if in_logs.verdict is not None:
@@ -159,10 +160,10 @@ def _availability(
     workload: Workload,
     requested: Sequence[RequestedFault],
     recorded: RecordedRun,
+    placement: Replicas,
     history: list[Op],
 ) -> Verdict:
     """Unknown if all that was missed may be due to a shortage of processor time."""
-    placement = store_rules().placement(plan)
 
     def judge(unjudged: Sequence[Stall]) -> Verdict:
         expected = should_serve(

@@ -13,18 +13,11 @@ from math import inf
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.checkers.stats import (
-    EXCEPTION_PREFIX,
-    NO_VALUE_PREFIX,
-    RAISE_OP_TIMEOUT,
-    REFUSED,
-    SET_TIMEOUT,
-    ClientException,
-    client_exceptions,
-)
+from stormcellar.checkers.op_errors import ErrorKind, is_held_back, is_op_timeout, kind_of
+from stormcellar.checkers.stats import REFUSED, ClientException, client_exceptions
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.expected_availability import SETTLING_NS
-from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX, RETURNED_FALSE, AmbiguousResult
+from stormcellar.harness.interfaces.calls import RETURNED_FALSE, AmbiguousResult
 from stormcellar.harness.interfaces.fault_ledger import FaultEntry
 
 RETURN_NONE: Final = "if the key does not exist, return None"
@@ -66,7 +59,7 @@ def client_errors(
     found = [each for each in found if each not in violating]
     worthless = _mostly_raised(history, entries) if found else set()
     blind = _never_found(history, entries, _found_no_key) if found else set()
-    failures = [op.error for op in history if str(op.error).startswith(MISTAKE_PREFIX)][:1]
+    failures = [op.error for op in history if kind_of(op.error) is ErrorKind.MISTAKE][:1]
     notes = []
     for exception in found:
         sentence = _sentence(exception, asked)
@@ -129,7 +122,7 @@ def _mostly_raised(history: Sequence[Op], entries: Sequence[FaultEntry]) -> set[
     the whole run with some of them (`SOME`) while no fault was active."""
     ended, broken, ended_in_calm, broken_in_calm = (Counter[str]() for _ in range(4))
     for op, is_calm in _completions(history, entries):
-        is_bug = str(op.error).startswith(EXCEPTION_PREFIX)
+        is_bug = kind_of(op.error) is ErrorKind.EXCEPTION
         ended[op.f] += 1
         broken[op.f] += is_bug
         ended_in_calm[op.f] += is_calm
@@ -147,8 +140,8 @@ def _timeouts(history: Sequence[Op], entries: Sequence[FaultEntry]) -> list[str]
     takes too long for one in a hundred operations, or late calls had to be limited."""
     errors = [(str(op.error), is_calm) for op, is_calm in _completions(history, entries)]
     in_calm = [error for error, is_calm in errors if is_calm]
-    slow = [error for error in in_calm if error.endswith(RAISE_OP_TIMEOUT)]
-    late = [error for error, _ in errors if error.endswith(SET_TIMEOUT)]
+    slow = [error for error in in_calm if is_op_timeout(error)]
+    late = [error for error, _ in errors if is_held_back(error)]
     groups = [slow] if 100 * len(slow) > len(in_calm) else []
     return [f"{len(group):,} of {len(errors):,} operations: {group[0]}" for group in (*groups, late) if group]
 
@@ -194,7 +187,7 @@ def _with_faults(history: Sequence[Op], entries: Sequence[FaultEntry]) -> Iterat
 
 
 def _found_no_key(op: Op) -> bool:
-    return str(op.error).startswith(NO_VALUE_PREFIX)
+    return kind_of(op.error) is ErrorKind.NO_VALUE
 
 
 def _returned_none(op: Op) -> bool:

@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from stormcellar.checkers.notes import RunNote
+from stormcellar.checkers.op_errors import without_url
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.stats import Stats
 from stormcellar.checkers.verdict import Status, Verdict
@@ -100,7 +101,7 @@ def _grouped(errors: Mapping[str, int]) -> dict[str, int]:
     """Leaves out the address of a request, which would make each error unique."""
     alike = Counter[str]()
     for error, count in errors.items():
-        alike[error.partition(" for url")[0].rstrip(": ")[:ERROR_CHARS_MAX]] += count
+        alike[without_url(error)[:ERROR_CHARS_MAX]] += count
     return dict(alike.most_common(ERRORS_MAX))
 
 

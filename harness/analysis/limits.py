@@ -87,11 +87,12 @@ class Limits:
     ended: str = ""
     known: Verdict | None = None
     _begun: float = field(default_factory=time.monotonic)
+    _is_out_of_time: bool = False
 
     @property
     def remedy(self) -> str:
         """What to change about the limit that `ended` the check."""
-        if "time limit" in self.ended:
+        if self._is_out_of_time:
             return "a larger --time-limit lets the check continue"
         if self.room.source == "free memory":
             return "more free memory or fewer --jobs let the check continue"
@@ -153,6 +154,7 @@ class Limits:
 
     def _over(self, until: float) -> str:
         if time.monotonic() >= until:
+            self._is_out_of_time |= not self.ended
             return f"the time limit of {self.seconds:g} s was reached"
         if self.room.left() < SPARE_BYTES:
             return f"the memory limit was reached ({self.room.source})"

@@ -24,8 +24,8 @@ from stormcellar.harness.analysis.expected_availability import (
     Timeline,
     with_linked_keys,
 )
+from stormcellar.harness.assembly.catalog import placement_of
 from stormcellar.harness.interfaces.fault import AWAY, Effect, RequestedFault
-from stormcellar.harness.interfaces.store_rules import store_rules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.runner.majority import SERVE_S, nodes_away, owed_without
@@ -41,10 +41,10 @@ def judge(plan: Plan, workload: Workload, requested: Sequence[RequestedFault], h
     began_ns, ended_ns = _alone(history)
     if not _is_repaired(Timeline(history, requested).during(began_ns + SETTLING_NS, ended_ns - 1), away):
         return Verdict(NAME, Status.VALID, "not judged: no majority was repaired", {"away": list(away)})
-    keys_of = None
-    if "replicas" in plan.offers and any(Effect.COPY_LOST in fault.effects.values() for fault in requested):
-        keys_of = with_linked_keys(history, workload, store_rules().placement(plan))
-    is_owed = owed_without(away, plan, workload, requested, keys_of=keys_of)
+    keys_of, placement = None, placement_of(plan)
+    if placement is not None and any(Effect.COPY_LOST in fault.effects.values() for fault in requested):
+        keys_of = with_linked_keys(history, workload, placement)
+    is_owed = owed_without(away, plan, workload, requested, placement, keys_of=keys_of)
     owed = [
         operation
         for operation in pair(history)

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
-from stormcellar.checkers.stats import SET_TIMEOUT
+from stormcellar.checkers.op_errors import is_held_back
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.analysis.node_errors import fault_in_words, node_of, short_path
 from stormcellar.harness.interfaces.fault import RequestedFault
@@ -91,7 +91,8 @@ def with_quiet_phase(
             kinds = ", ".join(f"{f} at {node}" for f, node in untried[:SHOWN_MAX])
             more = f" and {len(untried) - SHOWN_MAX} more" * (len(untried) > SHOWN_MAX)
             worked += f"; not checked, because the workload did not send them again: {kinds}{more}"
-        summary = worked if recovery.summary.startswith("not measured") else f"{recovery.summary}; {worked}"
+        is_measured = recovery.details.get("worst_s") is not None or recovery.details.get("never")
+        summary = f"{recovery.summary}; {worked}" if is_measured else worked
         return replace(recovery, summary=summary, details=details)
     listed = "; ".join(map(str, stuck[:SHOWN_MAX])) + f"; and {len(stuck) - SHOWN_MAX} more" * (
         len(stuck) > SHOWN_MAX
@@ -122,7 +123,7 @@ def _stuck(pair: Owed, events: Sequence[Op], served: Sequence[Op], entries: Sequ
     first_s = failures[0].time / 1e9 if failures else 0.0
     before = [entry for entry in entries if entry.intended_s <= first_s and not entry.skipped]
     # The harness holds calls back while too many hang, which is not the service's error.
-    sent = [str(op.error) for op in failures if not str(op.error).endswith(SET_TIMEOUT)]
+    sent = [str(op.error) for op in failures if not is_held_back(op.error)]
     errors = Counter(sent[len(sent) // 2 :])
     return Stuck(
         *pair,

@@ -8,6 +8,7 @@ from __future__ import annotations
 import dataclasses
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from importlib import import_module
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -22,7 +23,7 @@ from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.cluster.local.scripted import ScriptedCluster
 from stormcellar.harness.generators.recorded import decode_invocations
 from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec, HostNeed, RequestedFault
-from stormcellar.harness.interfaces.store_rules import store_rules
+from stormcellar.harness.interfaces.store_rules import Replicas, StoreRules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
@@ -143,7 +144,7 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     if plan.repair == "majority":
         _check_majority(plan, nemesis)
     if ":" in plan.workload or definition.workload is not None:
-        check_operations(workload, plan)
+        check_operations(workload, plan, store_rules_for(plan, "replicas"))
     if plan.stop_on_violation and workload.stream() is None:
         raise PlanError(
             f"--stop-on-violation: {plan.workload} at level {plan.level} is judged by its whole history; "
@@ -156,7 +157,7 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
             "do; run it in the simulator"
         )
     if not isinstance(system, Service):
-        return Pieces(workload, nemesis, cluster, recorded, turns=turns)
+        return Pieces(workload, nemesis, cluster, recorded, turns=turns, placement=placement_of(plan))
     supervised = [name for name in system.supervised if name in plan.nodes]
     return Pieces(workload, nemesis, cluster, recorded, supervised, _awaits_work(definition, system), turns)
 
@@ -243,11 +244,27 @@ def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload
     return workload, nemesis.requested
 
 
+def store_rules_for(plan: Plan, offer: str) -> StoreRules | None:
+    """None unless the plan's system has this offer. The rules come from the bundled store's own description,
+    because a recorded run is analyzed from its plan alone, and the user's subclass may be gone by then."""
+    if offer not in plan.offers:
+        return None
+    rules: StoreRules = import_module("stormcellar.systems.store").RULES  # no service loads the store
+    return rules
+
+
+def placement_of(plan: Plan) -> Replicas | None:
+    """Where the keys are when the run begins, if that is known."""
+    rules = store_rules_for(plan, "replicas")
+    return None if rules is None else rules.placement(plan)
+
+
 def workload_of(plan: Plan) -> Workload:
     """Raises `PlanError`."""
     if ":" in plan.workload:
         return own_workload(plan)
-    operations = store_rules().operations_at(plan.level) if "quorums" in plan.offers else plan.operations
+    rules = store_rules_for(plan, "quorums")
+    operations = rules.operations_at(plan.level) if rules else plan.operations
     try:
         workload = by_name.make(plan.workload, operations, _expected(plan), plan.system)
     except ValueError as error:
@@ -258,8 +275,8 @@ def workload_of(plan: Plan) -> Workload:
 
 def _expected(plan: Plan) -> Expected:
     faults = _declared(plan.fault_specs)
-    if "quorums" in plan.offers:
-        return store_rules().expected(plan, faults)
+    if rules := store_rules_for(plan, "quorums"):
+        return rules.expected(plan, faults)
     destroys = any(fault.loses_copies for fault in faults)
     strict = {plan.promises[level] for level in plan.levels} == {LINEARIZABLE}
     may_lose = not set(plan.levels).isdisjoint(plan.may_lose)

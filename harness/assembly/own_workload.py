@@ -7,7 +7,7 @@ from typing import Final
 
 from stormcellar.harness.generators.context import Context
 from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.store_rules import store_rules
+from stormcellar.harness.interfaces.store_rules import StoreRules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan, PlanError
 from stormcellar.harness.planning.user_class import user_class
@@ -34,13 +34,13 @@ def own_workload(plan: Plan) -> Workload:
     return made
 
 
-def check_operations(workload: Workload, plan: Plan) -> None:
+def check_operations(workload: Workload, plan: Plan, rules: StoreRules | None = None) -> None:
     """Raises `PlanError` if the system does not have one of the workload's first operations."""
     if isinstance(workload, ScenarioWorkload):
         return
     try:
         for call in _first_calls(workload, plan):
-            if reason := _refusal(call, plan):
+            if reason := _refusal(call, plan, rules):
                 raise PlanError(f"--workload {plan.workload} needs {call.method}: {reason}")
     except PlanError:
         raise
@@ -66,9 +66,9 @@ def _first_calls(workload: Workload, plan: Plan) -> Iterator[Call]:
         generator = following
 
 
-def _refusal(call: Call, plan: Plan) -> str:
+def _refusal(call: Call, plan: Plan, rules: StoreRules | None) -> str:
     """The reason why the system refuses the call; empty if it does not, or that is unknown."""
-    if "replicas" not in plan.offers:
+    if rules is None:
         lacks = plan.operations and call.method not in (*plan.operations, "copies")
         return f"the client of {plan.system} has only {', '.join(plan.operations)}" if lacks else ""
-    return store_rules().refusal(call, plan)
+    return rules.refusal(call, plan)

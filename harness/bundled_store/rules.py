@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from stormcellar.harness.bundled_store.calls import StoreCalls, message, operations_at
+from stormcellar.harness.bundled_store.calls import message, operations_at
 from stormcellar.harness.bundled_store.operator import ROLES, Operator, roles_of
 from stormcellar.harness.bundled_store.promises import expected
-from stormcellar.harness.cluster.base import NotSent, Session
+from stormcellar.harness.cluster.base import NotSent
 from stormcellar.harness.cluster.membership import StoreMembership
 from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.planning.plan import Plan
@@ -20,9 +20,6 @@ class Rules:
     roles = staticmethod(roles_of)
     operations_at = staticmethod(operations_at)
     expected = staticmethod(expected)
-
-    def caller(self, session: Session) -> StoreCalls:
-        return StoreCalls(session)
 
     def operator(self, cluster: StoreMembership) -> Operator:
         return Operator(cluster)

@@ -14,7 +14,7 @@ from stormcellar.harness.cluster.base import (
     NodeState,
     Timed,
 )
-from stormcellar.harness.interfaces.store_rules import store_rules
+from stormcellar.harness.interfaces.store_rules import MemberChanges, StoreRules
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -58,17 +58,26 @@ class StoreMembership(Kill, Timed):
     def address(self, node: str) -> str:
         """The address for its peers."""
 
+    @property
+    def store_rules(self) -> StoreRules | None:
+        """Those among the traits of the cluster's system."""
+        return None
+
+    def _operator(self) -> MemberChanges:
+        assert self.store_rules is not None, "the catalog refuses changes of members for other systems"
+        return self.store_rules.operator(self)
+
     async def join(self, node: str, limit_s: float = CHANGE_LIMIT_S) -> Evidence:
-        return await store_rules().operator(self).join(node, limit_s)
+        return await self._operator().join(node, limit_s)
 
     async def leave(self, node: str, limit_s: float = CHANGE_LIMIT_S) -> Evidence:
-        return await store_rules().operator(self).leave(node, limit_s)
+        return await self._operator().leave(node, limit_s)
 
     async def replace(self, node: str, by: str) -> Evidence:
-        return await store_rules().operator(self).replace(node, by, CHANGE_LIMIT_S)
+        return await self._operator().replace(node, by, CHANGE_LIMIT_S)
 
     async def wipe(self, node: str) -> Evidence:
-        return await store_rules().operator(self).wipe(node)
+        return await self._operator().wipe(node)
 
     async def restore(self, limit_s: float = RESTORE_LIMIT_S) -> Evidence:
-        return await store_rules().operator(self).restore(limit_s)
+        return await self._operator().restore(limit_s)

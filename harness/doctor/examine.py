@@ -81,7 +81,7 @@ def cannot_enter(error: RemoteError, host: Host) -> Finding:
     """The reason why a host cannot be examined, and the remedy."""
     text = error.reason if isinstance(error, CommandNotRun) else str(error).removeprefix(f"{error.host}: ")
     for gate in host.jump_hosts:
-        if f"jump host {gate.name}: " in text:
+        if gate.name == error.jump_host:
             host = gate
     login = f"{_ssh_options(host)}-p {host.port} {host.user}@{host.address}"
     match error:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Any, Final, NamedTuple, Protocol
 
+from stormcellar.checkers.op_errors import MISTAKE_PREFIX as MISTAKE_PREFIX
+
 
 class Call(NamedTuple):
     """One request to a client: its method, and the arguments after the key.
@@ -60,8 +62,6 @@ CHANGES: Final = frozenset({"write", "put", "add", "enqueue"})
 """The operations that succeed or raise an exception, whatever they return."""
 RETURNED_FALSE: Final = "returned False"
 """The `error` of a change that counts as done, though its client may have meant a failure."""
-MISTAKE_PREFIX: Final = "a client function "
-"""The start of an error that makes the whole run useless, such as a result that cannot be recorded."""
 
 ALIASES: Final = (("increment", "add"), ("read", "get"), ("write", "put"))
 """The names of operations, each with the name that some models have for it."""

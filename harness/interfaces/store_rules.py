@@ -1,9 +1,7 @@
-"""What the harness asks about the bundled store, and the only way to its answers.
+"""What the harness asks about the bundled store.
 
-A plan says in `offers` which of these questions apply to its system. They are answered by the store's
-description, but not by an instance of `Store`, because a recorded run is analyzed from its plan alone, and
-the user's subclass may be gone by then. The description is imported at the first question, so the test of a
-service never loads the store.
+A plan says in `offers` which of these questions apply to its system. The store's description has the answers
+among its traits, and the catalog passes them on, so the test of a service never loads the store.
 """
 
 from __future__ import annotations
@@ -45,9 +43,6 @@ class StoreRules(Protocol):
     def expected(self, plan: Plan, faults: Sequence[type[Fault]]) -> Expected:
         """What the plan's level promises under these faults."""
 
-    def caller(self, session: Session) -> Caller:
-        """Translates operations by name into the messages that the session takes."""
-
     # For a system that offers `replicas`
 
     def placement(self, plan: Plan) -> Replicas:
@@ -68,11 +63,9 @@ class StoreRules(Protocol):
     def operator(self, cluster: StoreMembership) -> MemberChanges: ...
 
 
-def store_rules() -> StoreRules:
-    rules: StoreRules = import_module("stormcellar.systems.store").RULES
-    return rules
-
-
 def as_caller(session: Session | Caller) -> Caller:
     """The session, if it takes calls by name, or a translator for one that takes messages."""
-    return store_rules().caller(cast("Session", session)) if hasattr(session, "request") else session
+    if not hasattr(session, "request"):
+        return session
+    # Whoever has made such a session has already loaded the store's messages.
+    return cast("Caller", import_module("stormcellar.harness.bundled_store.calls").StoreCalls(session))

@@ -14,7 +14,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.checkers.stats import SET_TIMEOUT, quantile
+from stormcellar.checkers.op_errors import is_held_back
+from stormcellar.checkers.stats import quantile
 
 DRAIN_MIN_NS: Final = 500_000_000
 DRAIN_MAX_NS: Final = 300_000_000_000
@@ -66,7 +67,7 @@ def usual_latencies(completions: Sequence[Timed]) -> Mapping[str, int]:
 def was_abandoned(op: Op) -> bool:
     """Whether a request was sent, and its client gave up waiting."""
     error = str(op.error)
-    return op.type != "ok" and bool(_TIMEOUT.search(error)) and not error.endswith(SET_TIMEOUT)
+    return op.type != "ok" and bool(_TIMEOUT.search(error)) and not is_held_back(error)
 
 
 def largest_backlog(events: Sequence[Op], is_served: Callable[[Op], bool]) -> Backlog | None:

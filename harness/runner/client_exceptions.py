@@ -16,7 +16,7 @@ from traceback import walk_tb
 from types import FrameType
 from typing import Any, Final, NamedTuple
 
-from stormcellar.checkers.stats import EXCEPTION_PREFIX, REFUSAL_PREFIX
+from stormcellar.checkers.op_errors import EXCEPTION_PREFIX, REFUSAL_PREFIX
 from stormcellar.harness.cluster.base import Lost, NotSent
 
 IO_NAMES: Final = re.compile(

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import trio
 
-from stormcellar.checkers.stats import RAISE_OP_TIMEOUT
+from stormcellar.checkers.op_errors import RAISE_OP_TIMEOUT
 from stormcellar.harness.cluster.base import Cluster, NotSent
 from stormcellar.harness.interfaces.calls import Call, Caller, CallerWrapper, Refused, Undecided
 from stormcellar.harness.interfaces.store_rules import as_caller

@@ -13,7 +13,7 @@ from typing import Final
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.generators.seeded import choice, fork, shuffled
 from stormcellar.harness.interfaces.fault import Effect, RequestedFault
-from stormcellar.harness.interfaces.store_rules import store_rules
+from stormcellar.harness.interfaces.store_rules import Replicas
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.levels import parse_level
@@ -42,15 +42,15 @@ def owed_without(
     plan: Plan,
     workload: Workload,
     requested: Iterable[RequestedFault],
+    placement: Replicas | None,
     copies: bool = False,
     keys_of: Callable[[Op], Iterable[str]] | None = None,
 ) -> Callable[[Op], bool]:
     """Whether the other nodes must serve a client's operation: if they have enough replicas of its keys for
     the level, and with `copies` also to compare them. Faults may have damaged one replica of each key. Of a
     system whose replicas are not known, always. `keys_of` takes the place of the workload's `keys`."""
-    if "replicas" not in plan.offers:
+    if placement is None:
         return lambda op: op.process != NEMESIS
-    placement = store_rules().placement(plan)
     level = parse_level(plan.level, plan.replication)
     needed = max(level.reads, level.writes)
     if copies and not level.linearizable:

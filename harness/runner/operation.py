@@ -12,7 +12,8 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op, Type
-from stormcellar.checkers.stats import GARBLED_PREFIX, NO_VALUE_PREFIX, REFUSED
+from stormcellar.checkers.op_errors import GARBLED_PREFIX, NO_VALUE_PREFIX
+from stormcellar.checkers.stats import REFUSED
 from stormcellar.harness.cluster.base import NotSent
 from stormcellar.harness.interfaces.calls import (
     CHANGES,

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, QUIET, Op
-from stormcellar.checkers.stats import ANSWERS, REFUSAL_PREFIX
+from stormcellar.checkers.op_errors import ANSWERS, is_bad_request
 from stormcellar.harness.generators import sequence
 from stormcellar.harness.generators.context import Context, Thread
 from stormcellar.harness.generators.generator import Answer, Generator, Pending, Steady, Wrapper
@@ -34,10 +34,7 @@ PAUSE_MAX_NS: Final = 1_000_000_000
 
 Owed = tuple[str, str]
 """A kind of operation, and a node."""
-_UNSERVED: Final = re.compile(
-    r"connect|is down|unavailable|time.?out|timed out|after their timeout", re.IGNORECASE
-)
-_CLIENT_ERROR: Final = re.compile(rf"{REFUSAL_PREFIX}.*\b4(?!08|29)\d\d\b")
+_UNSERVED: Final = re.compile(r"connect|is down|unavailable|time.?out|timed out", re.IGNORECASE)
 
 
 def has_own_clients(plan: Plan) -> bool:
@@ -54,7 +51,7 @@ def served_by(plan: Plan, workload: Workload) -> Callable[[Op], bool]:
 
     def is_served(op: Op) -> bool:
         error = str(op.error)
-        if op.type == "ok" or _CLIENT_ERROR.match(error) or (op.type == "fail" and ANSWERS.match(error)):
+        if op.type == "ok" or is_bad_request(error) or (op.type == "fail" and ANSWERS.match(error)):
             return True
         is_refusal = is_own and op.type == "fail" and not workload.is_read_only(op)
         return is_refusal and not (_UNSERVED.search(error) or error.startswith(f"{op.node}: "))

@@ -35,6 +35,7 @@ from stormcellar.harness.cluster.base import (
 from stormcellar.harness.cluster.deaths import NotesExits
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.interfaces.store_rules import Replicas
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.records.run_dir import RunDir, append_lines
@@ -101,6 +102,8 @@ class Pieces(NamedTuple):
     supervised: Sequence[str] = ()
     awaits_work: bool = False
     turns: Sequence[Turn] = ()
+    placement: Replicas | None = None
+    """Where the keys are, if the system offers `replicas`."""
 
     @property
     def requested(self) -> tuple[RequestedFault, ...]:
@@ -166,7 +169,9 @@ def execute(
 
     if pieces.recorded is None:
         of_programs = isinstance(pieces.cluster, HasClients)
-        generator = schedule(plan, pieces.workload, pieces.nemesis, recorder.history, of_programs)
+        generator = schedule(
+            plan, pieces.workload, pieces.nemesis, recorder.history, of_programs, pieces.placement
+        )
     else:
         gate = recorded.gate if pieces.turns else None
         generator = replayed(plan, pieces.recorded, pieces.workload, pieces.nemesis, recorder.history, gate)

@@ -32,6 +32,7 @@ from stormcellar.harness.generators.timing import at_least
 from stormcellar.harness.generators.transform import AtLevels
 from stormcellar.harness.generators.warm_up import WarmUp
 from stormcellar.harness.interfaces.fault import RequestedFault
+from stormcellar.harness.interfaces.store_rules import Replicas
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.runner.backlog import DRAIN_MAX_NS, largest_backlog, timed, usual_latencies
@@ -91,7 +92,12 @@ class Retrying(Protocol):
 
 
 def schedule(
-    plan: Plan, workload: Workload, faults: Faults, history: Sequence[Op], in_bursts: bool = False
+    plan: Plan,
+    workload: Workload,
+    faults: Faults,
+    history: Sequence[Op],
+    in_bursts: bool = False,
+    placement: Replicas | None = None,
 ) -> Generator:
     """`history` is the list to which the run's events are added. `in_bursts` limits the rush before each
     fault to a few operations."""
@@ -106,7 +112,7 @@ def schedule(
     quiet = _quiet(plan, workload, faults, history, bookmark)
     if not (away := nodes_away(plan)):
         return phases(storm, *end, quiet)
-    is_owed = owed_without(away, plan, workload, faults.requested, copies=True)
+    is_owed = owed_without(away, plan, workload, faults.requested, placement, copies=True)
     questions = Later(
         lambda: workload.final_generator([op for op in history if op.type == "invoke" and is_owed(op)])
     )

@@ -15,13 +15,12 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import ASSERTION_PREFIX, Op
-from stormcellar.checkers.stats import DECLINED_PREFIX, EXCEPTION_PREFIX, REFUSAL_PREFIX
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.op_errors import ErrorKind, kind_of
 from stormcellar.harness.generators.context import Context, Thread
 from stormcellar.harness.generators.final import SILENCE_NS
 from stormcellar.harness.generators.generator import PENDING, Answer, Generator, Pending
 from stormcellar.harness.generators.seeded import choice, fork, mix64
-from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX
 from stormcellar.harness.scenario.declarations import Declared
 
 CHOICES_OF: Final = "choices of"
@@ -47,8 +46,14 @@ def earlier_of(op: Op) -> dict[str, str]:
 def is_unanswered(event: Op) -> bool:
     """Whether a real client would retry after this completion. It would not after a refusal or its own
     bug."""
-    answers = DECLINED_PREFIX, REFUSAL_PREFIX, EXCEPTION_PREFIX, ASSERTION_PREFIX, MISTAKE_PREFIX
-    return event.type != "ok" and not str(event.error).startswith(answers)
+    answers = (
+        ErrorKind.DECLINED,
+        ErrorKind.REFUSAL,
+        ErrorKind.EXCEPTION,
+        ErrorKind.ASSERTION,
+        ErrorKind.MISTAKE,
+    )
+    return event.type != "ok" and kind_of(event.error) not in answers
 
 
 class Operations(Struct, frozen=True):
@@ -179,5 +184,5 @@ class UntilTrue(Struct, frozen=True):
             due_ns=min(event.time + self.pause_ns, end_ns),
             pause_ns=min(self.pause_ns * 3 // 2, max(POLL_MAX_NS, self.within_ns // POLLS)),
             has_held=self.has_held and is_silent,
-            is_over=self.sent_ns >= end_ns or str(event.error).startswith(MISTAKE_PREFIX),
+            is_over=self.sent_ns >= end_ns or kind_of(event.error) is ErrorKind.MISTAKE,
         )

@@ -12,7 +12,8 @@ from types import SimpleNamespace
 from typing import Any, Final, Literal, NamedTuple
 
 from stormcellar.checkers.history import Incident
-from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX, Undecided
+from stormcellar.checkers.op_errors import MISTAKE_PREFIX
+from stormcellar.harness.interfaces.calls import Undecided
 from stormcellar.harness.runner.client_exceptions import Place, code_of, message, place_in
 from stormcellar.harness.scenario.assertions import Explained, explain_helpers, explaining
 from stormcellar.harness.scenario.declarations import Scenario, declarations

@@ -9,12 +9,11 @@ from typing import Any, Final, NamedTuple
 from stormcellar.checkers.faults import FaultTimeline
 from stormcellar.checkers.history import QUIET, Incident, Op, OpPair, pair
 from stormcellar.checkers.linear.draw.text import shortened
+from stormcellar.checkers.op_errors import ErrorKind, kind_of, without_url
 from stormcellar.checkers.operations import counted, operation_details
-from stormcellar.checkers.stats import DECLINED_PREFIX
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief
 from stormcellar.harness.generators.final import SILENCE_NS
-from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX
 from stormcellar.harness.scenario.declarations import Declared
 from stormcellar.harness.scenario.generators import earlier_of, is_unanswered
 
@@ -176,11 +175,11 @@ def _span_ns(tries: Sequence[OpPair]) -> int:
 
 def _is_refused(operation: OpPair) -> bool:
     """Whether a read has raised `Refused`, which is an answer. A rule must be evaluated."""
-    return operation.key is not None and str(operation.error).startswith(DECLINED_PREFIX)
+    return operation.key is not None and kind_of(operation.error) is ErrorKind.DECLINED
 
 
 def _is_decided(operation: OpPair) -> bool:
-    is_mistake = str(operation.error).startswith(MISTAKE_PREFIX)
+    is_mistake = kind_of(operation.error) is ErrorKind.MISTAKE
     return operation.outcome == "ok" or bool(operation.assertion) or _is_refused(operation) or is_mistake
 
 
@@ -233,6 +232,6 @@ def _details(operation: OpPair, faults: FaultTimeline) -> dict[str, Any]:
     elif "result" in value:
         label += f" = {shortened(repr(value['result']), TEXT_CHARS)}"
     elif operation.error:
-        label += f": {shortened(str(operation.error).partition(' for url')[0].rstrip(': '), TEXT_CHARS)}"
+        label += f": {shortened(without_url(str(operation.error)), TEXT_CHARS)}"
     situation = faults.situation(operation.node, operation)
     return operation_details(operation) | {"value": None, "text": label, "situation": situation}

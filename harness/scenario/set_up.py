@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from stormcellar.checkers.history import Incident
-from stormcellar.checkers.stats import RAISE_OP_TIMEOUT
+from stormcellar.checkers.op_errors import is_op_timeout
 from stormcellar.harness.cluster.base import ClusterError, Lost
 from stormcellar.harness.interfaces.calls import Undecided
 from stormcellar.harness.runner.client_exceptions import recorded
@@ -59,7 +59,7 @@ async def run_step(
         except OtherLoop:  # at its first `await`
             failed = await on_client(work)
     except Lost as error:
-        why = f"it was still running after {SET_UP_S:g} s" if RAISE_OP_TIMEOUT in str(error) else error
+        why = f"it was still running after {SET_UP_S:g} s" if is_op_timeout(error) else error
         failed = f"{title} did not finish: {why}"
     except Exception as error:
         failed = failure(error)

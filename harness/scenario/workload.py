@@ -13,13 +13,13 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Incident, Op, pair
-from stormcellar.checkers.stats import DECLINED_PREFIX
+from stormcellar.checkers.op_errors import DECLINED_PREFIX, ErrorKind, kind_of
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.generators import any_of, each_node, on_threads, phases, sequence
 from stormcellar.harness.generators.final import SILENCE_NS, AskAll, Later
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.generators.seeded import fork, uniform_int
-from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX, Refused
+from stormcellar.harness.interfaces.calls import Refused
 from stormcellar.harness.interfaces.workload import OnClient, Target, Watcher, Workload
 from stormcellar.harness.scenario.abbreviations import abbreviated
 from stormcellar.harness.scenario.declarations import (
@@ -299,8 +299,8 @@ def _is_answered(event: Op) -> bool:
 
 def _is_evaluated(event: Op) -> bool:
     """A final read that raises is sent again, because its error may pass. A rule cannot be refused."""
-    ends = (MISTAKE_PREFIX,) if event.key is None else (MISTAKE_PREFIX, DECLINED_PREFIX)
-    return event.type == "ok" or event.assertion is not None or str(event.error).startswith(ends)
+    ends = (ErrorKind.MISTAKE,) if event.key is None else (ErrorKind.MISTAKE, ErrorKind.DECLINED)
+    return event.type == "ok" or event.assertion is not None or kind_of(event.error) in ends
 
 
 def _for_history(value: Any, bytes_max: int = RESULT_BYTES_MAX) -> Any:

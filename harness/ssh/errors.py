@@ -13,7 +13,9 @@ _OUTPUT_CHARS_MAX: Final = 300
 
 
 class RemoteError(Failed):
-    """`host` is the host's name."""
+    """`host` is the host's name. `jump_host` names the host on the way to it that has failed, if one has."""
+
+    jump_host: str | None = None
 
     def __init__(self, host: str, sentence: str) -> None:
         super().__init__(f"{host}: {sentence}")

@@ -108,7 +108,9 @@ def _jump(host: Host, via: Host, silence_s: float) -> _JumpSocket:
     try:
         gate = connect(via, silence_s)
     except RemoteError as error:
-        raise type(error)(host.name, f"jump host {error}") from None
+        failure = type(error)(host.name, f"jump host {error}")
+        failure.jump_host = error.jump_host or via.name
+        raise failure from None
     try:
         place = (host.address, host.port)
         channel = gate.open_channel("direct-tcpip", place, ("127.0.0.1", 0), timeout=CONNECT_LIMIT_S)

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from stormcellar.checkers.stats import EXCEPTION_PREFIX
+from stormcellar.checkers.op_errors import ErrorKind, kind_of
 from stormcellar.harness.cluster.base import NotSent
 from stormcellar.harness.interfaces.calls import Call, Results
 from stormcellar.harness.runner.client_exceptions import never_connected, recorded
@@ -119,7 +119,7 @@ class ClientSession:
         except Exception as error:
             thread.end()
             text = recorded(error)
-            is_bug = text.startswith(EXCEPTION_PREFIX)  # which must remain in front
+            is_bug = kind_of(text) is ErrorKind.EXCEPTION  # which must remain in front
             raise NotSent(text if is_bug else f"{client.node.name}: {text}") from error
         return cls(client, thread)
 

@@ -16,8 +16,9 @@ from typing import Any, Final
 import msgspec
 import trio
 
+from stormcellar.checkers.op_errors import MISTAKE_PREFIX
 from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.interfaces.calls import MISTAKE_PREFIX, Call, Refused, Results
+from stormcellar.harness.interfaces.calls import Call, Refused, Results
 from stormcellar.harness.runner.client_exceptions import never_connected, place
 from stormcellar.harness.systems.cancellation import Cancellations, cancelling, current
 from stormcellar.harness.systems.client_session import ClientThread

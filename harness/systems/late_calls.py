@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import trio
 
-from stormcellar.checkers.stats import RAISE_OP_TIMEOUT, SET_TIMEOUT
+from stormcellar.checkers.op_errors import RAISE_OP_TIMEOUT, SET_TIMEOUT
 from stormcellar.harness.cluster.base import Lost, NotSent
 
 LATE_MAX: Final = 50

@@ -18,7 +18,6 @@ from stormcellar.dialing import Dial
 from stormcellar.dialing import dial as dial_directly
 from stormcellar.harness.cluster.base import ClusterError, Session, TooSlow, listed
 from stormcellar.harness.interfaces.calls import Caller
-from stormcellar.harness.interfaces.store_rules import store_rules
 from stormcellar.harness.runner.client_exceptions import recorded
 from stormcellar.harness.systems.cancellation import Cancellations
 from stormcellar.harness.systems.client_session import ClientSession, ClientThread
@@ -126,8 +125,8 @@ class RunningDatabase:
 
     @property
     def role_names(self) -> tuple[str, ...]:
-        if "members" in self.database.traits.offers:
-            return store_rules().role_names
+        if (rules := self.database.traits.rules) is not None:
+            return rules.role_names
         return ("primary", "replica") if type(self.database).primaries is not Database.primaries else ()
 
     async def connect(self, node: Node) -> Caller | Session:
@@ -194,13 +193,13 @@ class RunningDatabase:
 
     async def roles(self, running: Collection[str]) -> Mapping[str, tuple[str, ...]]:
         """Asks only nodes that accept connections, since clients may be cut off from the others."""
-        if "members" in self.database.traits.offers:
+        if (rules := self.database.traits.rules) is not None:
             by_name = {node.name: node for node in self.nodes}
 
             async def connect(name: str) -> Any:
                 return await self.connect(by_name[name])
 
-            return await store_rules().roles(connect, tuple(running), tuple(by_name))
+            return await rules.roles(connect, tuple(running), tuple(by_name))
 
         def primaries() -> str | tuple[str, ...]:
             nodes = [node for node in self.nodes if node.name in running and _accepts(node)]

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, Protocol, runtime_checkable
 from stormcellar.dialing import Dial
 from stormcellar.harness.cluster.base import Cluster, Session
 from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.store_rules import StoreRules
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.systems.node import Node
 
@@ -30,7 +31,8 @@ class Traits(NamedTuple):
     `authenticates`: nodes accept only clients and nodes that know the run's secret; otherwise hosts refuse
     everybody who has no part in the run. `begins_anew`: a node that has lost all its data may start again
     under its name. `keeps_files`: on `local`, the files of the nodes stay in the run directory.
-    `functions`: the client functions of the run's workload, which take the place of the system's `Client`."""
+    `functions`: the client functions of the run's workload, which take the place of the system's `Client`.
+    `rules`: the answers to the questions that its `offers` raise."""
 
     offers: Sequence[str] = ()
     operations: Sequence[str] = ()
@@ -39,6 +41,7 @@ class Traits(NamedTuple):
     begins_anew: bool = False
     keeps_files: bool = False
     functions: Mapping[str, Callable[..., Any]] | None = None
+    rules: StoreRules | None = None
 
 
 @runtime_checkable

@@ -101,6 +101,13 @@ MODULES = {
 ATTRIBUTES = {
     "checkers.history": {"History": "checkers.history:PairedHistory", "Operation": "checkers.history:OpPair"},
     "checkers.linear.search": {"Search": "checkers.linear.search:MemoizedSearch"},
+    "checkers.stats": dict.fromkeys(
+        (
+            *("DECLINED_PREFIX", "EXCEPTION_PREFIX", "GARBLED_PREFIX", "NO_VALUE_PREFIX", "REFUSAL_PREFIX"),
+            *("RAISE_OP_TIMEOUT", "SET_TIMEOUT"),
+        ),
+        "checkers.op_errors",
+    ),
     "harness.analysis.analyze": {"save": "harness.report.save"},
     "harness.bundled_store.calls": {"as_caller": "harness.interfaces.store_rules"},
     "harness.cluster.containers.engine": {"COMPOSE": "harness.cluster.containers.compose"},

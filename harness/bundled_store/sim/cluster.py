@@ -203,6 +203,9 @@ class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership):
         running = [node for node in all_nodes if self.running(node)]
         return await roles_of(self.connect, running, all_nodes)
 
+    def _operator(self) -> Operator:
+        return Operator(self)
+
     async def begin(self, node: str, afresh: bool) -> None:
         host = self._host(node)
         if afresh:

@@ -18,8 +18,10 @@ from stormcellar.harness.cluster.hosts.stress import StressFaults
 from stormcellar.harness.cluster.membership import StoreMembership
 from stormcellar.harness.doctor.examine import preflight
 from stormcellar.harness.interfaces.fault import HostNeed
+from stormcellar.harness.interfaces.store_rules import StoreRules
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.systems.base import System
+from stormcellar.harness.systems.database_system import HostedDatabase
 
 
 class HostCluster(Lifecycle, AccessRules, ClockFaults, Disks, RequestFaults, StressFaults, StoreMembership):
@@ -38,6 +40,10 @@ class HostCluster(Lifecycle, AccessRules, ClockFaults, Disks, RequestFaults, Str
         return await self.system.roles(tuple(self.sites.values()), running)
 
     # Used by `StoreMembership`, which checks the names ----------------------------------------
+
+    @property
+    def store_rules(self) -> StoreRules | None:
+        return self.system.database.traits.rules if isinstance(self.system, HostedDatabase) else None
 
     async def begin(self, node: str, afresh: bool) -> None:
         if afresh:

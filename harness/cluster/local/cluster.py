@@ -57,6 +57,7 @@ from stormcellar.harness.cluster.membership import StoreMembership, spare_names
 from stormcellar.harness.cluster.stress import OwnStress
 from stormcellar.harness.cluster.workers import WorkerFaults, needs_runtime_directory, starts_workers
 from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.store_rules import StoreRules
 from stormcellar.harness.records.janitor import Janitor
 from stormcellar.harness.stacks import sitecustomize as stacks
 from stormcellar.harness.systems.database import Database
@@ -478,6 +479,10 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         super()._forget(name)
 
     # Used by `StoreMembership` ---------------------------------------------------------------------
+
+    @property
+    def store_rules(self) -> StoreRules | None:
+        return self.database.traits.rules
 
     async def begin(self, node: str, afresh: bool) -> None:
         if afresh:

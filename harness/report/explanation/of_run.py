@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.linear.draw.text import sentence
+from stormcellar.checkers.op_errors import without_url
 from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.escape import brief
 from stormcellar.harness.analysis.summary import RunSummary
@@ -192,7 +193,7 @@ def _request(attempt: OpPair, start_ns: int, is_check: bool, is_scenario: bool) 
     else:
         outcome = "failed" if done.type == "fail" else "has an unknown outcome"
     error = "" if done is None or done.assertion else str(done.error or "")
-    reason = error.partition(" for url")[0].rstrip(": ")
+    reason = without_url(error)
     end_ns = None if done is None else start_ns + done.time
     group = _group(attempt, is_scenario)
     return Request(

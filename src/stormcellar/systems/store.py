@@ -53,6 +53,7 @@ class Store(Database):
         authenticates=True,
         begins_anew=True,
         keeps_files=True,
+        rules=RULES,
     )
 
     def __init__(

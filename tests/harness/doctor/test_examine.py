@@ -15,6 +15,12 @@ GATE = Host("gate", "10.0.0.2", 23, user="ops", via=FAR)
 NODE = Host("n1", "10.0.0.3", user="root", via=GATE)
 
 
+def refused_by(jump_host):
+    error = LoginRefused("n1", f"jump host {jump_host}: refused")
+    error.jump_host = jump_host
+    return error
+
+
 @pytest.mark.parametrize(
     ("error", "host", "remedy"),
     [
@@ -25,11 +31,11 @@ NODE = Host("n1", "10.0.0.3", user="root", via=GATE)
             "ssh-copy-id -o ProxyJump=me@10.0.0.1:22,ops@10.0.0.2:23 -p 22 root@10.0.0.3",
         ),
         (
-            LoginRefused("n1", "jump host gate: refused"),
+            refused_by("gate"),
             NODE,
             "ssh-copy-id -o ProxyJump=me@10.0.0.1:22 -p 23 ops@10.0.0.2",
         ),
-        (LoginRefused("n1", "jump host gate: jump host far: refused"), NODE, "ssh-copy-id -p 22 me@10.0.0.1"),
+        (refused_by("far"), NODE, "ssh-copy-id -p 22 me@10.0.0.1"),
         (HostKeyError("n1", "differs"), NODE, ""),
         (
             RemoteError("n1", "odd"),
