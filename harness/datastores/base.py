@@ -13,6 +13,8 @@ from enum import Flag, auto
 from functools import lru_cache
 from typing import Any, Final, Protocol, TypeVar
 
+from stormcellar.checkers.serial.changes import Change
+from stormcellar.harness.datastores.errors import NotRestorable
 from stormcellar.harness.steps.accesses import Access
 from stormcellar.harness.steps.wire import Content, ProtocolName, Wire
 
@@ -85,11 +87,32 @@ class DataStore(ABC):
         same job gets the same text in both roles."""
 
 
-class State(Protocol):
-    """The contents of one database or fake. The methods raise `NotRestorable`."""
+class State(Protocol[C]):
+    """The contents of one database or fake. A value of `C` never changes, and means something only to the
+    state that has read it. The methods block, and raise `NotRestorable`."""
 
-    def read(self) -> Any: ...
-    def restore(self, saved: Any) -> None: ...
+    def read(self) -> C:
+        """Returns what is committed."""
+
+    def changes(self, before: C, after: C) -> list[Change]:
+        """What differs between any two contents."""
+
+    def restore(self, contents: C, *, shift_ids: bool = False) -> None:
+        """Puts back any contents that were read earlier, while the application keeps its connections.
+
+        With `shift_ids`, each generator of ids then moves on by a distance of its own, which is the same at
+        every call. So the distance by which an id has moved shows where it comes from."""
+
+    def columns(self) -> Mapping[str, Sequence[str]]:
+        """The columns of each table that is known in advance."""
+
+    def expired(self, before: C, after: C) -> C:
+        """The contents `after` as they will be once everything that is new in them, and has a time to live,
+        has expired."""
+
+    def is_busy(self) -> bool:
+        """Whether a transaction of the application has uncommitted writes or row locks."""
+
     def close(self) -> None: ...
 
 
@@ -97,12 +120,16 @@ class Saved:
     """Reads the `states`, which are named after their nodes. The constructor and `restore` block, and raise
     `NotRestorable`."""
 
-    def __init__(self, states: Mapping[str, State]) -> None:
+    def __init__(self, states: Mapping[str, State[Any]]) -> None:
         self._states = states
         self.contents = {name: state.read() for name, state in states.items()}
+        self._columns = {name: state.columns() for name, state in states.items()}
 
     def restore(self) -> None:
+        """A program that has made a table may remember that, so it needs a fresh start."""
         for name, state in self._states.items():
+            if state.columns() != self._columns[name]:
+                raise NotRestorable("the application has changed the schema of its database")
             state.restore(self.contents[name])
 
     def close(self) -> None:

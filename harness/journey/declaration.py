@@ -18,7 +18,7 @@ from stormcellar.harness.datastores.base import State
 from stormcellar.harness.journey.differences import Noise
 from stormcellar.harness.journey.judge import Judge, Sent
 from stormcellar.harness.journey.recording import Recorder, Survey
-from stormcellar.harness.journey.rows import Contents, columns_of
+from stormcellar.harness.journey.rows import Contents
 from stormcellar.harness.journey.stage import NO_RESPONSE, Stage
 from stormcellar.harness.journey.transports import SocketTransport
 from stormcellar.harness.scenario.declarations import Scenario, is_scenario, marked_methods, operation, set_up
@@ -36,7 +36,7 @@ HOLDS_S: Final = 2.0
 
 
 class HasState(Protocol):
-    def state(self, node: Node) -> State | None: ...
+    def state(self, node: Node) -> State[Any] | None: ...
 
 
 @dataclass(frozen=True)
@@ -100,7 +100,7 @@ class Journey(Scenario):
         states = {name: state for name, state in found.items() if state is not None}
         states |= {name: values[parameter_name(name)] for name in self.parts.fakes}
         self._stage = Stage(node, states, self.parts.compared)
-        _check_ignored(self.options.ignore, columns_of(self._stage.read()), self.parts.compared)
+        _check_ignored(self.options.ignore, self._stage.columns(), self.parts.compared)
         self._recorder = Recorder(self._stage, self.parts.has_workers)
         self._recorder.wait_for_workers()
 

@@ -14,7 +14,7 @@ import msgspec
 
 from stormcellar.harness.journey.differences import Difference, Noise, Play, describe
 from stormcellar.harness.journey.recording import Stop
-from stormcellar.harness.journey.rows import Contents, expired
+from stormcellar.harness.journey.rows import Contents
 from stormcellar.harness.journey.stage import NO_RESPONSE, Stage
 
 AFTERWARDS: Final = "afterwards"
@@ -258,7 +258,7 @@ class _Trial:
         """How the contents differ from those of a single request, once the client has sent it again. If that
         fails, the crashed request may still hold a lock, so the client tries again when that has expired."""
         found, has_failed = self._retried(self._after)
-        later = expired(self._judge.stops[self._base].before, self._after)
+        later = self._judge.stage.expired(self._judge.stops[self._base].before, self._after)
         return self._retried(later)[0] if found and has_failed and later != self._after else found
 
     def _retried(self, contents: Contents) -> tuple[list[Difference], bool]:

@@ -6,10 +6,9 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Final
+from typing import Any, Final
 
 from stormcellar.harness.datastores.base import State
-from stormcellar.harness.datastores.postgres.state import PostgresContents
 from stormcellar.harness.journey.differences import Play
 from stormcellar.harness.journey.messages import Request
 from stormcellar.harness.journey.rows import Change, Contents, changes
@@ -18,8 +17,6 @@ from stormcellar.harness.runner.patience import sleep_patiently
 from stormcellar.harness.systems.node import Node
 from stormcellar.trace_context import traceparent
 
-SHIFT: Final = 100
-"""The distance by which sequences are moved, so that the ids which come from them show as generated."""
 LOOKS_S: Final = (0.02, 0.1, 0.3, 1.2, 2.5)
 """The times after a request at which `watch` looks for the changes of jobs."""
 WAITS_MAX: Final = 10
@@ -30,7 +27,7 @@ class Stage:
     """`compared` names the nodes whose contents count. `pause_s` is the time that jobs get after a request.
     The methods raise `NotRestorable`."""
 
-    def __init__(self, node: Node, states: Mapping[str, State], compared: Sequence[str]) -> None:
+    def __init__(self, node: Node, states: Mapping[str, State[Any]], compared: Sequence[str]) -> None:
         self.node = node
         self.transport = SocketTransport(node)
         self.pause_s = 0.0
@@ -44,10 +41,17 @@ class Stage:
     def restore(self, contents: Contents, shifts: bool = False) -> None:
         with for_no_operation():
             for name, state in self._states.items():
-                state.restore(_shifted(contents[name]) if shifts else contents[name])
+                state.restore(contents[name], shift_ids=shifts)
 
     def changes(self, before: Contents, after: Contents | None = None) -> list[Change]:
-        return changes(before, after or self.read(), self._compared)
+        return changes(before, after or self.read(), {name: self._states[name] for name in self._compared})
+
+    def expired(self, before: Contents, after: Contents) -> Contents:
+        return {name: state.expired(before[name], after[name]) for name, state in self._states.items()}
+
+    def columns(self) -> dict[str, Sequence[str]]:
+        with for_no_operation():
+            return {table: own for state in self._states.values() for table, own in state.columns().items()}
 
     def send(self, request: Request) -> int:
         """Returns the status, or `NO_RESPONSE`, once the request's jobs have had their time."""
@@ -112,12 +116,3 @@ def for_no_operation() -> Iterator[None]:
         yield
     finally:
         traceparent.reset(token)
-
-
-def _shifted(contents: object) -> object:
-    if not isinstance(contents, PostgresContents):
-        return contents
-    values = {name: int(value.partition(",")[0]) for name, value in contents.sequences.items()}
-    return contents._replace(
-        sequences={name: f"{it + SHIFT * (it >= 0)},true" for name, it in values.items()}
-    )

@@ -248,7 +248,7 @@ class Service(CommandLine):
     def queries(self, node: Node, log: Path) -> int | None:
         return self.servers[node.name].queries(node, log)
 
-    def states(self, nodes: Sequence[Node]) -> Mapping[str, State]:
+    def states(self, nodes: Sequence[Node]) -> Mapping[str, State[Any]]:
         found = {
             node.name: self.servers[node.name].state(node) for node in nodes if node.name in self.servers
         }

@@ -15,12 +15,12 @@ from locale import LC_COLLATE, setlocale
 from locale import Error as LocaleError
 from pathlib import Path
 from secrets import token_hex
-from typing import Final
+from typing import Any, Final
 from urllib.parse import quote
 
 from stormcellar.harness.datastores.base import DataStore, State
 from stormcellar.harness.datastores.postgres.client import Login
-from stormcellar.harness.datastores.postgres.state import PostgresState
+from stormcellar.harness.datastores.postgres.state import PATIENCE_S, PostgresState
 from stormcellar.harness.datastores.postgres.store import POSTGRES
 from stormcellar.harness.datastores.redis.state import RedisState
 from stormcellar.harness.datastores.redis.store import REDIS
@@ -30,6 +30,8 @@ Setting = str | int | float | bool
 
 PROBE_S: Final = 1.0
 SIMULATED_PASSWORD: Final = "only-in-the-simulator"
+SIMULATED_PATIENCE_S: Final = 120.0
+"""How long a restore waits for the application's transactions where waiting costs little."""
 NOBODY: Final = "65534"
 AS_NOBODY: Final = (
     *("setpriv", "--reuid", NOBODY, "--regid", NOBODY, "--clear-groups", "--pdeathsig", "KILL"),
@@ -94,7 +96,7 @@ class Server(ABC):
         """As `Database.queries`."""
         return None
 
-    def state(self, node: Node) -> State | None:
+    def state(self, node: Node) -> State[Any] | None:
         """What reads and restores its contents, or None if that is not possible."""
         return None
 
@@ -206,8 +208,9 @@ class Postgres(Server):
         login = f"user\0{self.user}\0database\0{self.database}\0\0".encode()
         return _first_byte(node, struct.pack("!IHH", 8 + len(login), 3, 0) + login) == b"R"
 
-    def state(self, node: Node) -> State:
-        return PostgresState(Login(node.host, node.port, self.user, self._password_at(node), self.database))
+    def state(self, node: Node) -> State[Any]:
+        login = Login(node.host, node.port, self.user, self._password_at(node), self.database)
+        return PostgresState(login, SIMULATED_PATIENCE_S if node.is_simulated else PATIENCE_S)
 
     def queries(self, node: Node, log: Path) -> int | None:
         """Counts logins, which `has_started` never completes."""
@@ -258,8 +261,8 @@ class Redis(Server):
     def has_started(self, node: Node) -> bool:
         return _first_byte(node, b"PING\r\n") == b"+"
 
-    def state(self, node: Node) -> State:
-        return RedisState(node.host, node.port)
+    def state(self, node: Node) -> State[Any]:
+        return RedisState(node.host, node.port, node.name)
 
     def queries(self, node: Node, log: Path) -> int | None:
         """Counts all commands but the two that the harness sends."""

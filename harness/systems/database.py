@@ -163,7 +163,7 @@ class Database:
         that may begin again at 0 after a restart. None or an OSError means that it is unknown."""
         return None
 
-    def states(self, nodes: Sequence[Node]) -> Mapping[str, State]:
+    def states(self, nodes: Sequence[Node]) -> Mapping[str, State[Any]]:
         """The nodes whose contents can be read and restored while they run, by name."""
         return {}
 

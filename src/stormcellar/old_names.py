@@ -124,9 +124,10 @@ ATTRIBUTES = {
         "harness.bundled_store.operator",
     ),
     "harness.commands.compare": {"SIGNIFICANCE": "harness.compare.words"},
-    "harness.datastores.postgres": dict.fromkeys(
-        ("PostgresContents", "PostgresState", "Table"), "harness.datastores.postgres.state"
-    ),
+    "harness.datastores.postgres": {
+        **dict.fromkeys(("PostgresContents", "PostgresState"), "harness.datastores.postgres.state"),
+        "Table": "harness.datastores.postgres.rows",
+    },
     "harness.datastores.postgres.wire": dict.fromkeys(
         ("BOOL", "NUMBERS"), "harness.datastores.postgres.values"
     ),

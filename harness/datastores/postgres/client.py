@@ -1,4 +1,4 @@
-"""Just enough of a PostgreSQL client to copy tables, because the user's environment may have no driver."""
+"""Just enough of a PostgreSQL client, because the user's environment may have no driver."""
 
 from __future__ import annotations
 
@@ -32,8 +32,21 @@ class Answer(NamedTuple):
     copies: list[bytes]
 
 
+class ServerError(NotRestorable):
+    """`code` is the SQLSTATE."""
+
+    def __init__(self, message: str, code: str = "") -> None:
+        super().__init__(message)
+        self.code = code
+
+    @property
+    def is_contention(self) -> bool:
+        """Whether another transaction was in the way."""
+        return self.code in ("55P03", "40P01", "40001")
+
+
 class PostgresClient:
-    """All methods raise OSError, and `NotRestorable` for an error of the server."""
+    """All methods raise OSError, and `ServerError` for an error of the server."""
 
     def __init__(self, login: Login) -> None:
         self._login = login
@@ -43,7 +56,11 @@ class PostgresClient:
         options = {"user": login.user, "database": login.database, "client_encoding": "UTF8"}
         text = "".join(f"{name}\0{value}\0" for name, value in options.items())
         self._socket.sendall(_message(b"", struct.pack("!HH", 3, 0) + f"{text}\0".encode()))
-        self._answer()
+        try:
+            self._answer()
+        except (OSError, NotRestorable):
+            self.close()
+            raise
 
     def close(self) -> None:
         self._stream.close()
@@ -55,8 +72,12 @@ class PostgresClient:
         self._socket.sendall(b"".join([_message(b"Q", f"{sql}\0".encode()), *data]))
         return self._answer()
 
+    def texts(self, sql: str) -> list[list[str]]:
+        """The rows of all queries, with empty text for NULL."""
+        return [[value or "" for value in row] for row in self.run(sql).rows]
+
     def _answer(self) -> Answer:
-        answer, error = Answer([], []), ""
+        answer, error, code = Answer([], []), "", ""
         pieces: list[bytes] = []
         while True:
             if len(head := self._stream.read(5)) < 5:
@@ -70,12 +91,13 @@ class PostgresClient:
                 answer.copies.append(b"".join(pieces))
                 pieces.clear()
             elif kind == b"E":
-                error = next(it[1:] for it in body.split(b"\0") if it[:1] == b"M").decode(errors="replace")
+                fields = {part[:1]: part[1:] for part in body.decode(errors="replace").split("\0")}
+                error, code = fields["M"], fields["C"]
             elif kind == b"R":
                 self._authenticate(int.from_bytes(body[:4], "big"), body[4:])
             elif kind == b"Z":
                 if error:
-                    raise NotRestorable(f"PostgreSQL reported: {error}")
+                    raise ServerError(f"PostgreSQL reported: {error}", code)
                 return answer
 
     def _authenticate(self, kind: int, salt: bytes) -> None:
@@ -87,6 +109,15 @@ class PostgresClient:
             self._socket.sendall(_message(b"p", f"{password}\0".encode()))
         elif kind != _OK:
             raise NotRestorable("PostgreSQL asks for another kind of login than md5")
+
+
+def quoted(text: str) -> str:
+    """A literal of SQL."""
+    return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'"
+
+
+def identifier(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'
 
 
 def _message(kind: bytes, body: bytes) -> bytes:

@@ -1,147 +1,187 @@
-"""The rows and sequences of a PostgreSQL database.
-
-Tables are copied in the text format of `COPY`, which keeps every value exactly and keeps the order of the
-rows. Only the tables that have changed are read or rewritten, so a restore takes a few milliseconds.
-"""
+"""The contents of all databases of a PostgreSQL server."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
-from typing import Final, NamedTuple
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Final, TypeVar
 
+from stormcellar.checkers.serial.changes import Change
 from stormcellar.harness.datastores.errors import NotRestorable
-from stormcellar.harness.datastores.postgres.client import Answer, Login, PostgresClient
+from stormcellar.harness.datastores.postgres.client import Login, ServerError, identifier
+from stormcellar.harness.datastores.postgres.reader import Reader
+from stormcellar.harness.datastores.postgres.rows import DatabaseContents, Row, paired
+from stormcellar.harness.datastores.postgres.sequences import Shifts
+from stormcellar.harness.datastores.postgres.writer import write
 
-_SESSION: Final = (
-    "SET session_replication_role = replica; SET lock_timeout = '2s'; SET statement_timeout = 0;"
-    "SET idle_in_transaction_session_timeout = 0; SET synchronous_commit = on; SET TimeZone = 'UTC';"
-    "SET DateStyle = 'ISO'; SET default_transaction_read_only = off"
-)
-"""As a replica, the session runs no triggers and checks no foreign keys."""
-_OWN: Final = (
-    "FROM pg_class c WHERE c.oid >= 16384 AND relpersistence != 't' AND relkind IN ('r', 'S', 'i', 'v', 'p')"
-)
-"""Lower object ids belong to PostgreSQL itself."""
-_SCHEMA: Final = (
-    f"SELECT '', md5(coalesce(string_agg(c.oid || ':' || relnatts, ',' ORDER BY c.oid), '')) {_OWN}"
-)
-_RELATIONS: Final = f"""
-SELECT c.oid::regclass::text, relkind,
-    (SELECT json_agg(attname ORDER BY attnum) FROM pg_attribute
-     WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''),
-    (SELECT json_agg(attname ORDER BY attnum) FROM pg_index JOIN pg_attribute
-     ON attrelid = indrelid AND attnum = ANY(indkey)
-     WHERE indrelid = c.oid AND indisunique AND indpred IS NULL AND indexprs IS NULL
-     GROUP BY indexrelid, indisprimary HAVING bool_and(attnotnull)
-     ORDER BY indisprimary DESC, indexrelid LIMIT 1)
-{_OWN} AND relkind IN ('r', 'S') ORDER BY 1"""
+PATIENCE_S: Final = 20.0
+_POLL: Final = """
+SELECT pg_current_snapshot() || ' ' || (
+    SELECT coalesce(sum(hashtext(seqrelid || ' ' || pg_sequence_last_value(seqrelid))), 0) FROM pg_sequence
+    WHERE (SELECT relpersistence FROM pg_class WHERE oid = seqrelid) != 't')"""
+"""The snapshot changes whenever a transaction ends that has written to any database. Only a sequence can move
+without one."""
+_DATABASES: Final = """
+SELECT datname, pg_stat_get_db_numbackends(oid) FROM pg_database WHERE datallowconn AND NOT datistemplate
+ORDER BY datname != current_database(), datname"""
+_WRITERS: Final = """
+SELECT backend_xid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'
+    AND backend_xid IS NOT NULL
+UNION ALL SELECT transaction FROM pg_prepared_xact()"""
+"""A transaction gets an id when it first writes or locks a row."""
 
-
-class Table(NamedTuple):
-    """`key` has the columns of the primary key, or else of a unique index. `data` has a line for each row, as
-    `COPY` writes it."""
-
-    columns: tuple[str, ...]
-    key: tuple[str, ...]
-    data: bytes = b""
-
-
-class PostgresContents(NamedTuple):
-    """Tables and sequences by their names in SQL. A sequence's value is the arguments for `setval`. `schema`
-    changes whenever a table, an index or a column is added or removed."""
-
-    tables: Mapping[str, Table]
-    sequences: Mapping[str, str]
-    schema: str
+PostgresContents = Mapping[str, DatabaseContents]
+"""By the names of the databases."""
+T = TypeVar("T")
 
 
 class PostgresState:
-    """The methods raise `NotRestorable`. They connect again after a crash of the server."""
+    """Implements `State`. It connects again after a crash of the server, and waits up to `patience_s` for
+    the application's transactions. It never ends one, because the application would then fail through no
+    fault of its own."""
 
-    def __init__(self, login: Login) -> None:
+    def __init__(self, login: Login, patience_s: float = PATIENCE_S) -> None:
         self._login = login
-        self._client: PostgresClient | None = None
-        self._schema = ""
-        self._tables: dict[str, Table] = {}
-        self._sequences: list[str] = []
-        self._versions: dict[str, str] = {}
-        """For each table, a value that changes with any of its rows, as of the `data` in `_tables`."""
+        self._patience_s = patience_s
+        self._main = Reader(login)
+        self._readers = {login.database: self._main}
+        self._in_use: set[str] = set()
+        """The databases to which the application is connected."""
+        self._stamp = ""
+        self._contents: PostgresContents = {}
+        """What was read when `_POLL` returned `_stamp`."""
+        self._standing: set[str] = set()
+        """The transactions for which we have already waited in vain, such as one that holds a leader's
+        lock."""
+        self._shifts = Shifts()
+        self._homes: dict[str, str] = {}
+        """For each name of a table, the first database in which we have seen it."""
 
     def read(self) -> PostgresContents:
-        """Returns what is committed."""
-        versions = self._read_versions()
-        if changed := [name for name in self._tables if versions[name] != self._versions.get(name)]:
-            copies = self._run(";".join(f"COPY {name} TO STDOUT" for name in changed)).copies
-            for name, data in zip(changed, copies, strict=True):
-                self._tables[name] = self._tables[name]._replace(data=data)
-        self._versions = versions
-        return PostgresContents(
-            dict(self._tables), {it: versions[it] for it in self._sequences}, self._schema
-        )
+        return self._patiently(self._read)
 
-    def restore(self, saved: PostgresContents) -> None:
-        now = self.read()
-        if now.schema != saved.schema:
-            raise NotRestorable("the application has changed the schema of its database")
-        changed = {name: it.data for name, it in saved.tables.items() if it.data != now.tables[name].data}
-        statements = [f"DELETE FROM ONLY {name}; COPY {name} FROM STDIN" for name in changed]
-        statements += [
-            f"SELECT setval({_literal(name)}, {value})"
-            for name, value in saved.sequences.items()
-            if value != now.sequences[name]
-        ]
-        if statements:
-            self._run(";".join(statements), changed.values())
+    def changes(self, before: PostgresContents, after: PostgresContents) -> list[Change]:
+        """The rows of a partition count as rows of the partitioned table."""
+        return self._patiently(lambda: list(self._changes(before, after)))
+
+    def restore(self, contents: PostgresContents, *, shift_ids: bool = False) -> None:
+        if shift_ids:
+            contents = {name: self._shifted(name, database) for name, database in contents.items()}
+        self._patiently(lambda: self._restore(contents))
+
+    def columns(self) -> Mapping[str, Sequence[str]]:
+        return {
+            self._public_name(name, table.relation.root): table.relation.columns
+            for name, database in self.read().items()
+            for table in database.tables.values()
+        }
+
+    def expired(self, before: PostgresContents, after: PostgresContents) -> PostgresContents:
+        return after
+
+    def is_busy(self) -> bool:
+        return bool(self._patiently(self._writers))
 
     def close(self) -> None:
-        if self._client is not None:
-            self._client.close()
-        self._client, self._schema = None, ""
+        self._stamp = ""
+        for reader in self._readers.values():
+            reader.reset()
 
-    def _read_versions(self) -> dict[str, str]:
-        if self._schema:
-            with suppress(NotRestorable):  # a table is gone, or the server was restarted
-                if (versions := self._current_versions())[""] == self._schema:
-                    return versions
-        self._learn_schema()
-        versions = self._current_versions()
-        self._schema = versions[""]
-        return versions
+    def _patiently(self, work: Callable[[], T]) -> T:
+        """Repeats the work while locks are in its way. It is also repeated once after any other error,
+        because the server may have restarted, or a table may have been dropped just then."""
+        end_s, has_failed = time.monotonic() + self._patience_s, False
+        while True:
+            try:
+                return work()
+            except (OSError, NotRestorable) as error:
+                self.close()
+                if isinstance(error, ServerError) and error.is_contention:
+                    if time.monotonic() >= end_s:
+                        raise NotRestorable(
+                            f"a transaction of the application has kept its locks for {self._patience_s:g} s"
+                        ) from None
+                elif not has_failed:
+                    has_failed = True
+                elif isinstance(error, OSError):
+                    raise NotRestorable(f"PostgreSQL cannot be reached: {error}") from None
+                else:
+                    raise
+            finally:
+                self._leave_unused()
 
-    def _current_versions(self) -> dict[str, str]:
-        return {str(name): str(version) for name, version in self._run("EXECUTE versions").rows}
+    def _leave_unused(self) -> None:
+        """Our connection would keep the application from dropping or copying a database."""
+        for name, reader in self._readers.items():
+            if name not in (self._login.database, "postgres", *self._in_use):
+                reader.disconnect()
 
-    def _learn_schema(self) -> None:
-        """Each new version of a row has the id of its transaction in `xmin`, which only grows."""
-        self.close()
-        self._tables, self._sequences, self._versions = {}, [], {}
-        for name, kind, columns, key in self._run(_RELATIONS).rows:
-            if kind == "S":
-                self._sequences.append(str(name))
-            else:
-                names = (tuple(json.loads(text or "[]")) for text in (columns, key))
-                self._tables[str(name)] = Table(next(names), next(names))
-        queries = [
-            *(
-                f"SELECT {_literal(it)}, count(*) || ':' || coalesce(sum(xmin::text::int8), 0) FROM ONLY {it}"
-                for it in self._tables
-            ),
-            *(f"SELECT {_literal(it)}, last_value || ',' || is_called FROM {it}" for it in self._sequences),
-        ]
-        self._run(f"PREPARE versions AS {' UNION ALL '.join([_SCHEMA, *queries])}")
+    def _read(self) -> PostgresContents:
+        [stamp], *databases = self._main.client.texts(f"{_POLL}; {_DATABASES}")
+        self._in_use = set()
+        for name, sessions in databases:
+            reader = self._readers.setdefault(name, Reader(self._login._replace(database=name)))
+            if int(sessions) > int(reader.is_connected):
+                self._in_use.add(name)
+        if stamp != self._stamp:
+            self._contents = {name: self._readers[name].read() for name, _ in databases}
+            self._stamp = stamp
+            for name, database in self._contents.items():
+                for table in database.tables.values():
+                    self._homes.setdefault(table.relation.root, name)
+        return self._contents
 
-    def _run(self, sql: str, copies: Iterable[bytes] = ()) -> Answer:
-        try:
-            if self._client is None:
-                self._client = PostgresClient(self._login)
-                self._client.run(_SESSION)
-            return self._client.run(sql, copies)
-        except OSError as error:
-            self.close()
-            raise NotRestorable(f"PostgreSQL cannot be reached: {error}") from None
+    def _changes(self, before: PostgresContents, after: PostgresContents) -> Iterator[Change]:
+        for database in {**before, **after}:
+            old, new = (side.get(database, DatabaseContents()).tables for side in (before, after))
+            gone, added = defaultdict[str, list[Row]](list), defaultdict[str, list[Row]](list)
+            for name in {**old, **new}:
+                if old.get(name) == new.get(name):
+                    continue
+                only_old, only_new = self._readers[database].difference(old.get(name), new.get(name))
+                for record in only_old.elements():
+                    gone[old[name].relation.root].append(Row(old[name].relation, record))
+                for record in only_new.elements():
+                    added[new[name].relation.root].append(Row(new[name].relation, record))
+            for root in sorted({*gone, *added}):
+                yield from paired(self._public_name(database, root), gone[root], added[root])
 
+    def _public_name(self, database: str, table: str) -> str:
+        """It only begins with the database if another one has a table of the same name."""
+        name = table.replace('"', "")
+        return name if self._homes.get(table, database) == database else f"{database}.{name}"
 
-def _literal(text: str) -> str:
-    return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'"
+    def _shifted(self, name: str, database: DatabaseContents) -> DatabaseContents:
+        moved = {key: self._shifts.shifted((name, key), state) for key, state in database.sequences.items()}
+        return database._replace(sequences=moved)
+
+    def _restore(self, contents: PostgresContents) -> None:
+        self._wait_for_writers()
+        now = self._read()
+        if now.keys() != contents.keys():
+            for name in sorted(now.keys() - contents.keys()):
+                for table in now[name].tables.values():
+                    self._readers[name].all_rows(table)  # a later restore may want them back
+                self._readers[name].reset()
+                self._main.client.run(f"DROP DATABASE {identifier(name)}")
+            for name in sorted(contents.keys() - now.keys()):
+                self._main.client.run(f"CREATE DATABASE {identifier(name)}")
+            now = self._read()
+        for name, database in contents.items():
+            if now[name] != database:
+                self._stamp = ""
+                write(self._readers[name], now[name], database)
+
+    def _writers(self) -> set[str]:
+        return {id for [id] in self._main.client.texts(_WRITERS)}
+
+    def _wait_for_writers(self) -> None:
+        """What an open transaction has written would otherwise appear after the restore."""
+        end_s, pause_s = time.monotonic() + self._patience_s, 0.005
+        awaited = self._writers() - self._standing
+        while awaited and time.monotonic() < end_s:
+            time.sleep(pause_s)
+            pause_s = min(2 * pause_s, 0.2)
+            awaited &= self._writers()
+        self._standing |= awaited

@@ -11,6 +11,9 @@ from importlib import import_module
 from types import ModuleType
 from typing import Any, ClassVar, Final, Literal
 
+from stormcellar.checkers.serial.changes import Change
+from stormcellar.harness.systems.fakes.messages import Email, HttpRequest
+
 Interface = Literal["function", "wsgi", "asgi"]
 
 INTERFACES: Final[dict[int, Interface]] = {1: "function", 2: "wsgi", 3: "asgi"}
@@ -92,11 +95,23 @@ class RunningFake:
         return f"{self.scheme}://{self.address}"
 
     def read(self) -> tuple[Any, ...]:
-        """With `restore` and `close`, this implements `State`."""
+        """With the methods up to `close`, this implements `State`."""
         return tuple(self.messages)
 
-    def restore(self, saved: Sequence[Any]) -> None:
-        self.messages[:] = saved
+    def restore(self, contents: Sequence[Any], *, shift_ids: bool = False) -> None:
+        self.messages[:] = contents
+
+    def changes(self, before: Sequence[Any], after: Sequence[Any]) -> list[Change]:
+        return [_of_message(self.name, message) for message in after[len(before) :] if not _is_read(message)]
+
+    def columns(self) -> dict[str, Sequence[str]]:
+        return {}
+
+    def expired(self, before: Sequence[Any], after: Sequence[Any]) -> Sequence[Any]:
+        return after
+
+    def is_busy(self) -> bool:
+        return False
 
     def close(self) -> None:
         pass
@@ -150,3 +165,17 @@ def _variable_of(value: object) -> _Variable | None:
                 if held is value:
                     return _Variable(module, name)
     return None
+
+
+def _is_read(message: HttpRequest | Email) -> bool:
+    """Asking an outside service twice, or not at all, leaves no wrong data."""
+    return isinstance(message, HttpRequest) and message.method in ("GET", "HEAD", "OPTIONS")
+
+
+def _of_message(fake: str, message: HttpRequest | Email) -> Change:
+    if isinstance(message, Email):
+        return Change(
+            fake, "new", "", {"recipients": ", ".join(message.recipients), "subject": message.subject}
+        )
+    body = message.body.decode(errors="replace")
+    return Change(fake, "new", "", {"method": message.method, "target": message.target, "body": body})

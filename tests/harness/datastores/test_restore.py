@@ -1,20 +1,13 @@
 """A restore gives back exactly what was saved, while other connections stay open."""
 
-import os
-import signal
-import socket
-import subprocess
-import time
-from contextlib import contextmanager, suppress
-from pathlib import Path
-from tempfile import TemporaryDirectory
+import json
 
 import psycopg
 import pytest
 import redis
 
-from stormcellar import Node, Postgres, Redis
-from stormcellar.harness.datastores.errors import NotRestorable
+from stormcellar import Postgres, Redis
+from tests.support.servers import running
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.needs("linux", "postgres", "redis-server")]
 SCHEMA = """
@@ -34,35 +27,6 @@ INSERT INTO other.children VALUES (1), (1);
 INSERT INTO parts VALUES (1)
 """
 TABLES = ('"it\'s"', "other.children", "parts", "log")
-
-
-@contextmanager
-def running(server):
-    with TemporaryDirectory() as home, socket.create_server(("127.0.0.1", 0)) as probe:
-        node = Node("db", "127.0.0.1", probe.getsockname()[1], home)
-        os.mkdir(node.data)
-        for name, text in server.files(node).items():
-            Path(home, name).write_text(text)
-        for words in server.prepare(node):
-            subprocess.run(words, check=True, capture_output=True)
-        probe.close()
-        with subprocess.Popen(
-            server.command(node), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
-        ) as process:
-            try:
-                wait_for(server, node, process)
-                yield node
-            finally:
-                process.send_signal(signal.SIGINT)
-
-
-def wait_for(server, node, process):
-    while process.poll() is None:
-        with suppress(OSError):
-            if server.has_started(node):
-                return
-        time.sleep(0.02)
-    raise AssertionError("the server has exited")
 
 
 def test_postgres_is_restored_exactly():
@@ -85,8 +49,8 @@ def test_postgres_is_restored_exactly():
             state.restore(saved)
             assert everything() == before
         db.execute("ALTER TABLE log ADD more int")
-        with pytest.raises(NotRestorable, match="schema"):
-            state.restore(saved)
+        state.restore(saved)
+        assert everything() == before
         state.close()
 
 
@@ -107,3 +71,24 @@ def test_redis_is_restored_exactly():
         assert second.lrange("list", 0, -1) == [b"1", b"2"]
         first.close()
         second.close()
+
+
+def test_redis_values_are_whole():
+    server = Redis()
+    with running(server) as node, redis.Redis(node.host, node.port) as db:
+        state = server.state(node)
+        before = state.read()
+        db.hset("hash:1", mapping={"b": 1, "a": "é"})
+        db.rpush("list", b"\xff", r"b'\xff'")
+        db.sadd("set", "b", "a")
+        db.zadd("zset", {"a": 1.5})
+        db.xadd("stream", {"n": 7}, id="1-1")
+        db.set("lock", "1", ex=1000)
+        changes = state.changes(before, state.expired(before, state.read()))
+    assert {change.table: json.loads(change.values["value"]) for change in changes} == {
+        "db:hash:?": {"a": "é", "b": "1"},
+        "db:list": [repr(b"\xff"), repr(rb"b'\xff'")],
+        "db:set": {"a": True, "b": True},
+        "db:zset": {"a": "1.5"},
+        "db:stream": [{"id": "1-1", "fields": {"n": "7"}}],
+    }

@@ -4,11 +4,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from stormcellar.harness.datastores.postgres.state import PostgresContents, Table
+from stormcellar.harness.datastores.postgres.client import Login
+from stormcellar.harness.datastores.postgres.rows import DatabaseContents, Table
+from stormcellar.harness.datastores.postgres.schema import Relation
+from stormcellar.harness.datastores.postgres.state import PostgresState
 from stormcellar.harness.journey.differences import Noise, Play
 from stormcellar.harness.journey.rows import NULL, Change, changes
+from stormcellar.harness.systems.fakes.description import RunningFake
 from stormcellar.harness.systems.fakes.messages import HttpRequest
 
+STATES = {"db": PostgresState(Login("", 0, "", "", "postgres"))}
 NOON = 1_700_049_600
 
 
@@ -29,8 +34,9 @@ def names(noise, got, expected):
 
 
 def contents(rows, key=("id",)):
-    data = "".join(f"{id}\t{value}\n" for id, value in rows).encode()
-    return {"db": PostgresContents({"t": Table(("id", "v"), key, data)}, {}, "")}
+    relation = Relation("t", "t", "table", 1, ("id", "v"), ("id", "v"), key)
+    table = Table(relation, tuple(f"({id},{value})" for id, value in rows))
+    return {"db": {"postgres": DatabaseContents({"t": table})}}
 
 
 tables = st.dictionaries(st.integers(0, 4), st.integers(0, 2)).map(lambda rows: list(rows.items()))
@@ -39,7 +45,7 @@ tables = st.dictionaries(st.integers(0, 4), st.integers(0, 2)).map(lambda rows: 
 @given(tables, tables, tables, st.sampled_from([("id",), ()]), st.randoms())
 def test_only_different_tables_differ(before, first, second, key, random):
     random.shuffle(second)
-    plays = [play(*changes(contents(before, key), contents(it, key), ["db"])) for it in (first, second)]
+    plays = [play(*changes(contents(before, key), contents(it, key), STATES)) for it in (first, second)]
     assert bool(Noise().differences(*plays)) == (sorted(first) != sorted(second))
 
 
@@ -80,4 +86,7 @@ def test_ignored_parts_never_differ():
 
 def test_reads_of_a_fake_are_no_changes():
     sent = [HttpRequest(method, "/products", {}, b"") for method in ("GET", "POST")]
-    assert [it.values["method"] for it in changes({"shop": []}, {"shop": sent}, ["shop"])] == ["POST"]
+    assert [
+        it.values["method"]
+        for it in changes({"shop": []}, {"shop": sent}, {"shop": RunningFake("shop", "http", "", 0)})
+    ] == ["POST"]
