@@ -16,7 +16,7 @@ from typing import Any
 
 from stormcellar.checkers.history import NEMESIS, HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import frozen, show
-from stormcellar.checkers.operations import counterexample, last_end, refuse_others, succeeded
+from stormcellar.checkers.operations import counterexample, last_end, refuse_others, succeeded, values_of
 from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.transactions.probe import Finding, invalid
 from stormcellar.checkers.verdict import Status, Verdict
@@ -79,7 +79,7 @@ class Bank:
 
 class TransfersKept:
     """A `Checker` of the same operations: transfers of {"from", "to", "amount"}, and reads that return a map.
-    `balance`: that of each account at the beginning.
+    `balance`: that of each account at the beginning; by default, an equal share of the total.
 
     Judges the last reads, which began after all transfers and faults had ended. A transfer of unknown outcome
     may have moved any part of its amount.
@@ -93,11 +93,12 @@ class TransfersKept:
 
     name = "transfers"
 
-    def __init__(self, balance: int) -> None:
+    def __init__(self, balance: int | None = None) -> None:
         self._balance = balance
 
     def check(self, history: list[Op]) -> Verdict:
         operations = pair(history)
+        refuse_others(operations, (), "a bank", _OPERATIONS)
         transfers = [
             operation for operation in operations if operation.f == "transfer" and operation.outcome != "fail"
         ]
@@ -115,8 +116,9 @@ class TransfersKept:
         if not reads:
             text = "no client read the balances after the last transfer"
             return Verdict(self.name, Status.VACUOUS, text, details)
-        bounds = self._bounds(transfers)
-        wrong = [_outside(read.answer, bounds) for read in reads]
+        with values_of(self.name):
+            bounds = self._bounds(transfers, reads[0].answer)
+            wrong = [_outside(read.answer, bounds) for read in reads]
         if not all(wrong):
             text = f"the final balances include all {acknowledged:,} acknowledged transfers"
             return Verdict(self.name, Status.VALID, text, details)
@@ -129,10 +131,11 @@ class TransfersKept:
             return Verdict(self.name, Status.UNKNOWN, text, details)
         return Verdict(self.name, Status.INVALID, text, details, explains_others=True)
 
-    def _bounds(self, transfers: Iterable[OpPair]) -> dict[str, tuple[int, int]]:
+    def _bounds(self, transfers: Iterable[OpPair], read: dict[str, int]) -> dict[str, tuple[int, int]]:
         """The least and the highest balance of each account that took part."""
-        least: dict[str, int] = defaultdict(lambda: self._balance)
-        most: dict[str, int] = defaultdict(lambda: self._balance)
+        balance = sum(read.values()) // max(len(read), 1) if self._balance is None else self._balance
+        least: dict[str, int] = defaultdict(lambda: balance)
+        most: dict[str, int] = defaultdict(lambda: balance)
         for transfer in transfers:
             source, target, amount = (transfer.value[name] for name in ("from", "to", "amount"))
             least[source] -= amount

@@ -11,7 +11,8 @@ from stormcellar.checkers.convergence import COPIES, CopiesAgree
 from stormcellar.checkers.counters import as_additions
 from stormcellar.checkers.final_reads import FinalReads, by_elements
 from stormcellar.checkers.history import NEMESIS, HistoryError, Op
-from stormcellar.checkers.models import Counter, Etcd, Set, etcd_model, frozen, guess_model
+from stormcellar.checkers.locks import Locks, has_tokens
+from stormcellar.checkers.models import Counter, Etcd, Mutex, Set, etcd_model, frozen, guess_model
 from stormcellar.checkers.registers import with_usual_names
 from stormcellar.checkers.transactions.accesses import TXN, as_transactions, begins_as_nil
 from stormcellar.checkers.verdict import Checker
@@ -47,6 +48,9 @@ _RULES: Final = [
         ("causal-probe", "read-init", "read write"),
         ("dirty-reads", "strong-read", "write read refresh"),
         ("monotonic", "increment", f"read {COPIES}"),
+        ("revisions", "entry", "put txn renew remove stale scan watch"),
+        ("increments", "incr", ""),
+        ("tallies", "append project", "rebuild restore"),
         ("carts", f"remove {COPIES}", "add read"),
         ("convergence", f"write {COPIES}", "read cas"),
     )
@@ -67,6 +71,8 @@ def choose(history: Iterable[Op]) -> Choice:
     for rule in _RULES:
         if rule.telling <= fs <= rule.telling | rule.also:
             return Choice(None, rule.checker)
+    if fs <= Mutex.operations and has_tokens(clients):
+        return Choice(None, Locks.name)
     if fs <= Etcd.operations and any(isinstance(op.value, dict) for op in clients):
         return Choice(etcd_model(clients))
     if _is_long_fork(clients):

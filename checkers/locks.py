@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import OwnerAwareMutex
-from stormcellar.checkers.operations import counterexample, describe, integer
+from stormcellar.checkers.operations import counterexample, describe, integer, refuse_others
 from stormcellar.checkers.verdict import Status, Verdict
 
 
@@ -42,6 +42,9 @@ class Locks:
 
     def check(self, history: list[Op]) -> Verdict:
         operations = pair(history)
+        refuse_others(
+            operations, {op.key for op in operations if op.f == "acquire"}, "a lock", ("acquire", "release")
+        )
         acquired = [op for op in operations if op.f == "acquire" and op.outcome == "ok"]
         if not acquired:
             return Verdict(self.name, Status.VACUOUS, "no lock was acquired", {})
@@ -115,7 +118,16 @@ def _within_lease(operations: list[OpPair], lease_s: float) -> Iterator[tuple[Op
                 yield first, second
 
 
+def has_tokens(history: Sequence[Op]) -> bool:
+    return any(op.f == "acquire" and op.type == "ok" and _fence_in(op.value) is not None for op in history)
+
+
+def _fence_in(value: Any) -> Any:
+    """In Jepsen's files the name is a keyword."""
+    return value.get("fence", value.get(":fence")) if isinstance(value, dict) else None
+
+
 def _fence(acquire: OpPair) -> int | None:
     """HistoryError if it is no whole number."""
-    fence = acquire.value.get("fence") if isinstance(acquire.value, dict) else None
+    fence = _fence_in(acquire.value)
     return None if fence is None else integer(fence, f"event {acquire.end}: a fencing token")

@@ -30,9 +30,11 @@ from math import inf
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.history import Op, OpPair, pair
+from stormcellar.checkers.operations import refuse_others, values_of
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.checkers.violations import Violation, judged
 
+OPERATIONS: Final = ("put", "txn", "renew", "remove", "entry", "stale", "scan", "watch")
 EARLY: Final = 0.9
 """A key must live for this share of its TTL."""
 LATE_NS: Final = 1_000_000_000
@@ -76,12 +78,14 @@ class Revisions:
     right_clocks: bool = True
 
     def check(self, history: list[Op]) -> Verdict:
-        keys = self._by_key(history)
-        found = [
-            violation._replace(text=f"key {name}: {violation.text}")
-            for name, key in keys.items()
-            for violation in self._violations(name, key)
-        ]
+        refuse_others(pair(history), (), "keys with revisions", OPERATIONS)
+        with values_of(self.name):
+            keys = self._by_key(history)
+            found = [
+                violation._replace(text=f"key {name}: {violation.text}")
+                for name, key in keys.items()
+                for violation in self._violations(name, key)
+            ]
         count = sum([len(key.sightings) for key in keys.values()])
         return judged(self.name, found, count, f"results on {len(keys):,} keys fit their revisions")
 

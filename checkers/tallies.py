@@ -9,6 +9,7 @@ from math import inf
 from typing import Any
 
 from stormcellar.checkers.history import Op, OpPair, pair
+from stormcellar.checkers.operations import refuse_others, values_of
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.checkers.violations import Violation, judged
 
@@ -43,8 +44,11 @@ class Increments:
     name = "increments"
 
     def check(self, history: list[Op]) -> Verdict:
-        keys = _counted(pair(history), "incr").values()
-        found = [violation for counted in keys for violation in self._violations(counted)]
+        operations = pair(history)
+        refuse_others(operations, (), "a number", ("incr",))
+        keys = _counted(operations, "incr").values()
+        with values_of(self.name):
+            found = [violation for counted in keys for violation in self._violations(counted)]
         count = sum([len(counted.acknowledged) for counted in keys])
         return judged(self.name, found, count, "increments returned the next number")
 
@@ -72,6 +76,11 @@ class Tallies:
 
     def check(self, history: list[Op]) -> Verdict:
         operations = pair(history)
+        refuse_others(operations, (), "read models", ("append", "project", "rebuild", "restore"))
+        with values_of(self.name):
+            return self._judge(operations)
+
+    def _judge(self, operations: list[OpPair]) -> Verdict:
         streams = _counted(operations, "append")
         rebuilds = [each for each in operations if each.f == "rebuild"]
         tallies = [

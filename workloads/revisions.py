@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.history import Op
-from stormcellar.checkers.revisions import Revisions
+from stormcellar.checkers.revisions import OPERATIONS, Revisions
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.generators import each_node, once, phases, sequence
 from stormcellar.harness.generators.final import AskAll
@@ -66,7 +66,7 @@ CALLS: Final = ("read_entry", "put_if", "renew", "stale_read", "scan", "delete_p
 
 
 class RevisionsWorkload(RandomOperations):
-    operations = ("put", "txn", "renew", "remove", "entry", "stale", "scan", "watch")
+    operations = OPERATIONS
 
     def __init__(self, name: str, right_clocks: bool, has_transactions: bool = False) -> None:
         super().__init__(LINEARIZABLE)

@@ -34,7 +34,7 @@ from stormcellar.checkers.hints import (
 from stormcellar.checkers.history import NEMESIS, HistoryError, Op, PairedHistory
 from stormcellar.checkers.limits import ENDED, limited, reason
 from stormcellar.checkers.linear import Linearizable, Progress
-from stormcellar.checkers.locks import Locks
+from stormcellar.checkers.locks import Locks, has_tokens
 from stormcellar.checkers.model_names import MODELS
 from stormcellar.checkers.models import (
     ILLEGAL,
@@ -61,10 +61,12 @@ from stormcellar.checkers.transactions.accesses import all_concurrent, begins_as
 from stormcellar.checkers.transactions.anomaly import LOST_WRITE
 from stormcellar.checkers.transactions.models import MODELS as OF_TRANSACTIONS
 from stormcellar.checkers.transactions.models import REAL_TIME, STRICT
-from stormcellar.checkers.verdict import Status, Verdict, worst
+from stormcellar.checkers.verdict import Status, Verdict, deciding, worst
 from stormcellar.escape import brief
 from stormcellar.harness.analysis.limits import Limits, memory_room
 from stormcellar.harness.analysis.own_model import ModelSpec, blamed_on, is_own, model_of
+from stormcellar.harness.analysis.run_checkers import checkers_of_run
+from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.records.atomic_write import write_atomically
 from stormcellar.harness.records.run_dir import LATEST, ROOT
 
@@ -143,11 +145,18 @@ class FileCheck:
         except ENDED as ended:
             raise HistoryError(f"{file}: {reason(ended)} before the file was read") from None
         history = PairedHistory(recording.history)
+        overruling = None
         try:
             with limited(limits.over), blamed_on(self.model), naming_all() if self.every else nullcontext():
                 if not is_own(self.model):
                     history = PairedHistory(renamed(history, self._model_name or self.checker))
                 verdict = self._judge(history, recording, progress, limits)
+                if verdict.status is Status.INVALID:
+                    limits.known = verdict
+                try:
+                    overruling = self._overruling(verdict, path, recording, limits)
+                except PlanError as error:
+                    verdict = _with_hint(verdict, f"the promises of its run were not checked: {error}")
         except HistoryError as error:
             raise HistoryError(f"{file}: {error}") from None
         except ENDED as ended:
@@ -160,7 +169,28 @@ class FileCheck:
         verdict = _with_reading(verdict, recording)
         if self.html or self.svg:
             self._draw(verdict, history, path.name if isinstance(path, Path) else file)
-        return verdict
+        return _with_reading(overruling, recording) if overruling else verdict
+
+    def _overruling(
+        self, verdict: Verdict, path: Origin, recording: Recording, limits: Limits
+    ) -> Verdict | None:
+        """The verdict of the checkers that a run would use, if it differs from the one so far, and the user
+        has not said how to judge."""
+        says_how = self.model or self.checker or self.expect or self.failed_cas or self.nil_is_unknown
+        if says_how or self.initial is not UNSET or (verdict.status is Status.UNKNOWN and limits.ended):
+            return None
+        history = PairedHistory(recording.history)
+        checkers = checkers_of_run(path) if isinstance(path, Path) else []
+        why = "as in its run, by the plan beside it"
+        if not checkers and verdict.checker != Locks.name and has_tokens(history):  # it was drawn as a mutex
+            checkers, why = [Locks()], f"--checker {Locks.name}"
+        parts = [checker.check(history) for checker in checkers]
+        if not parts:
+            return None
+        status = worst(part.status for part in parts)
+        first = next(part for part in deciding(status, parts) if part.status is status)
+        first = _weighed(with_faults(first, FaultTimeline(history)), history, recording.form, self.min_ok)
+        return None if first.status is verdict.status else replace(first, summary=f"{first.summary} ({why})")
 
     def _draw(self, verdict: Verdict, history: PairedHistory, title: str) -> None:
         from stormcellar.checkers.linear.draw import html, svg  # few checks draw anything
@@ -188,8 +218,11 @@ class FileCheck:
             choice = Choice(Etcd.name)
         if choice.checker == ISOLATION and (self.initial is not UNSET or self.nil_is_unknown):
             choice = Choice(guess_model(history))
+        if choice.checker == Locks.name and self.checker is None and self.for_linearizability:
+            choice = Choice(Mutex.name)
         if choice.checker is None and not form.has_times:
             raise HistoryError("sessions without times cannot be checked yet: linearizability needs times")
+        is_lock = choice.model == Mutex.name or choice.checker == Locks.name
         if self.expect in MODELS and choice.checker == Convergence.name:  # registers, with their copies
             verdict = self._expected(self.expect, CasRegister(), history)
         elif choice.checker == ISOLATION:
@@ -201,11 +234,15 @@ class FileCheck:
                 verdict = self._linearizable(
                     model_named(guess_model(history)), history, form, progress, limits
                 )
-        elif choice.model == Mutex.name and _is_ours(history, form) and not self.for_linearizability:
+        elif is_lock and _is_ours(history, form) and not self.for_linearizability:
             verdict = with_faults(Locks(clients_stop=True).check(history), FaultTimeline(history))
         elif choice.checker is None:
             model = model_of(self.model or str(choice.model))
             verdict = self._linearizable(model, history, form, progress, limits)
+            if not is_own(self.model) and "acquire" in model.operations and has_tokens(history):
+                verdict = _with_hint(
+                    verdict, f"the model ignores fencing tokens, which --checker {Locks.name} judges"
+                )
         elif self.for_linearizability:
             raise HistoryError(
                 f"this history is judged by {choice.checker}, which does not take these options"

@@ -17,6 +17,7 @@ import json
 import sys
 import threading
 import time
+from collections import defaultdict
 from itertools import count
 from typing import Any
 
@@ -29,6 +30,8 @@ name = ""
 others: list[str] = []
 seen: set[int] = set()
 asked: dict[int, dict[str, Any]] = {}
+logs: dict[str, list[Any]] = defaultdict(list)
+"""The kinds `set`, `counter` and `logs` keep their data to themselves."""
 
 
 def send(dest: str, **body: Any) -> None:
@@ -82,6 +85,18 @@ def handle(message: dict[str, Any]) -> None:
             seen.update(body["messages"])
         case "read" if kind.startswith("gossip"):
             reply(message, messages=list(seen))
+        case "add" if kind in ("set", "counter"):
+            logs[kind].append(body["element" if kind == "set" else "delta"])
+            reply(message)
+        case "read" if kind in ("set", "counter"):
+            reply(message, value=logs[kind] if kind == "set" else sum(logs[kind]))
+        case "send":
+            logs[body["key"]].append(body["msg"])
+            reply(message, offset=len(logs[body["key"]]) - 1)
+        case "poll":
+            reply(message, msgs={key: [*enumerate(logs[key])][at:] for key, at in body["offsets"].items()})
+        case "commit_offsets" | "list_committed_offsets":
+            reply(message, offsets={})
         case _ if "in_reply_to" in body:
             request = asked.pop(body["in_reply_to"])
             send(request["src"], **{**body, "in_reply_to": request["body"]["msg_id"]})

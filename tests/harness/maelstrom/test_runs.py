@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from stormcellar import check
 from tests.support.command import call_harness, doubts, part, result_of
 
 pytestmark = pytest.mark.real
@@ -41,6 +42,24 @@ def test_broadcast_on_lossy_network(tmp_path: Path, kind: str, status: str) -> N
 def test_stale_registers(tmp_path: Path) -> None:
     code, result = run(tmp_path, "proxy:lww-kv", "--workload", "lin-kv")
     assert (code, part(result, "linearizable")["status"]) == (1, "invalid")
+
+
+@pytest.mark.parametrize(
+    ("workload", "kind", "nodes"),
+    [
+        *[
+            ("echo", "echo", 1),
+            ("lin-kv", "proxy:lww-kv", 3),
+            ("broadcast", "gossip", 2),
+            ("g-set", "set", 1),
+        ],
+        *[("g-counter", "counter", 1), ("pn-counter", "counter", 1), ("kafka", "logs", 2)],
+    ],
+)
+def test_check_agrees_with_run(tmp_path: Path, workload: str, kind: str, nodes: int) -> None:
+    brief = "--nodes", str(nodes), "--time-limit", "1", "--faults", "none"
+    _, result = run(tmp_path, kind, "--workload", workload, *brief)
+    assert check(tmp_path / "runs" / "latest").status.value == result["status"]
 
 
 def test_line_that_is_not_json(tmp_path: Path) -> None:
