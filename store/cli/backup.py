@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -129,18 +130,37 @@ async def load(session: CommandSession) -> int:
 
 
 async def _raise_revisions(store: Operations, above: int, patience_s: float) -> str:
-    """Returns a warning if the cluster's release cannot do that."""
+    """Returns a warning if the cluster refuses. The keys are loaded anyway, because on the day of a restore,
+    data with low revisions are better than none."""
+    refusal = await _refusal_of_raise(store, above, patience_s)
+    if refusal is None:
+        return ""
+    risk = "so fencing tokens may be lower than before the dump"
+    if UNKNOWN_ACTION in str(refusal) or await _refusal_of_raise(store, 0, patience_s):
+        return (
+            f"a node of an earlier release could not raise the revisions, {risk}; upgrade the nodes, and "
+            "load the file again"
+        )
+    await _refusal_of_raise(store, time.time_ns() // 1_000, patience_s)
+    if refusal.code == "forbidden":
+        return (
+            f"only an operator may raise the revisions to {above}, {risk}; load the file again as an operator"
+        )
+    return (
+        f"the cluster cannot raise its revisions to {above}, {risk}; check that its nodes are upgraded and "
+        "all clocks are right, and load the file again"
+    )
+
+
+async def _refusal_of_raise(store: Operations, above: int, patience_s: float) -> NotServed | None:
     deadline = store.loop.now() + patience_s
     while True:
         try:
             await store.admin("revisions", min(TIMEOUT_S, patience_s), above=str(above))
-            return ""
+            return None
         except StoreError as error:
-            if isinstance(error, NotServed) and (error.code == "forbidden" or UNKNOWN_ACTION in str(error)):
-                return (
-                    "a node of an earlier release could not raise the revisions, so fencing tokens may be "
-                    "lower than before the dump; upgrade the nodes, and load the file again"
-                )
+            if isinstance(error, NotServed) and error.code in ("forbidden", "bad-request"):
+                return error
             if not is_temporary(error) or store.loop.now() >= deadline:
                 raise
         await store.loop.sleep(RETRY_S)

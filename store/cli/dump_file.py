@@ -25,6 +25,7 @@ from stormcellar.store.core.messages import Bucket, Found, Natural, ReadResponse
 FORMAT: Final = "stormcellar-dump"
 VERSION: Final = 2
 """Version 1 has no `revision` and `time_ms` in its first line."""
+REVISION_MAX: Final = (1 << 63) - 1
 LINE_MAX: Final = 16 << 20
 """The longest line: 2 MiB of control characters, each as an escape of 6 characters, and the rest."""
 
@@ -153,6 +154,8 @@ class DumpFile:
     def _bound(self, first: Json) -> tuple[int, int]:
         match first:
             case {"revision": int(revision), "time_ms": int(time_ms)} if min(revision, time_ms) >= 0:
+                if revision > REVISION_MAX:
+                    raise self._refusal(f'"revision" is above {REVISION_MAX}, which no cluster can reach')
                 return revision, time_ms
         raise self._refusal('"revision" and "time_ms" must be whole numbers that are not negative')
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import math
 import socket
+import time
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
@@ -27,6 +28,7 @@ from stormcellar.store.core.messages import (
     Report,
     Response,
 )
+from stormcellar.store.core.revisions import is_ordinary_raise
 from stormcellar.store.logs import event
 from stormcellar.store.net.address import parse_name
 from stormcellar.store.net.channel import Channel
@@ -327,7 +329,7 @@ class Server:
                 raise WireError(f"request {request.id} is in progress, and its id was used again")
             client.outstanding.add(request.id)
             code = "overloaded"
-            if not client.operates and isinstance(request.body, Admin) and request.body.action != "revisions":
+            if not client.operates and _needs_operator(request.body):
                 code, text = "forbidden", f"only {', '.join(self._operators)} may change the cluster"
             elif len(client.outstanding) > OUTSTANDING_MAX:
                 text = f"{OUTSTANDING_MAX} requests of this connection are in progress"
@@ -341,3 +343,7 @@ class Server:
             self.answer(number, Failed(request.id, code, text))
             client.channel.flush()
         return admitted
+
+
+def _needs_operator(body: object) -> bool:
+    return isinstance(body, Admin) and not is_ordinary_raise(body, time.time_ns() // 1_000)

@@ -44,6 +44,6 @@ def test_minority_cannot_raise_revisions():
     assert cluster.admin("n1", "revisions", above="5").code == "unavailable"
 
 
-@pytest.mark.parametrize("arguments", [{}, {"above": "-1"}, {"above": "9" * 16}, {"above": "1", "key": "k"}])
+@pytest.mark.parametrize("arguments", [{}, {"above": "-1"}, {"above": "9" * 17}, {"above": "1", "key": "k"}])
 def test_bad_bounds_are_refused(arguments):
     assert ScriptedDriver(3).admin("n1", "revisions", **arguments).code == "bad-request"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from argparse import Namespace
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -68,6 +69,8 @@ def test_operators_change_the_cluster(tmp_path: Path) -> None:
                 async with connect(*nodes.addresses["n1"], "demo", security=security) as client:
                     await client.put("k", b"v")
                     await client.admin("revisions", above="1000")  # as every load of a dump does
+                    with nullcontext() if name == "ops" else pytest.raises(NotServed, match="forbidden"):
+                        await client.admin("revisions", above=str(1 << 53))
                     try:
                         await client.admin("bucket", 5, bucket="b", n="1", conflict="lww")
                         codes[name] = "done"
