@@ -20,7 +20,7 @@ from stormcellar.harness.generators.generator import PENDING, Answer, Generator,
 from stormcellar.harness.generators.seeded import mix64
 from stormcellar.harness.interfaces.calls import Call
 from stormcellar.harness.interfaces.workload import Steps
-from stormcellar.workloads.level_workload import LevelWorkload
+from stormcellar.workloads.level_workload import ALL_RANGES, LevelWorkload
 
 LOCKS: Final = 3
 HELD_MAX_MS: Final = 100
@@ -43,6 +43,10 @@ class LockWorkload(LevelWorkload):
         token = yield Call(op.f, op.key)
         fences = op.f == "acquire" and isinstance(token, int) and not isinstance(token, bool)
         return {"client": op.value, "fence": token} if fences else op.value
+
+    def keys(self, op: Op) -> tuple[str, ...]:
+        """A waiter also needs the keys of the queue, whose names are random."""
+        return (*super().keys(op), *ALL_RANGES) if op.f == "acquire" else super().keys(op)
 
     def checkers(self) -> list[Checker]:
         return [Locks(self._analysis_limit_s, clients_stop=True, lease_s=self._lease_s)]

@@ -33,9 +33,10 @@ LOOKS_MAX: Final = 3
 
 
 class _VirtualLoop(Loop):
-    def __init__(self, world: Any) -> None:
+    def __init__(self, world: Any, client: int) -> None:
         self._world = world
         self._random = random.Random(world.now)
+        self._ids = world.random(f"ids of client {client}")
 
     def now(self) -> float:
         return float(self._world.now / 1e9)
@@ -43,6 +44,10 @@ class _VirtualLoop(Loop):
     def wall(self) -> float:
         """Stands still, so that runs repeat. A wait is shorter than a lease, and never needs it."""
         return 0.0
+
+    def unique(self) -> bytes:
+        """Comes from the seed, because it becomes part of a key, and so decides which nodes are asked."""
+        return b"%016x" % self._ids.getrandbits(64)
 
     async def sleep(self, seconds: float) -> None:
         await self._world.sleep(int(seconds * 1e9))
@@ -60,7 +65,7 @@ class _Store(Operations):
         self.may_have_changed = False
         self._session = session
         if (world := getattr(session, "world", None)) is not None:
-            self.loop = _VirtualLoop(world)
+            self.loop = _VirtualLoop(world, getattr(session, "client", 0))
 
     async def request(self, body: Body, timeout_s: float = TIMEOUT_S) -> Response:
         writes = not (

@@ -181,6 +181,7 @@ ATTRIBUTES = {
     "harness.simulator.world.disk": dict.fromkeys(
         ("DiskOptions", "SimDisk"), "harness.bundled_store.sim.disk"
     ),
+    "store.cli.program": {"KILL_S": "store.cli.supervisor"},
     "store.net.address": {"is_loopback": "loopback"},
     "store.net.channel": {"dial": "dialing"},
 }

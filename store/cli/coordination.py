@@ -17,11 +17,12 @@ from stormcellar.json_text import json_text, listed
 from stormcellar.store.cli.arguments import Subparsers, add_cluster_options, ttl_ms, whole
 from stormcellar.store.cli.commands import Parser, command
 from stormcellar.store.cli.output import EXIT_FAILED, print_error, write
-from stormcellar.store.cli.program import not_ignored, run_program
+from stormcellar.store.cli.program import run_program
 from stormcellar.store.cli.session import CommandSession
+from stormcellar.store.cli.supervisor import not_ignored
 from stormcellar.store.client.errors import LeaseLost
 from stormcellar.store.client.jsonform import entry_json, value_json
-from stormcellar.store.client.leases import TTL_S, TTL_S_MIN
+from stormcellar.store.client.leases import TTL_S, TTL_S_MIN, Lease
 from stormcellar.store.client.locks import Leader
 from stormcellar.store.client.loops import in_background
 
@@ -32,9 +33,9 @@ examples:
   kv elect primary 10.0.0.7 -- ./serve.sh     kv leader primary prints 10.0.0.7
   kv lease workers/7 10.0.0.7 -- ./work.sh    the key exists while the program runs
 
-Without a program, these three print the token and hold on until ctrl-C or SIGTERM. The program has a
-process group of its own. When it exits or the lease is lost, the whole group gets SIGTERM, and SIGKILL five
-seconds later.
+Without a program, these three print the token and hold on until ctrl-C or SIGTERM. When the program exits
+or kv is told to stop, all that the program has started gets SIGTERM, and SIGKILL five seconds later. If the
+lease cannot be renewed, both signals come before it can expire.
 
 exit status: that of the program; 1 not found, held by another, lost, or not served; 254 bad arguments
 """
@@ -81,7 +82,7 @@ async def lock(session: CommandSession) -> int:
     async def hold(has_begun: Callable[[], None]) -> int:
         async with wanted as token:
             has_begun()
-            return await _hold(session, int(token), token.wait_lost)
+            return await _hold(session, int(token), token._lease)
 
     return await _until_signal(session, hold)
 
@@ -93,7 +94,7 @@ async def lease(session: CommandSession) -> int:
         async with session.store.lease(args.ttl / 1000, args.timeout) as held:
             revision = await held.put(args.key, args.value)
             has_begun()
-            return await _hold(session, revision, held.wait_lost)
+            return await _hold(session, revision, held)
 
     return await _until_signal(session, hold)
 
@@ -120,16 +121,16 @@ async def _until_signal(session: CommandSession, hold: Callable[[Callable[[], No
     return status
 
 
-async def _hold(session: CommandSession, token: int, wait_lost: Callable[[], Awaitable[bool]]) -> int:
+async def _hold(session: CommandSession, token: int, held: Lease) -> int:
     """Runs the program, or prints the token and waits. Either stops when the lease may have expired."""
 
     async def stop_if_lost() -> None:
-        await wait_lost()
+        await held.wait_lost()
         raise LeaseLost("the lease could not be renewed in time, so somebody else may hold it now")
 
+    if session.args.program:
+        return await run_program(session.args.program, {**os.environ, TOKEN: str(token)}, held)
     async with in_background(stop_if_lost):
-        if session.args.program:
-            return await run_program(session.args.program, {**os.environ, TOKEN: str(token)})
         stopped = write(f"{json_text({'token': token}) if session.args.json else token}\n".encode())
         if not stopped:
             await trio.sleep_forever()

@@ -46,7 +46,7 @@ class Lease:
         if not TTL_S_MIN <= ttl_s <= TTL_MS_MAX / 1000:
             raise ValueError(f"ttl_s is from {TTL_S_MIN} seconds to 10 years, not {ttl_s}")
         self._store = store
-        self._ttl_s = ttl_s
+        self.ttl_s = ttl_s
         self._ttl_ms = round(ttl_s * 1000)
         self._timeout_s = timeout_s
         self._keys: dict[str, _Held] = {}
@@ -67,6 +67,13 @@ class Lease:
         if any(-math.inf < until <= now for until in ends):
             self._loss = self._loss or "the lease was not renewed in time, so somebody else may hold it now"
         return self._loss is None and -math.inf not in ends
+
+    @property
+    def held_until(self) -> float:
+        """The time of the client's loop at which `is_held` becomes false unless the lease is renewed."""
+        if not self.is_held:
+            return -math.inf
+        return min([held.until for held in self._keys.copy().values()], default=math.inf)
 
     async def wait_lost(self, timeout_s: float = math.inf) -> bool:
         """Waits until `is_held` is false, and returns True. Returns False if `timeout_s` passes first."""
@@ -101,7 +108,7 @@ class Lease:
                 raise
             raise self._lose(error) from None
         with self._noting:
-            self._keys[key] = _Held(written, began + TRUSTED * self._ttl_s)
+            self._keys[key] = _Held(written, began + TRUSTED * self.ttl_s)
         return written
 
     def adopt(self, key: str, revision: int) -> None:
@@ -127,7 +134,7 @@ class Lease:
         for key, held in keys.items():
             with self._noting:
                 if self._keys.get(key) == held:
-                    self._keys[key] = _Held(held.revision, began + TRUSTED * self._ttl_s)
+                    self._keys[key] = _Held(held.revision, began + TRUSTED * self.ttl_s)
         self._check()
 
     def _is_untouched(self, key: str, held: _Held) -> bool:
@@ -165,7 +172,7 @@ class Lease:
         """Renews the lease during the block, and then revokes it. A block that has no exception of its own
         ends with `LeaseLost` unless the lease has lasted throughout."""
         try:
-            async with self._store.loop.repeating(self._ttl_s / RENEWALS, self._try_renewal):
+            async with self._store.loop.repeating(self.ttl_s / RENEWALS, self._try_renewal):
                 yield self
         except BaseException:
             with suppress(LeaseLost):

@@ -1,19 +1,27 @@
-"""The queue of the clients that have been overtaken while they waited for a lock.
+"""The queue of the clients that wait for a lock.
 
-It is one key beside the lock, with a line for each client. It only decides whose turn it is, and the lock's
-own key excludes other holders. So a queue that is outdated, lost or unreachable costs fairness, never safety,
-and its failures are not reported.
+It is one key beside the lock, with a line for each client: its ticket. Each ticket has a lease, which is
+another key that the waiter keeps from expiring. So a slow waiter can be told from one that has crashed.
+
+The queue only decides whose turn it is, and the lock's own key excludes other holders. So a queue that is
+outdated or lost costs fairness, never safety.
 """
 
 from __future__ import annotations
 
 import hashlib
+import math
 import re
 from collections.abc import Collection
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from stormcellar.marks import sometimes
 from stormcellar.store.client.errors import Mismatch, StoreError
+from stormcellar.store.client.leases import RENEWALS, TTL_S
+from stormcellar.store.client.loops import Writes
+from stormcellar.store.client.watches import Entry
 from stormcellar.store.core.messages import Access
 
 if TYPE_CHECKING:
@@ -22,8 +30,14 @@ if TYPE_CHECKING:
 PREFIX: Final = "stormcellar-lock-"
 """The start of the keys that belong to locks. They lie outside the lock's own prefix, which users watch."""
 TTL_MS: Final = 3_600_000
-"""A queue that has not changed for so long is deleted, in case all of its clients have crashed."""
+"""A queue that nobody has prolonged for so long is deleted, in case all of its clients have crashed."""
 TIMEOUT_S: Final = 1.0
+"""The time for removing a ticket. If that fails, its lease ends it."""
+FORMAT: Final = b"0002"
+"""The start of a waiter's id. In format 1, all 16 digits were random, and tickets had no leases."""
+LEASE_MIN_S: Final = 1.0
+LEASE_ROUND_TRIPS: Final = 10
+"""A ticket's lease is as long as the lock's, but no shorter than these two, and no longer than `TTL_S`."""
 _LINE: Final = re.compile(rb"^([0-9]{1,19}) ([0-9a-f]{16})\n", re.MULTILINE)
 
 
@@ -39,6 +53,10 @@ class Ticket(NamedTuple):
     since: int
     waiter: bytes
 
+    @property
+    def has_lease(self) -> bool:
+        return self.waiter.startswith(FORMAT)
+
     def line(self) -> bytes:
         return b"%d %s\n" % self
 
@@ -47,38 +65,138 @@ class LockQueue:
     def __init__(self, store: Operations, name: str, timeout_s: float) -> None:
         self.key = key_beside(name, "queue")
         self._store = store
-        self._timeout_s = min(timeout_s, TIMEOUT_S)
+        self._timeout_s = timeout_s
 
-    async def tickets(self) -> list[Ticket] | None:
-        """The tickets in the order of their turns, or None if the queue cannot be read."""
-        try:
-            value = await self._store.get(self.key, timeout_s=self._timeout_s)
-        except StoreError:
-            return None
+    def lease_key(self, waiter: bytes) -> str:
+        return f"{self.key}-{waiter.decode()}"
+
+    async def tickets(self) -> list[Ticket]:
+        """The tickets in the order of their turns."""
+        value = await self._store.get(self.key, timeout_s=self._timeout_s)
         return sorted(_parsed(value), key=lambda ticket: ticket.since)
 
     async def join(self, ticket: Ticket) -> None:
-        with suppress(StoreError):
-            steps = [Access("append", self.key, ticket.line()), self._prolonging()]
-            await self._store.transact(steps, timeout_s=self._timeout_s)
+        steps = [Access("append", self.key, ticket.line()), self._prolonging()]
+        await self._store.transact(steps, timeout_s=self._timeout_s)
 
-    async def remove(self, waiters: Collection[bytes]) -> None:
-        store = self._store
-        deadline = store.loop.now() + self._timeout_s
+    async def prolong(self) -> None:
+        with suppress(Mismatch):
+            await self._store.transact([self._prolonging()], timeout_s=self._timeout_s)
+
+    async def remove(self, waiters: Collection[bytes], patience_s: float = TIMEOUT_S) -> None:
+        """Tries again for `patience_s` while others change the queue. A failure is not reported, because the
+        next waiter removes what is left."""
+        store, timeout_s = self._store, min(self._timeout_s, TIMEOUT_S)
+        deadline = store.loop.now() + min(patience_s, timeout_s)
         with suppress(StoreError):
-            while store.loop.now() < deadline:
-                value = await store.get(self.key, timeout_s=self._timeout_s)
+            while waiters and store.loop.now() < deadline:
+                value = await store.get(self.key, timeout_s=timeout_s)
                 rest = b"".join([each.line() for each in _parsed(value) if each.waiter not in waiters])
                 if rest == (value or b""):
                     return
                 steps = [Access("expect", self.key, value), Access("write", self.key, rest or None)]
+                if rest:
+                    steps.append(self._prolonging())
                 with suppress(Mismatch):
-                    await store.transact(steps + [self._prolonging()] * bool(rest), timeout_s=self._timeout_s)
+                    await store.transact(steps, timeout_s=timeout_s)
                     return
                 await store.loop.back_off(0.005)
 
     def _prolonging(self) -> Access:
         return Access("ttl", self.key, b"%d" % TTL_MS)
+
+
+class Place:
+    """One waiter's place in the queue. Until it has joined, that is the place which it would get."""
+
+    def __init__(self, store: Operations, name: str, lock_ttl_s: float, timeout_s: float) -> None:
+        self.predecessor: Entry | None = None
+        """The lease of the nearest waiter ahead that is alive."""
+        self.unleased: list[bytes] = []
+        """The waiters ahead whose tickets have format 1."""
+        self.is_queued = False
+        self.renew_at = math.inf
+        self._store = store
+        self._loop = store.loop
+        self._queue = LockQueue(store, name, timeout_s)
+        self._writes = Writes(store.loop)
+        self._id = FORMAT + store.loop.unique()[len(FORMAT) :]
+        self._key = self._queue.lease_key(self._id)
+        self._lock_ttl_s = self._lease_s = lock_ttl_s
+        self._timeout_s = timeout_s
+        self._since: int | None = None
+        self._prolong_at = math.inf
+        self._has_written = False
+
+    async def look(self, token: int) -> None:
+        """Finds out who is ahead, and removes the tickets of crashed waiters. `token` is that of the lock's
+        holder, or 0."""
+        await self._renew_if_due()
+        began = self._loop.now()
+        tickets = await self._queue.tickets()
+        needed_s = LEASE_ROUND_TRIPS * (self._loop.now() - began)
+        self._lease_s = min(max(self._lock_ttl_s, LEASE_MIN_S, needed_s), TTL_S)
+        if self._since is None:
+            self._since = token or max([ticket.since for ticket in tickets], default=0)
+        own = Ticket(self._since, self._id)
+        self.is_queued = own in tickets
+        if self.is_queued:
+            ahead = tickets[: tickets.index(own)]
+        elif token:  # it has to join in any case, and should not lose time
+            ahead = []
+        else:
+            ahead = [ticket for ticket in tickets if ticket.since <= own.since]
+        self.unleased = [ticket.waiter for ticket in ahead if not ticket.has_lease]
+        self.predecessor = await self._last_alive([ticket.waiter for ticket in ahead if ticket.has_lease])
+
+    async def _last_alive(self, waiters: list[bytes]) -> Entry | None:
+        alive, gone = None, []
+        for waiter in reversed(waiters):
+            await self._renew_if_due()
+            lease = await self._store.entry(self._queue.lease_key(waiter), self._timeout_s)
+            if lease.value is not None:
+                alive = lease
+                break
+            gone.append(waiter)
+        await self._queue.remove(gone, self._lease_s / RENEWALS)
+        return alive
+
+    async def join(self) -> None:
+        """Call `look` before, and again by `renew_at`."""
+        sometimes("a waiter joined the queue of a lock")
+        await self._renew()
+        self._prolong_at = self._loop.now() + TTL_MS / 1000 / RENEWALS
+        await self._writes.run(self._key, partial(self._queue.join, Ticket(self._since or 0, self._id)))
+
+    async def _renew_if_due(self) -> None:
+        if self._loop.now() >= self.renew_at:
+            await self._renew()
+        if self._loop.now() >= self._prolong_at:
+            await self._queue.prolong()
+            self._prolong_at = self._loop.now() + TTL_MS / 1000 / RENEWALS
+
+    async def _renew(self) -> None:
+        """Needs no condition, because a waiter whose lease has expired may simply return."""
+        began, self._has_written = self._loop.now(), True
+        ttl_ms = round(self._lease_s * 1000)
+        write = partial(self._store.put_if, self._key, b"waiting", None, self._timeout_s, ttl_ms=ttl_ms)
+        await self._writes.run(self._key, write)
+        self.renew_at = began + self._lease_s / RENEWALS
+
+    async def leave(self, others: list[bytes], patience_s: float = TIMEOUT_S) -> bool:
+        """Removes this ticket and those of the `others`, as far as the cluster can be reached. Returns
+        whether there was anything to do."""
+        await self._writes.ended(2 * self._timeout_s)
+        gone = [self._id, *others] if self._has_written else others
+        await self._queue.remove(gone, patience_s)
+        if self._has_written:
+            with suppress(StoreError):
+                await self._store.transact(
+                    [Access("delete", self._key)], timeout_s=min(self._timeout_s, TIMEOUT_S)
+                )
+        self._has_written = self.is_queued = False
+        self.renew_at = -math.inf if gone else math.inf  # if the wait continues, its line may still be there
+        return bool(gone)
 
 
 def _parsed(value: bytes | None) -> list[Ticket]:

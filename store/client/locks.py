@@ -9,17 +9,15 @@ from __future__ import annotations
 import logging
 import math
 import re
-import secrets
 from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from stormcellar.marks import sometimes
 from stormcellar.store.client.errors import LeaseLost, Locked, Mismatch, NotAdmitted, StoreError, WrongKind
-from stormcellar.store.client.leases import Lease
-from stormcellar.store.client.lock_queue import LockQueue, Ticket
+from stormcellar.store.client.leases import RENEWALS, Lease
+from stormcellar.store.client.lock_queue import Place
 from stormcellar.store.client.loops import Writes
 from stormcellar.store.client.tokens import Token
 from stormcellar.store.client.watches import RETRY_S, WAIT_S, Changes, Entry
@@ -30,11 +28,8 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 TURN_S: Final = 0.5
-"""The time for which a free lock is left to the first client in its queue, which may have crashed."""
-PLACE_S: Final = 0.005
-PLACE_READS: Final = 3
-"""A waiter pauses for each client ahead of it, so that a release does not wake the whole queue. The pause
-lasts `PLACE_S`, or as long as so many reads if the cluster is slower. A turn takes about twice as many."""
+"""The time for which a free lock is left to a waiter of an earlier release. Its ticket has no lease, so
+nothing else shows whether it has crashed."""
 OVERDUE_S: Final = 1.0
 """How often a waiter reads a lock that should have expired by its own clock."""
 PATIENCE_S: Final = 30.0
@@ -131,8 +126,8 @@ class Lock:
 class _Waiter:
     """One wait for a lock.
 
-    It watches the lock, and tries to take it only when it is free and nobody in the queue has waited longer.
-    It joins the queue once it has been overtaken, so waiting behind a single holder writes nothing."""
+    It takes the lock if that is free and no waiter is ahead, and otherwise joins the queue. The first waiter
+    watches the lock, and each other one the waiter before it, so a release does not wake the whole queue."""
 
     def __init__(
         self, store: Operations, name: str, value: bytes, new_lease: Callable[[], Lease], timeout_s: float
@@ -142,19 +137,14 @@ class _Waiter:
         self._name = name
         self._new_lease = new_lease
         self._timeout_s = timeout_s
-        self._id = secrets.token_hex(8).encode()
-        self._own = b"lock %s %s" % (self._id, value)
+        self._own = b"lock %s %s" % (store.loop.unique(), value)
         """The value is unique, so that a write with an unknown outcome can be recognized."""
+        self._place = Place(store, name, new_lease().ttl_s, timeout_s)
+        self._watched = name
         self._changes = Changes(store, name, True, timeout_s)
-        self._queue = LockQueue(store, name, timeout_s)
         self._writes = Writes(store.loop)
-        self._since: int | None = None
-        """The token of the first holder that it has seen."""
-        self._ahead: list[bytes] = []
-        self._place_s = PLACE_S
-        self._free_at: float | None = None
-        """Since when the lock has been free while the same client was first in the queue."""
-        self._has_joined = False
+        self._pass_at = math.inf
+        """When to pass the waiters without leases, if only they keep this one from a free lock."""
         self._may_hold = False
 
     async def wait(self, wait_s: float) -> tuple[int, Lease]:
@@ -176,14 +166,14 @@ class _Waiter:
             try:
                 entry = entry or await self._store.entry(self._name, self._timeout_s)
                 admitted_by = math.inf
-                if await self._is_turn(entry, deadline):
-                    with suppress(Mismatch, LeaseLost):
-                        token, lease = await self._writes.run(self._name, partial(self._take, entry))
-                        if not await self._leave_queue(self._ahead) or lease.is_held:
-                            return token, lease
+                is_turn = await self._is_turn(entry, deadline)
+                if is_turn and (held := await self._try_to_hold(entry)):
+                    return held
+                if not self._place.is_queued and self._loop.now() < deadline:
+                    await self._place.join()
                     entry = None
                 else:
-                    entry = await self._next(entry, deadline)
+                    entry = None if is_turn else await self._next(entry, deadline)
                 has_warned = False
             except StoreError as error:
                 until = min(deadline, admitted_by) if isinstance(error, NotAdmitted) else deadline
@@ -195,48 +185,61 @@ class _Waiter:
                 await self._loop.back_off(RETRY_S)
 
     async def _is_turn(self, entry: Entry, deadline: float) -> bool:
-        """Whether to take the lock now. Raises `Locked` if another client holds it at the `deadline`."""
+        """Whether to take the lock now. Raises `Locked` if it is another client's at the `deadline`."""
         if entry.value == self._own:
             return True
-        holder = leader_of(entry)
-        if holder is None:
-            first = self._ahead[:1]
-            await self._find_place()
-            if self._free_at is None or self._ahead[:1] != first:
-                self._free_at = self._loop.now()
-            return not self._ahead or self._loop.now() >= self._free_at + TURN_S
-        self._free_at, self._since = None, self._since or holder.token
-        if self._loop.now() >= deadline:
+        holder, place = leader_of(entry), self._place
+        if holder is not None and self._loop.now() >= deadline:
             who = holder.value.decode(errors="replace")
+            self._pass_at = math.inf
             raise Locked("locked", f"{self._name!r:.100} is held by {who!r:.100}")
-        if holder.token != self._since and await self._find_place():
-            sometimes("a waiter joined the queue of a lock")
-            self._has_joined = True
-            await self._writes.run(self._queue.key, partial(self._queue.join, Ticket(self._since, self._id)))
-        return False
-
-    async def _find_place(self) -> bool:
-        """Notes the waiters that come first, and returns whether this one is missing from the queue."""
-        began = self._loop.now()
-        tickets = await self._queue.tickets()
-        self._place_s = max(PLACE_S, PLACE_READS * (self._loop.now() - began))
-        waiters = [each.waiter for each in tickets or () if each.since <= (self._since or math.inf)]
-        self._ahead = waiters[: waiters.index(self._id)] if self._id in waiters else waiters
-        return tickets is not None and self._id not in waiters
+        first_before = place.unleased[:1]
+        await place.look(entry.revision)
+        now, is_open = self._loop.now(), holder is None and place.predecessor is None
+        if not (is_open and place.unleased):
+            self._pass_at = math.inf
+        elif self._pass_at == math.inf or place.unleased[:1] != first_before:
+            self._pass_at = now + TURN_S
+        if holder is None and not is_open and now >= deadline:
+            raise Locked("locked", f"{self._name!r:.100} is reserved for a client that has waited longer")
+        return is_open and (not place.unleased or now >= self._pass_at)
 
     async def _next(self, entry: Entry, deadline: float) -> Entry | None:
-        """The lock after its next change, or None when it is time to read it again. A read deletes a lock
-        that has expired, so the waiter does not depend on the nodes to notice that."""
-        if self._free_at is not None:
-            until = self._free_at + TURN_S
-        else:
-            left_s = entry.expires_ms / 1000 - self._loop.wall() if entry.expires_ms else WAIT_S
+        """Waits until the key that is in the way is gone, or it is time to look again. Returns the lock if it
+        has just been read. A read deletes a key that has expired, so the waiter does not depend on the nodes
+        to notice that."""
+        awaited = self._place.predecessor or entry
+        until = self._pass_at
+        if until == math.inf:
+            left_s = awaited.expires_ms / 1000 - self._loop.wall() if awaited.expires_ms else WAIT_S
             until = min(deadline, self._loop.now() + (min(left_s, WAIT_S) if left_s > 0 else OVERDUE_S))
-        if len(self._ahead) > 1:
-            pause_s = min(self._place_s * (len(self._ahead) - 1), 0.8 * TURN_S, until - self._loop.now())
-            await self._loop.sleep(max(pause_s, 0))
-        changed = [each async for each in self._changes.look(until - self._loop.now() + 0.001)]
-        return changed[-1] if changed else None
+        until = min(until, self._place.renew_at)
+        if awaited.key != self._watched:
+            self._watched, self._changes = (
+                awaited.key,
+                Changes(self._store, awaited.key, True, self._timeout_s),
+            )
+        while (now := self._loop.now()) < until:
+            changed = [each async for each in self._changes.look(until - now + 0.001)]
+            if changed and changed[-1].value != awaited.value:
+                return changed[-1] if awaited is entry else None
+        return None
+
+    async def _try_to_hold(self, entry: Entry) -> tuple[int, Lease] | None:
+        """Takes the lock, and leaves the queue. None if another client was faster."""
+        began = self._loop.now()
+        with suppress(Mismatch, LeaseLost):
+            token, lease = await self._writes.run(self._name, partial(self._take, entry))
+            renew_at = began + lease.ttl_s / RENEWALS
+            has_left = await self._place.leave(self._passed(), renew_at - self._loop.now())
+            if has_left and self._loop.now() >= renew_at:
+                await lease.renew()
+            return token, lease
+        return None
+
+    def _passed(self) -> list[bytes]:
+        """The waiters without leases that have left the lock free. Those that are alive join again."""
+        return [] if self._pass_at == math.inf else self._place.unleased
 
     async def _take(self, entry: Entry) -> tuple[int, Lease]:
         lease, may_have_held, self._may_hold = self._new_lease(), self._may_hold, True
@@ -250,15 +253,6 @@ class _Waiter:
             self._may_hold = may_have_held or not error.definite
             raise
 
-    async def _leave_queue(self, others: list[bytes]) -> bool:
-        """Also drops the `others` if they have left the lock free; those that are alive join again. Returns
-        whether it had anything to do, which takes some of the lease's time."""
-        gone = [self._id] * self._has_joined + (others if self._free_at is not None else [])
-        if gone:
-            await self._queue.remove(gone)
-            self._has_joined, self._ahead = False, []
-        return bool(gone)
-
     async def _give_up(self) -> None:
         await self._writes.ended(2 * self._timeout_s)
         try:
@@ -270,4 +264,4 @@ class _Waiter:
         except StoreError as error:
             _log.info("the lock %r may have been taken, and is left to expire: %s", self._name, error)
         # Otherwise a crashed waiter would keep out all callers that are cancelled within `TURN_S`.
-        await self._leave_queue(self._ahead[:1])
+        await self._place.leave(self._passed()[:1])

@@ -7,6 +7,7 @@ code and the simulator.
 from __future__ import annotations
 
 import random
+import secrets
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
@@ -31,6 +32,10 @@ class Loop(ABC):
         """Seconds since 1970. They may differ from the cluster's time, so no guarantee depends on them."""
         return time.time()
 
+    def unique(self) -> bytes:
+        """16 hexadecimal digits that no other client has."""
+        return secrets.token_hex(8).encode()
+
     @abstractmethod
     async def sleep(self, seconds: float) -> None: ...
 
@@ -39,7 +44,8 @@ class Loop(ABC):
         await self.sleep(random.uniform(0, most_s))
 
     def repeating(self, every_s: float, step: Step) -> AbstractAsyncContextManager[None]:
-        """Calls `step` in the background during the block, with a pause of `every_s` before each call."""
+        """Calls `step` in the background during the block, with a pause of `every_s` before each call. That
+        continues while a cancelled block cleans up."""
         raise NotImplementedError(f"{type(self).__name__} has no background tasks")
 
     async def finish(self, work: Coroutine[Any, Any, T]) -> T:
@@ -60,8 +66,19 @@ class TrioLoop(Loop):
     async def sleep(self, seconds: float) -> None:
         await trio.sleep(seconds)
 
-    def repeating(self, every_s: float, step: Step) -> AbstractAsyncContextManager[None]:
-        return in_background(lambda: self._repeat(every_s, step))
+    @asynccontextmanager
+    async def repeating(self, every_s: float, step: Step) -> AsyncIterator[None]:
+        until_the_end = trio.CancelScope(shield=True)
+
+        async def repeat() -> None:
+            with until_the_end:
+                await self._repeat(every_s, step)
+
+        async with in_background(repeat):
+            try:
+                yield
+            finally:
+                until_the_end.cancel()
 
     async def finish(self, work: Coroutine[Any, Any, T]) -> T:
         with trio.CancelScope(shield=True):

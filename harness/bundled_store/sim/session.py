@@ -33,6 +33,10 @@ class SimSession:
         """For clients that need the time."""
         return self._world
 
+    @property
+    def client(self) -> int:
+        return self._client
+
     async def request(self, body: Body, timeout_s: float) -> Response:
         if self._broken is not None:
             raise NotSent(self._broken)

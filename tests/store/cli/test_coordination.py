@@ -8,10 +8,12 @@ import select
 import signal
 import subprocess
 import sys
+import time
 
 import pytest
 
 from stormcellar.store.cli import program, streams
+from stormcellar.store.cli.dump_file import first_line, last_line
 from stormcellar.store.cli.main import main
 from stormcellar.store.client import open_cluster
 from tests.support.runtimes import Nodes, in_a_thread
@@ -107,6 +109,54 @@ def test_killed_holder_takes_program_along(kv):
         holder.stdout.readline()
         holder.kill()
         assert select.select([holder.stdout], [], [], 15)[0]
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_lease_is_renewed_during_cleanup(kv, number):
+    """The program cleans up until its input ends. The lease is long, but renewed often."""
+    patient = (
+        "import sys; from stormcellar.store.cli import main, program; from stormcellar.store.client import "
+        "leases; program.TERM_S, leases.RENEWALS = 600, 6000; sys.exit(main.main(sys.argv[1:]))"
+    )
+    script = "trap 'echo cleaning; read line; exit' TERM; echo begun; while :; do sleep 1; done"
+    words = [sys.executable, "-c", patient, "lock", "job", "--ttl", "10m", "--", "sh", "-c", script]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout.readline() == b"begun\n"
+        holder.send_signal(number)
+        assert holder.stdout.readline() == b"cleaning\n"
+        expiries, deadline = set(), time.monotonic() + 60
+        while len(expiries) < 3:
+            assert time.monotonic() < deadline
+            expiries.add(json.loads(kv("get job --revision --json")[1])["expires_ms"])
+    assert holder.returncode == 128 + number
+
+
+@pytest.mark.real
+def test_missing_program_releases_lock(kv):
+    assert kv("lock job -- /no/such/program")[0] == 254
+    assert kv("leader job")[0] == 1
+
+
+@pytest.mark.real
+def test_killed_supervisor_takes_program_along(kv):
+    script = f"sleep 600 & {' '.join(KV)} leader job; kill -KILL $PPID; wait"
+    ended = subprocess.run([*KV, "lock", "job", "--", "sh", "-c", script], capture_output=True, check=False)
+    assert ended.returncode == 128 + signal.SIGKILL
+
+
+@pytest.mark.parametrize("revision", [1 << 53, 1 << 62])
+def test_dump_loads_after_any_raise(kv, tmp_path, revision):
+    (tmp_path / "empty").write_bytes(first_line([], revision) + last_line(0))
+    status, printed = kv("load --json", str(tmp_path / "empty"))
+    assert (status, "warning" in json.loads(printed)) == (0, revision > 1 << 53)
+    kv("put k v")
+    before = int(kv("get k --revision")[1])
+    (tmp_path / "dump").write_text(kv("dump")[1])
+    with in_a_thread(Nodes(1)) as (fresh,):
+        loaded = json.loads(kv(f"load --json --node {fresh}", str(tmp_path / "dump"))[1])
+        assert (loaded["written"], "warning" in loaded) == (1, False)
+        assert int(kv(f"get k --revision --node {fresh}")[1]) > before > 10**15
 
 
 @pytest.mark.real

@@ -9,6 +9,7 @@ import pickle
 from collections import Counter
 from contextlib import suppress
 from itertools import count
+from random import Random
 
 import msgspec
 import pytest
@@ -23,12 +24,14 @@ from stormcellar.store.client import (
     NotSent,
     Operations,
     leases,
+    lock_queue,
     locks,
 )
 from stormcellar.store.client.leases import Lease
-from stormcellar.store.client.lock_queue import LockQueue, Ticket
+from stormcellar.store.client.lock_queue import LockQueue, Place, Ticket
 from stormcellar.store.client.loops import TrioLoop
 from stormcellar.store.core.messages import Failed, Found, Get, Transact, Transacted, Watched
+from tests.support.seeds import seeds
 
 
 class Model:
@@ -85,6 +88,7 @@ class Client(Operations):
 
     def __init__(self, model, delay_s=0.001, skew_s=0.0):
         self.model, self.delay_s, self.loses_responses = model, delay_s, 0
+        self.has_joined = False
         self.loop = TrioLoop()
         self.loop.wall = lambda: trio.current_time() + skew_s
 
@@ -95,6 +99,7 @@ class Client(Operations):
             raise NotSent("no node can be reached")
         if type(body) is Transact:
             response = self.model.transact(body)
+            self.has_joined |= body.accesses[0].verb == "append"
             if self.loses_responses:
                 self.loses_responses -= 1
                 raise Lost("no response")
@@ -144,12 +149,72 @@ async def test_attempts_without_wait_cannot_starve(model, autojump_clock, nurser
     assert await Client(model, 0.01).lock("job", wait_s=1).acquire()
 
 
-async def test_waiting_writes_nothing(model, autojump_clock, nursery):
+async def test_waiting_leaves_lock_alone(model, autojump_clock, nursery):
+    """Each waiter only renews its ticket, every two seconds."""
     await Client(model).lock("job", 600).acquire()
     for _ in range(3):
         nursery.start_soon(Client(model).lock("job").acquire)
     await trio.sleep(60)
-    assert model.writes == ["job"]
+    assert model.writes.count("job") == 1
+    assert len(model.writes) <= 1 + 3 * 32
+
+
+async def take_once(store, turns, name, ttl_s=10):
+    async with store.lock("job", ttl_s):
+        turns.append(name)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(10))
+async def test_waiters_are_served_in_order(model, autojump_clock, monkeypatch, seed):
+    """They wait for longer than the queue's own TTL."""
+    monkeypatch.setattr(lock_queue, "TTL_MS", 20_000)
+    turns, random = [], Random(seed)
+    async with trio.open_nursery() as nursery, Client(model).lock("job"):
+        for name in range(5):
+            delay_s, ttl_s = random.choice([(0.0001, 10), (0.01, 0.5), (0.15, 1), (0.7, 10)])
+            nursery.start_soon(take_once, Client(model, delay_s), turns, name, ttl_s)
+            await trio.sleep(8 * delay_s)
+        await trio.sleep(30)
+    assert turns == [0, 1, 2, 3, 4]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("delay_s", [0.02, 0.2, 0.7])
+async def test_slow_waiter_is_not_passed(model, autojump_clock, nursery, delay_s):
+    turns = []
+    for name in range(2):
+        nursery.start_soon(take_turns, Client(model), turns, name)
+    await trio.sleep(0.1)
+    slow = Client(model, delay_s)
+    nursery.start_soon(take_once, slow, turns, "slow")
+    while not slow.has_joined:  # noqa: ASYNC110
+        await trio.sleep(0.01)
+    before = len(turns)
+    await trio.sleep(30 * delay_s)
+    assert "slow" in turns[: before + 3]
+
+
+async def test_crashed_waiters_cost_one_lease(model, autojump_clock):
+    store = Client(model)
+    for _ in range(20):
+        place = Place(store, "job", 2, 5)
+        await place.look(1)
+        await place.join()
+    with pytest.raises(Locked, match="waited longer"):
+        await store.lock("job", wait_s=0).acquire()
+    with trio.fail_after(2.1):
+        await store.lock("job").acquire()
+    assert existing(model) == ["job"]
+
+
+async def test_cancelled_block_keeps_its_lease(model, autojump_clock):
+    with trio.move_on_after(1):
+        async with Client(model).lock("job", 2) as token:
+            with trio.CancelScope(shield=True):
+                await trio.sleep(10)
+            assert token.is_held
+    assert existing(model) == []
 
 
 @pytest.mark.parametrize(("skew_s", "late_s"), [(0, 0.02), (3600, 1.1), (-3600, 5.1)])
@@ -161,6 +226,7 @@ async def test_waiter_notices_expiry_itself(model, autojump_clock, skew_s, late_
 
 @pytest.mark.parametrize("wait_s", [0, math.inf])
 async def test_crashed_waiters_cost_one_pause(model, autojump_clock, wait_s):
+    """These are of an earlier release, whose tickets have no leases."""
     store = Client(model)
     for number in range(20):
         await LockQueue(store, "job", 5).join(Ticket(1, b"%016x" % number))
