@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from enum import Flag, auto
 from functools import lru_cache
 from typing import Any, Final, Protocol, TypeVar
 
 from stormcellar.checkers.serial.changes import Change
+from stormcellar.harness.datastores.catalog import HasCatalog
 from stormcellar.harness.datastores.errors import NotRestorable
 from stormcellar.harness.steps.accesses import Access
 from stormcellar.harness.steps.wire import Content, ProtocolName, Wire
@@ -97,11 +98,12 @@ class State(Protocol[C]):
     def changes(self, before: C, after: C) -> list[Change]:
         """What differs between any two contents."""
 
-    def restore(self, contents: C, *, shift_ids: bool = False) -> None:
+    def restore(self, contents: C, *, shift_ids: bool | Collection[str] = False) -> None:
         """Puts back any contents that were read earlier, while the application keeps its connections.
 
         With `shift_ids`, each generator of ids then moves on by a distance of its own, which is the same at
-        every call. So the distance by which an id has moved shows where it comes from."""
+        every call. So the distance by which an id has moved shows where it comes from. If `shift_ids`
+        names tables, only the generators that feed those tables move."""
 
     def columns(self) -> Mapping[str, Sequence[str]]:
         """The columns of each table that is known in advance."""
@@ -123,6 +125,9 @@ class Saved:
     def __init__(self, states: Mapping[str, State[Any]]) -> None:
         self._states = states
         self.contents = {name: state.read() for name, state in states.items()}
+        self.catalogs = {
+            name: state.catalog() for name, state in states.items() if isinstance(state, HasCatalog)
+        }
         self._columns = {name: state.columns() for name, state in states.items()}
 
     def restore(self) -> None:

@@ -24,11 +24,15 @@ _WITHOUT_DATA: Final = re.compile(
     re.IGNORECASE,
 )
 _QUERY: Final = re.compile(
-    r"(?:DECLARE .*? FOR )?((?:\(|(?:SELECT|WITH|INSERT|UPDATE|DELETE|VALUES)\b).*)", re.I
+    r"(?:DECLARE .*? FOR )?((?:\(|(?:SELECT|WITH|INSERT|UPDATE|DELETE|MERGE|VALUES)\b).*)", re.I
 )
 _LOCK: Final = re.compile(r"LOCK (?:TABLE )?(?:ONLY )?(.*?)(?: IN .*| NOWAIT)?$", re.IGNORECASE)
+_TABLE_COMMAND: Final = re.compile(r"[ (]TABLE ", re.IGNORECASE)
+"""sqlglot takes `(TABLE t)` for a column or a table with an alias."""
 _HARMLESS: Final = re.compile(
-    r"pg_|jsonb?_|array_|to_|txid_|\w*_timestamp$|hashtext|make_|gen_|uuid_|(next|curr|last)val$"
+    r"pg_|jsonb?_|array_|txid_|hashtext|uuid_generate_v|(next|curr|last)val$|gen_(random_uuid|random_bytes|salt)$"
+    r"|to_(ascii|char|date|hex|jsonb?|number|regclass|regtype|timestamp|tsquery|tsvector)$"
+    r"|make_(date|interval|time|timestamp|timestamptz)$|(clock|statement|transaction)_timestamp$"
     r"|(set_config|current_setting|timezone|age|row_to_json|cardinality|num_nonnulls)$"
 )
 """Functions of PostgreSQL that sqlglot does not know. Any other one may be the user's, and change
@@ -89,6 +93,8 @@ def _of_statement(statement: str) -> list[Pattern]:
         return [Pattern(_ANYTHING)]
     try:
         tree = sqlglot.parse_one(re.sub(r"(::\w+)\(\$\d+(, ?\$\d+)?\)", r"\1", query[1]), "postgres")
+        if _TABLE_COMMAND.search(statement) or tree.find(exp.Command):
+            return [Pattern(_ANYTHING)]
         return [*_of_tables(tree), *_of_functions(tree)]
     except (sqlglot.errors.SqlglotError, RecursionError):
         return [Pattern(_ANYTHING)]
@@ -105,24 +111,53 @@ def _of_functions(tree: exp.Expr) -> Iterator[Pattern]:
 
 
 def _of_tables(tree: exp.Expr) -> Iterator[Pattern]:
-    temporary = {each.alias for each in tree.find_all(exp.CTE)}
     for table in tree.find_all(exp.Table):
-        query = table.find_ancestor(exp.Select, exp.Insert, exp.Update, exp.Delete)
+        query = table.find_ancestor(exp.Select, exp.Insert, exp.Update, exp.Delete, exp.Merge)
         is_table = isinstance(table.this, exp.Identifier) and not isinstance(table.parent, exp.Lock)
-        if query is None or not is_table or table.name in temporary:
+        if not is_table:
             continue
         name = _name(table.this)
-        if isinstance(query, exp.Insert) and query.this in (table, table.parent):
+        if query is None or isinstance(table.parent, exp.Into):
+            yield Pattern(_ANYTHING)
+        elif isinstance(query, exp.Merge) and query.this is table:
+            yield Pattern(Access("write", name))
+        elif isinstance(query, exp.Insert) and query.this in (table, table.parent):
             yield _insert(query, name)
         elif isinstance(query, exp.Update) and query.this is table:
             yield _update(query, name, _conditions(query, table))
         elif isinstance(query, exp.Delete) and query.this is table:
             yield Pattern(Access("delete", name), _conditions(query, table))
-        else:
-            use: Use = "lock" if query.args.get("locks") else "read"
+        elif not _is_cte(table):
+            use: Use = "lock" if _is_locked(table) else "read"
             rows = _conditions(query, table)
             is_exact = len(rows) == len(_conjuncts(query)) and not query.args.get("joins")
             yield Pattern(Access(use, name, columns=_returned(query, table), is_exact=is_exact), rows)
+
+
+def _is_cte(table: exp.Table) -> bool:
+    """Without `RECURSIVE`, the name of a CTE still means the table within that CTE and the earlier ones."""
+    inner: exp.Expr = table
+    while not table.db and (outer := inner.parent) is not None:
+        if isinstance(outer, exp.With):
+            visible = outer.expressions if outer.recursive else outer.expressions[: inner.index]
+        else:
+            clause = outer.args.get("with") or outer.args.get("with_")
+            visible = [] if clause is None or clause is inner else clause.expressions
+        if any(_name(cte.args["alias"].this) == _name(table.this) for cte in visible):
+            return True
+        inner = outer
+    return False
+
+
+def _is_locked(source: exp.Expr) -> bool:
+    """`FOR UPDATE` also applies to the subqueries in a `FROM` clause."""
+    query = source.find_ancestor(exp.Select)
+    if query is None:
+        return False
+    if query.args.get("locks"):
+        return True
+    outer = query.parent
+    return outer is not None and isinstance(outer.parent, exp.From | exp.Join) and _is_locked(outer)
 
 
 def _insert(query: exp.Insert, name: str) -> Pattern:

@@ -27,6 +27,8 @@ class Access(NamedTuple):
     columns: frozenset[str] = frozenset()
     overwritten: frozenset[str] = frozenset()
     is_exact: bool = False
+    is_implied: bool = False
+    """Whether the step only may cause it, for example through a trigger."""
 
     @property
     def changes(self) -> bool:

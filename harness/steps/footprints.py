@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from stormcellar.harness.datastores import sql_text
 from stormcellar.harness.datastores.base import DataStore, Role
+from stormcellar.harness.datastores.catalog import Catalog
 from stormcellar.harness.steps.accesses import EVERYTHING, Access, may_meet
 from stormcellar.harness.steps.step import Step
 
@@ -60,7 +61,7 @@ def footprint(step: Step) -> Footprint:
     if step.is_chatter:
         return Footprint(step.receiver)
     if step.store is not None:
-        return _of_database(step.receiver, step.store, step.text, step.roles)
+        return _of_database(step.receiver, step.store, step.text, step.roles, step.catalog)
     is_read = step.protocol == "http" and step.shape.startswith(("GET ", "HEAD ", "OPTIONS "))
     return Footprint(step.receiver, (Access("read" if is_read else "write", EVERYTHING),))
 
@@ -76,6 +77,8 @@ def conflict(first: Footprint, second: Footprint) -> bool:
 
 
 @lru_cache(sql_text.CACHED)
-def _of_database(server: str, store: DataStore, text: str, roles: Role) -> Footprint:
+def _of_database(server: str, store: DataStore, text: str, roles: Role, catalog: Catalog | None) -> Footprint:
     timeouts_s = [seconds for seconds in store.timeouts_s(text) if seconds > 0]
-    return Footprint(server, tuple(store.accesses(text)), tuple(timeouts_s), roles)
+    named = store.accesses(text)
+    implied = catalog.implied(sql_text.shape(text), named) if catalog else []
+    return Footprint(server, (*named, *implied), tuple(timeouts_s), roles)

@@ -6,12 +6,14 @@ The search holds, orders and loses single steps, and the explanation of a failur
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
+from pathlib import Path
 from typing import Literal, NamedTuple
 
 from stormcellar.harness.datastores.base import DataStore, Role
+from stormcellar.harness.datastores.catalog import Catalog
 from stormcellar.harness.datastores.kinds import BY_PROTOCOL
 from stormcellar.harness.steps import http_wire
 from stormcellar.harness.steps.other_wire import OtherWire
@@ -71,6 +73,8 @@ class Step:
     mishap: StepMishap | None = None
     callers: Sequence[Origin] = ()
     """The lines of the application that led to `origin`, from the inside out. They are not stored."""
+    catalog: Catalog | None = None
+    """The catalog of its receiver, if a search has read it. It is not stored."""
 
     def suffer(self, mishap: StepMishap) -> None:
         """Notes what a random fault did to it."""
@@ -154,7 +158,11 @@ class Steps:
     """Records steps from the bytes that are written to connections. It does no I/O and reads no clock, so the
     simulator and a relay between real processes can both feed it."""
 
-    def __init__(self) -> None:
+    def __init__(self, cwd: Path | None = None) -> None:
+        """`cwd` is the directory in which the application runs."""
+        self._cwd = cwd or Path()
+        self.catalogs: Mapping[str, Catalog] = {}
+        """By the names of the databases' nodes."""
         self.recorded: list[Step] = []
         """The steps since the last `take`, in the order in which they were sent."""
         self._runs = count(1)
@@ -195,6 +203,9 @@ class Steps:
             if (step := dialogue.waiting.get(content)) is None:
                 who = sender, receiver, dialogue.number, dialogue.wire.protocol, self.operation_of(cause)
                 step = dialogue.waiting[content] = Step(*who, origin, content, now_ns, callers=origins[1:])
+                step.catalog = self.catalogs.get(receiver)
+                if origin is None and (place := content.place):
+                    step.origin = Origin(str(self._cwd / place[0]), *place[1:])
                 self.recorded.append(step)
             steps.append(step)
         return steps

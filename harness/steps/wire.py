@@ -35,6 +35,11 @@ class Content(ABC):
         return False
 
     @property
+    def place(self) -> tuple[str, int, str] | None:
+        """The fields of its `Origin`, if the request itself names them."""
+        return None
+
+    @property
     def is_empty(self) -> bool:
         return False
 

@@ -30,7 +30,7 @@ class ScriptedCluster(LocalCluster):
     _workload: Workload | None = None
 
     async def setup(self, run_dir: Path) -> None:
-        self._tap = Tap(self.database.queried)
+        self._tap = Tap(self.database.queried, self._cwd)
         await super().setup(run_dir)
         self._serve_limit_s = self._ready_s  # no script cuts a node off, so only a busy machine delays it
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from pathlib import Path
 from typing import Final
 
 import trio
@@ -22,8 +23,8 @@ class Tap:
     """It is also the gate's `Clock`, which is that of trio. `databases` are the nodes whose contents the
     harness itself reads and restores, which are no steps."""
 
-    def __init__(self, databases: Collection[str]) -> None:
-        self.steps = Steps()
+    def __init__(self, databases: Collection[str], cwd: Path | None = None) -> None:
+        self.steps = Steps(cwd)
         self.attribution = Attribution()
         self.gate: Gate | None = None
         self.senders: set[str] = set()

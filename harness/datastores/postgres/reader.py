@@ -82,9 +82,9 @@ class Reader:
         self._fetch(changed, last)
         self._versions = versions
         sequences = {}
-        for name, bounds in self._schema.sequences.items():
+        for name, (bounds, feeds) in self._schema.sequences.items():
             value, is_called = versions[name].split()
-            sequences[name] = SequenceState(int(value), is_called == "true", bounds)
+            sequences[name] = SequenceState(int(value), is_called == "true", bounds, feeds)
         return DatabaseContents(dict(self._tables), sequences, self._schema.definitions)
 
     def difference(self, old: Table | None, new: Table | None) -> tuple[Counter[str], Counter[str]]:

@@ -81,7 +81,7 @@ class Schema(NamedTuple):
     """The `definitions` are in the order in which they were made, so each follows those that it needs."""
 
     relations: tuple[Relation, ...] = ()
-    sequences: Mapping[str, Bounds] = {}
+    sequences: Mapping[str, tuple[Bounds, tuple[str, ...]]] = {}
     definitions: tuple[Definition, ...] = ()
 
 
@@ -137,7 +137,11 @@ SELECT json_strip_nulls(json_agg(found ORDER BY name)) FROM (
     WHERE relkind IN ('r', 'm') AND relispopulated) found"""
 
 _SEQUENCES: Final = f"""{OWN}
-SELECT json_object_agg(name, json_build_array(seqmin, seqmax, seqincrement, seqcycle) ORDER BY name)
+SELECT json_object_agg(name, json_build_array(json_build_array(seqmin, seqmax, seqincrement, seqcycle), ARRAY(
+    SELECT refobjid::regclass::text FROM pg_depend
+    WHERE classid = 'pg_class'::regclass AND objid = seqrelid AND deptype IN ('a', 'i')
+    UNION SELECT adrelid::regclass::text FROM pg_depend JOIN pg_attrdef d ON d.oid = objid
+    WHERE refclassid = 'pg_class'::regclass AND refobjid = seqrelid ORDER BY 1)) ORDER BY name)
 FROM own JOIN pg_sequence ON seqrelid = oid"""
 
 _DEFINITIONS: Final = f"""{OWN},
@@ -268,6 +272,6 @@ def read_schema(client: PostgresClient) -> Schema:
     [relations], [sequences], [definitions] = client.run(f"{_RELATIONS}; {_SEQUENCES}; {_DEFINITIONS}").rows
     return Schema(
         (*msgspec.json.decode(relations or "[]", type=list[Relation]), LARGE_OBJECTS),
-        msgspec.json.decode(sequences or "{}", type=dict[str, Bounds]),
+        msgspec.json.decode(sequences or "{}", type=dict[str, tuple[Bounds, tuple[str, ...]]]),
         tuple(msgspec.json.decode(definitions or "[]", type=list[Definition])),
     )

@@ -17,11 +17,13 @@ class Bounds(NamedTuple):
 
 
 class SequenceState(NamedTuple):
-    """`value` and `is_called` are the arguments of `setval`."""
+    """`value` and `is_called` are the arguments of `setval`. It `feeds` the tables that own it, or whose
+    defaults use it."""
 
     value: int
     is_called: bool
     bounds: Bounds
+    feeds: tuple[str, ...] = ()
 
     @property
     def room(self) -> int:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final, TypeVar
 
 from stormcellar.checkers.serial.changes import Change
+from stormcellar.harness.datastores.catalog import Catalog
 from stormcellar.harness.datastores.errors import NotRestorable
+from stormcellar.harness.datastores.postgres.catalog import read_facts
 from stormcellar.harness.datastores.postgres.client import Login, ServerError, identifier
 from stormcellar.harness.datastores.postgres.reader import Reader
 from stormcellar.harness.datastores.postgres.rows import DatabaseContents, Row, paired
@@ -65,9 +67,9 @@ class PostgresState:
         """The rows of a partition count as rows of the partitioned table."""
         return self._patiently(lambda: list(self._changes(before, after)))
 
-    def restore(self, contents: PostgresContents, *, shift_ids: bool = False) -> None:
+    def restore(self, contents: PostgresContents, *, shift_ids: bool | Collection[str] = False) -> None:
         if shift_ids:
-            contents = {name: self._shifted(name, database) for name, database in contents.items()}
+            contents = {name: self._shifted(name, database, shift_ids) for name, database in contents.items()}
         self._patiently(lambda: self._restore(contents))
 
     def columns(self) -> Mapping[str, Sequence[str]]:
@@ -82,6 +84,11 @@ class PostgresState:
 
     def is_busy(self) -> bool:
         return bool(self._patiently(self._writers))
+
+    def catalog(self) -> Catalog:
+        return self._patiently(
+            lambda: Catalog(read_facts(self._readers[name].client) for name in self._read())
+        )
 
     def close(self) -> None:
         self._stamp = ""
@@ -152,9 +159,17 @@ class PostgresState:
         name = table.replace('"', "")
         return name if self._homes.get(table, database) == database else f"{database}.{name}"
 
-    def _shifted(self, name: str, database: DatabaseContents) -> DatabaseContents:
-        moved = {key: self._shifts.shifted((name, key), state) for key, state in database.sequences.items()}
-        return database._replace(sequences=moved)
+    def _shifted(
+        self, name: str, database: DatabaseContents, tables: bool | Collection[str]
+    ) -> DatabaseContents:
+        sequences = dict(database.sequences)
+        for key, sequence in database.sequences.items():
+            moved = self._shifts.shifted((name, key), sequence)  # so that no distance depends on `tables`
+            if isinstance(tables, bool) or any(
+                self._public_name(name, fed) in tables for fed in sequence.feeds
+            ):
+                sequences[key] = moved
+        return database._replace(sequences=sequences)
 
     def _restore(self, contents: PostgresContents) -> None:
         self._wait_for_writers()

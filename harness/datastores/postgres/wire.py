@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from stormcellar.harness.datastores import sql_text
+from stormcellar.harness.datastores import sql_comments, sql_text
 from stormcellar.harness.datastores.postgres.values import literal
 from stormcellar.harness.steps import passwords
 from stormcellar.harness.steps.wire import Content, Wire
@@ -138,8 +138,14 @@ class Statement(Content):
         return sql_text.is_chatter(sql) or ("set_config" in sql and sql_text.is_drivers_setting(self.text))
 
     @property
+    def place(self) -> tuple[str, int, str] | None:
+        return sql_comments.place(self.portal.statement.sql)
+
+    @property
     def result(self) -> str:
         formats = self.portal.read()[1]
+        if self.portal.bind and not formats:
+            formats = [0]  # the columns may have been described for another portal
         return "; ".join(outcome.describe(formats) for outcome in self.outcomes)
 
     @property
@@ -244,7 +250,7 @@ class PostgresWire(Wire):
             case "p":
                 return self._await("L", _formality("login"))
             case "F":
-                return self._await("Q", _formality("function call"))
+                return self._await("Q", Statement(Portal(Prepared("function call"))))  # as for large objects
         return None
 
     def _await(self, letter: str, request: Statement) -> Statement:
@@ -293,6 +299,8 @@ class PostgresWire(Wire):
                 first.subject.parameters = Fields(body).numbers(4)
             case "T":
                 (first.subject or outcome).columns = body
+                if isinstance(first.subject, Portal):  # JDBC only describes a statement's first portal
+                    first.subject.statement.columns = body
             case "C" | "s" | "I" if first.request:
                 self._complete(first.request, Fields(body).text())
             case "G":

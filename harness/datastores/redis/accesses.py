@@ -50,7 +50,8 @@ _UNITS_S: Final = {"EX": 1.0, "PX": 0.001, "EXPIRE": 1.0, "PEXPIRE": 0.001, "SET
 
 
 def accesses(words: Sequence[str]) -> list[Access]:
-    """A command that is not known, or a script that declares no keys, counts as a write of everything."""
+    """A command that is not known counts as a write of everything. A script may use any key, beside those
+    that it declares."""
     use, place = _COMMANDS.get(words[0].upper(), ("write", EVERYTHING))
     arguments, upper = words[1:], [word.upper() for word in words[1:]]
     keys: Sequence[str] = []
@@ -58,6 +59,8 @@ def accesses(words: Sequence[str]) -> list[Access]:
         return [Access(use, key) for key in arguments[place]]
     if place == "counted" and arguments[1:] and arguments[1].isdecimal():
         keys = arguments[2 : 2 + int(arguments[1])]
+        if words[0].upper().startswith(("EVAL", "FCALL")):
+            keys = [*keys, EVERYTHING]
     elif place == "streams" and "STREAMS" in upper:
         rest = arguments[upper.index("STREAMS") + 1 :]
         keys = rest[: len(rest) // 2]

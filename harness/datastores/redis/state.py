@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from io import BufferedReader
 from typing import Any, Final, NamedTuple
 
@@ -102,7 +102,7 @@ class RedisState:
         """Redis carries out a transaction all at once."""
         return False
 
-    def restore(self, contents: RedisContents, *, shift_ids: bool = False) -> None:
+    def restore(self, contents: RedisContents, *, shift_ids: bool | Collection[str] = False) -> None:
         """A key that expires gets back the time that it had left. Redis has no sequences to shift."""
         now, commands = self.read(), list[Sequence[bytes | int]]()
         for db, key in sorted(now.keys() - contents.keys()):

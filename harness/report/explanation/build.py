@@ -403,7 +403,9 @@ class _Builder:
         ):
             assert step.origin is not None
             is_last = step in self._before_crash or (self._is_struck(step) and step.delivered_ns is None)
-            places.setdefault(step.origin[:2], (f" in {step.origin.function}", is_last))
+            places.setdefault(
+                step.origin[:2], (step.origin.function and f" in {step.origin.function}", is_last)
+            )
         for (file, line), (function, is_last) in sorted(list(places.items())[:EXCERPTS_MAX]):
             if lines := source(self._recording, file, line, is_last):
                 yield Excerpt(f"{short_path(file)}:{line}{function}", lines)

@@ -163,7 +163,7 @@ class Scene:
             for step in self.steps
             if step.store is not None and step.answered_ns is not None
             for access in footprint(step).accesses
-            if access.name != EVERYTHING
+            if access.name != EVERYTHING and not access.is_implied
         ]
 
     @cached_property

@@ -18,6 +18,7 @@ import trio
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import ClusterError, Evidence, Session
 from stormcellar.harness.datastores.base import Saved
+from stormcellar.harness.datastores.catalog import Catalog
 from stormcellar.harness.interfaces.calls import Caller
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.client_threads import ClientThreads
@@ -108,11 +109,12 @@ class Clients:
         self._workload = workload
         await self._threads.set_up()
 
-    async def save(self) -> None:
+    async def save(self) -> Mapping[str, Catalog]:
         """Notes the contents of the databases, and what the set-up has left in the workload. Raises
         `NotRestorable`."""
         self._workload.save()
         self._saved = await trio.to_thread.run_sync(Saved, self._running.database.states(self._running.nodes))
+        return self._saved.catalogs
 
     async def restore(self) -> None:
         """Raises `NotRestorable`."""

@@ -81,7 +81,7 @@ class KeptCluster(ProgramCluster):
 
     async def _save(self) -> None:
         await self._settle()
-        await self._clients.ask("save")
+        self.steps.catalogs = await self._clients.ask("save")
         databases = self.database.states(self._running_database.nodes)
         for node in self._running_database.nodes:
             if node.name not in databases:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import re
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
 from types import ModuleType
@@ -98,7 +98,7 @@ class RunningFake:
         """With the methods up to `close`, this implements `State`."""
         return tuple(self.messages)
 
-    def restore(self, contents: Sequence[Any], *, shift_ids: bool = False) -> None:
+    def restore(self, contents: Sequence[Any], *, shift_ids: bool | Collection[str] = False) -> None:
         self.messages[:] = contents
 
     def changes(self, before: Sequence[Any], after: Sequence[Any]) -> list[Change]:

@@ -17,7 +17,9 @@ from stormcellar.harness.datastores.base import Saved
 from stormcellar.harness.datastores.errors import NotRestorable
 from stormcellar.harness.datastores.postgres.client import Login
 from stormcellar.harness.datastores.postgres.state import PostgresState
+from stormcellar.harness.steps.footprints import footprint
 from tests.support.servers import running
+from tests.support.steps import step
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.needs("linux", "postgres")]
 LARGE = (
@@ -235,3 +237,39 @@ def test_tracking_survives_crash(place, state, db):
     assert [change.before["id"] for change in state.changes(before, state.read())] == ["5", "5"]
     state.restore(before)
     assert dump(place) == expected
+
+
+def test_only_named_tables_shift(state, db):
+    db.execute(SMALL + "CREATE TABLE u (id int GENERATED ALWAYS AS IDENTITY)")
+    state.restore(state.read(), shift_ids=["u"])
+    assert db.execute("SELECT nextval('t_id_seq'), nextval('u_id_seq')").fetchone() == (3, 201)
+
+
+def test_catalog_completes_footprints(state, db):
+    db.execute(
+        PARTS
+        + """
+        CREATE TABLE a (id int PRIMARY KEY, v int); CREATE TABLE "L g" (v int); CREATE TABLE secrets (v int);
+        CREATE TABLE b (a int REFERENCES a ON DELETE CASCADE); CREATE TABLE c (a_id int REFERENCES a);
+        CREATE VIEW inner_view AS TABLE c; CREATE VIEW outer_view AS TABLE inner_view;
+        CREATE FUNCTION apply(int, int) RETURNS void BEGIN ATOMIC INSERT INTO "L g" VALUES (1); END;
+        CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM apply(1, 2); END';
+        CREATE FUNCTION json_any(q text) RETURNS void LANGUAGE plpgsql AS 'BEGIN EXECUTE q; END';
+        CREATE TRIGGER f AFTER DELETE ON b EXECUTE FUNCTION f();
+        CREATE POLICY p ON secrets USING (v IN (SELECT v FROM a))"""
+    )
+    expected = {
+        "SELECT * FROM outer_view": {"read inner_view", "read c"},
+        "DELETE FROM a": {"write b", "write L g", "read c"},
+        "UPDATE a SET id = 1": {"write b", "write L g", "read c"},
+        "UPDATE a SET v = 1": set(),
+        "SELECT * FROM b": set(),
+        "SELECT apply(1, 2)": {"write L g"},
+        "SELECT json_any('')": {"write *"},
+        "SELECT v FROM secrets": {"read a"},
+        "DELETE FROM t1": {"delete t"},
+    }
+    catalog = state.catalog()
+    for text, implied in expected.items():
+        accesses = footprint(step(text, catalog=catalog)).accesses
+        assert {f"{access.use} {access.name}" for access in accesses if access.is_implied} == implied, text

@@ -1,6 +1,7 @@
 """Requests meet their responses however the bytes are split, and no input raises an exception."""
 
 import struct
+from pathlib import Path
 
 import pytest
 from hypothesis import given
@@ -181,3 +182,40 @@ def test_recording_is_read_again(tmp_path):
     )
     assert read.sources[f"{__file__}:3"] == "import struct"
     assert read_recording(tmp_path / "of an earlier release").steps == []
+
+
+def test_first_portal_describes_later_ones():
+    def execution(formats, *describe):
+        bind = message(b"B", b"\0s\0", bytes(4), formats)
+        return b"".join([bind, *describe, message(b"E", bytes(5)), message(b"S")])
+
+    def result(value):
+        row = message(b"D", struct.pack("!HI", 1, len(value)), value)
+        return row + message(b"C", b"SELECT 1\0") + message(b"Z", b"I")
+
+    columns = message(b"T", b"\0\1a\0", struct.pack("!IHIHiH", 0, 0, 23, 4, -1, 0))
+    steps = talk(
+        *LOGIN,
+        message(b"P", b"s\0SELECT a\0\0\0") + execution(b"\0\0", message(b"D", b"P\0")),
+        message(b"1") + message(b"2") + columns + result(b"2"),
+        execution(b"\0\1\0\1"),
+        message(b"2") + result(b"\0\0\0\2"),
+    )
+    assert listed(steps) == [("SELECT a", "(2)")] * 2
+
+
+@pytest.mark.parametrize(
+    ("ending", "origin"),
+    [
+        ("/*action='buy',file='%2Fsrv%2Fpg.js%3A24%3A7'*/", ("/srv/pg.js", 24, "")),
+        ("/*file='a.php',line='3'*/", ("/app/a.php", 3, "")),
+        ("/*source_location='m%2Fa.rb%3A4%3Ain+%27Shop%23buy%27'*/", ("/app/m/a.rb", 4, "Shop#buy")),
+        ("/*application:Shop,source_location:a.rb:42:in `buy'*/", ("/app/a.rb", 42, "buy")),
+        ("/*file='index.php'*/", None),
+        ("/*file='a%00:1'*/", None),
+        (", '/*source_location:a.rb:1*/'", None),
+    ],
+)
+def test_comment_gives_the_origin(ending, origin):
+    data = LOGIN[2] + message(b"Q", f"SELECT a {ending}\0".encode())
+    assert Steps(Path("/app")).request(Dialogue(), "app", "db", data, "", (), 0)[-1].origin == origin
