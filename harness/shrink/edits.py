@@ -1,4 +1,4 @@
-"""Smaller versions of a recorded run. Whether they still fail is for `search.py` to find out."""
+"""Smaller versions of a recorded run. Whether they still fail is for the shrinker's predicate to find out."""
 
 from __future__ import annotations
 

@@ -49,11 +49,9 @@ def pinned(plan: Plan, history: Sequence[Op], recording: Recording, with_stops: 
     because one has to arrive while another is stopped."""
     operations = [op for op in invocations(history, plan.concurrency) if not op.final]
     end_ns = min([op.time for op in history if op.final], default=history[-1].time + 1)
-    kept = [op for op in operations if op.process != NEMESIS or op.f.partition("-")[0] not in OF_STEPS]
-    draft, names = (
-        Draft([replace(op, time=0) for op in kept], (), len(history)),
-        _names(operations, recording),
-    )
+    kept = [op for op in operations if not strikes_steps(op)]
+    draft = Draft([replace(op, time=0) for op in kept], (), len(history))
+    names = _names(operations, recording)
     ends = _ends(history)
     events = [
         *_of_operations(draft, kept, ends, 0 if with_stops else SLACK_NS),
@@ -64,14 +62,23 @@ def pinned(plan: Plan, history: Sequence[Op], recording: Recording, with_stops: 
         if time_ns <= end_ns:
             add(max(0, time_ns - before_ns))
             before_ns = time_ns
-    for stop in recording.stops if with_stops else ():
-        if stop.operation is None or stop.operation in names.operations:
-            place = Place(stop.node, stop.file, stop.line, stop.call)
-            draft.turns.append(Turn("stop", stop.operation, pause_ns=stop.duration_ns, place=place))
+    if with_stops:
+        draft.turns += _stops(recording, names)
     others = [
         text for text, spec in zip(plan.faults, plan.fault_specs, strict=True) if spec.name not in OF_STEPS
     ]
     return draft.case(replace(without_chance(plan), faults=tuple(others)))
+
+
+def strikes_steps(op: Op) -> bool:
+    return op.process == NEMESIS and op.f.partition("-")[0] in OF_STEPS
+
+
+def _stops(recording: Recording, names: Names) -> Iterator[Turn]:
+    for stop in recording.stops:
+        if stop.operation is None or stop.operation in names.operations:
+            place = Place(stop.node, stop.file, stop.line, stop.call)
+            yield Turn("stop", stop.operation, pause_ns=stop.duration_ns, place=place)
 
 
 def related(recording: Recording, suspects: set[int]) -> set[int]:
@@ -144,9 +151,11 @@ def _of_steps(
     """Only the steps whose order can matter get turns, and those that a fault has struck."""
     origin_ns = recording.start_ns
     named = {**names.of_requests, **names.of_finds}
-    written = {(step.receiver, it.name) for step in named for it in footprint(step).writes}
+    written = {(step.receiver, write.name) for step in named for write in footprint(step).writes}
     polls = {
-        it.name.shape for step, it in names.of_requests.items() if step.operation is None and step.is_empty
+        asked.name.shape
+        for step, asked in names.of_requests.items()
+        if step.operation is None and step.is_empty
     }
     for step, name in named.items():
         asked = names.of_requests.get(step)
@@ -161,7 +170,7 @@ def _of_steps(
         if step.sender == CLIENTS or step.arrived_ns is None or not (asked or step in names.of_finds):
             continue
         each = footprint(step)
-        if each.is_commit or any((step.receiver, it.name) in written for it in each.accesses):
+        if each.is_commit or any((step.receiver, access.name) in written for access in each.accesses):
             if asked is not None:
                 yield Event(step.arrived_ns - origin_ns, partial(_reach, draft, "request", asked))
             if step.answered_ns is not None:

@@ -5,37 +5,42 @@ from __future__ import annotations
 import shutil
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import product
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.notes import NodeExited, Note, first_of
+from stormcellar.checkers.operations import counted
 from stormcellar.checkers.recovery import Recovery
-from stormcellar.checkers.verdict import Cause, Verdict
+from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
 from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.generators.recorded import read_invocations
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.one_run.case import is_without_chance
+from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.run_plan import run_plan
-from stormcellar.harness.one_run.trial import NOT_COMPLETED, Trial, cause_of
+from stormcellar.harness.one_run.trial import NOT_COMPLETED, Trial, cause_of, play
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.planning.plan_file import SCHEDULE
 from stormcellar.harness.records.atomic_write import write_atomically
 from stormcellar.harness.records.run_dir import RunDir, read_lines
-from stormcellar.harness.report.counterexample import Step
+from stormcellar.harness.report.counterexample import Counterexample, Step, counterexamples
 from stormcellar.harness.report.messages import reproduction
 from stormcellar.harness.runner.signals import StopRequest
 from stormcellar.harness.runner.virtual import FollowsScripts
 from stormcellar.harness.script.turns import schedule_text
+from stormcellar.harness.shrink import script_passes, time_passes
 from stormcellar.harness.shrink.edits import Case
 from stormcellar.harness.shrink.pinning import pinned, related
+from stormcellar.harness.shrink.predicates import FailsByChance, FailsByScript
 from stormcellar.harness.shrink.pytest_file import pytest_file
-from stormcellar.harness.shrink.scripts import ScriptShrinker
-from stormcellar.harness.shrink.search import Shrinker, counterexample_of, processor_time_s
+from stormcellar.harness.shrink.shrinker import first_failing, shrink_case
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 from stormcellar.harness.steps.recording import read_recording
 from stormcellar.old_names import keep_attributes
@@ -50,7 +55,8 @@ failure."""
 
 
 class Shrinking(NamedTuple):
-    """`tries` and `limit_s` are those of `Shrinker`. `new_directory` makes the directory for a plan."""
+    """`tries` is the least number of chances to fail for a case without a script, and `limit_s` the time for
+    all cases. `new_directory` makes the directory for a plan."""
 
     definition: Definition
     tries: int
@@ -79,6 +85,9 @@ class Reason(NamedTuple):
             return any(kind.startswith(self.family) for kind in cause.kinds)
         return self.cause.covers(cause) and _exited(notes) == self.node
 
+    def explains(self, trial: Trial) -> bool:
+        return self.is_of(trial.reason, trial.evidence.notes)
+
 
 class Interrupted(KeyboardInterrupt):
     """Ctrl-C has ended the shrinking. `smallest` is the smallest failure until then, which has been
@@ -98,19 +107,25 @@ def shrink(run: RunDir, how: Shrinking) -> RunSummary | None:
     if plan.is_test:
         plan = replace(plan, rate=min(plan.rate, QUIET_RATE))
     found = counterexample_of(verdict)
-    clock = processor_time_s if plan.cluster in SIMULATED else time.monotonic  # so that load changes nothing
-    end_s, steps = clock() + how.limit_s, found.steps if found else ()
+    steps = found.steps if found else ()
+    clock = _clock_for(plan)
+    end_s, summary = clock() + how.limit_s, None
+    plans = _with_and_without_quiet_phase(run, plan, reason)
     with StopRequest() as stop:
-        attempts = (
-            attempt(run, each, reason, steps, how._replace(limit_s=end_s - clock()), lambda: stop.requested)
-            for attempt in (_by_script, _by_times)
-            for each in _with_and_without_quiet_phase(run, plan, reason)
-            if not stop.requested and clock() < end_s
-        )
-        summary = next(filter(None, attempts), None)
+        for strategy, candidate in product((_by_script, _by_times), plans):
+            if summary is not None or stop.requested or clock() >= end_s:
+                break
+            remaining = how._replace(limit_s=end_s - clock())
+            summary = strategy(run, candidate, reason, steps, remaining, lambda: stop.requested)
     if stop.requested:
         raise KeyboardInterrupt if summary is None else Interrupted(summary)
     return summary
+
+
+def counterexample_of(verdict: Verdict) -> Counterexample | None:
+    """The counterexample of the violation that shrinking keeps."""
+    parts = deciding(Status.INVALID, verdict.parts)
+    return next(counterexamples(parts[0]), None) if parts else None
 
 
 def _failure_of(run: RunDir) -> tuple[Verdict, Reason]:
@@ -137,7 +152,8 @@ def _with_and_without_quiet_phase(run: RunDir, plan: Plan, reason: Reason) -> li
     """The quiet phase usually only costs time, but a failure may have shown nowhere else."""
     if reason.cause.checker == Recovery.name:
         return [plan]
-    return [replace(plan, recovery_limit_s=0.0), *[plan] * (plan.is_test and run.quiet.exists())]
+    without = replace(plan, recovery_limit_s=0.0)
+    return [without, plan] if plan.is_test and run.quiet.exists() else [without]
 
 
 def _by_script(
@@ -153,15 +169,15 @@ def _by_script(
     pieces = catalog.assemble(replace(plan, schedule=""), how.definition)
     if pieces.workload.repeats_final or not isinstance(pieces.cluster, FollowsScripts):
         return None
-    end_s = processor_time_s() + how.limit_s
+    is_over = _deadline(processor_time_s, how.limit_s, is_stopped)
     cases, suspects = _scripts_of(run, plan, how.definition, {step.start for step in steps})
+    guesses = [guess for case in cases for guess in script_passes.guesses(case, suspects)]
     for restores in (True, False):
         with Tries(how.definition, restores, plan.cluster in SIMULATED) as tries:
-            shrinker = _script_shrinker(reason, tries, end_s, is_stopped)
-            found = next(filter(None, (shrinker.first_failing(case, suspects) for case in cases)), None)
-            case = found and shrinker.smallest(found)
-        if case is None:
-            return None
+            fails = FailsByScript(tries.play, reason.explains, is_over, _show_size)
+            if (found := first_failing(guesses, fails)) is None:
+                return None
+            case = shrink_case(found, script_passes.PASSES, fails)
         how.on_smaller(case)
         if (summary := record_case(case, reason, how)) is not None or not tries.is_restoring:
             return summary
@@ -189,18 +205,26 @@ def smallest_script(
     case: Case, reason: Reason, tries: Tries, how: Shrinking, is_stopped: Callable[[], bool]
 ) -> Case:
     """Shrinks a case that has just failed in `tries`."""
-    return _script_shrinker(reason, tries, processor_time_s() + how.limit_s, is_stopped).smallest(case)
-
-
-def _script_shrinker(
-    reason: Reason, tries: Tries, end_s: float, is_stopped: Callable[[], bool]
-) -> ScriptShrinker:
-    return ScriptShrinker(
-        tries,
-        lambda trial: reason.is_of(trial.reason, trial.evidence.notes),
-        lambda: is_stopped() or processor_time_s() > end_s,
-        lambda case: progress.show(f"shrinking, now at {size_of(case)}"),
+    is_over = _deadline(processor_time_s, how.limit_s, is_stopped)
+    return shrink_case(
+        case, script_passes.PASSES, FailsByScript(tries.play, reason.explains, is_over, _show_size)
     )
+
+
+def _show_size(case: Case) -> None:
+    progress.show(f"shrinking, now at {size_of(case)}")
+
+
+def _clock_for(plan: Plan) -> Callable[[], float]:
+    """A simulation counts processor time, so that the machine's load changes nothing."""
+    return processor_time_s if plan.cluster in SIMULATED else time.monotonic
+
+
+def _deadline(
+    clock: Callable[[], float], limit_s: float, is_stopped: Callable[[], bool]
+) -> Callable[[], bool]:
+    end_s = clock() + limit_s
+    return lambda: is_stopped() or clock() > end_s
 
 
 def _by_times(
@@ -216,26 +240,31 @@ def _by_times(
     operations = read_invocations(run.history, plan.concurrency)
     if not catalog.asked_for(plan, how.definition)[0].repeats_final:
         operations = [op for op in operations if not op.final]
-    clock = processor_time_s if plan.cluster in SIMULATED else time.monotonic
-    search = Shrinker(reason.cause, how.tries, how.limit_s, how.on_smaller, clock, how.definition, is_stopped)
-    case = search.smallest(Case(plan, operations), steps)
-    recorded = (record_case(case, reason, how) for _ in range(how.tries) if case is not None)
-    return next(filter(None, recorded), None)
+    clock = _clock_for(plan)
+    is_over = _deadline(clock, how.limit_s, is_stopped)
+    fails = FailsByChance(partial(play_afresh, how.definition), reason.explains, is_over, clock, how.tries)
+    found = time_passes.starting_point(Case(plan, operations), steps, fails, how.limit_s)
+    if found is None:
+        return None
+    case = shrink_case(found, time_passes.PASSES, fails, how.on_smaller)
+    for _ in range(how.tries):
+        if (summary := record_case(case, reason, how)) is not None:
+            return summary
+    return None
+
+
+def play_afresh(definition: Definition, case: Case) -> Trial:
+    """Plays a case that has no script. Raises `PlanError`."""
+    return play(case.plan, catalog.assemble(case.plan, definition)._replace(recorded=case.operations))
 
 
 def size_of(case: Case) -> str:
     """For example, `3 operations of 2 clients, 0 faults and healings, 1 node`."""
-
-    def count(number: int, noun: str) -> str:
-        return f"{number} {noun}{'s' * (number != 1)}"
-
     faults = sum(op.process == NEMESIS for op in case.operations)
-    operations, clients = (
-        count(len(case.operations) - faults, "operation"),
-        count(len({op.process for op in case.operations} - {NEMESIS}), "client"),
-    )
+    operations = counted(len(case.operations) - faults, "operation")
+    clients = counted(len({op.process for op in case.operations} - {NEMESIS}), "client")
     steps = "1 fault" if faults == 1 else f"{faults} faults and healings"
-    return f"{operations} of {clients}, {steps}, {count(len(case.plan.nodes), 'node')}"
+    return f"{operations} of {clients}, {steps}, {counted(len(case.plan.nodes), 'node')}"
 
 
 def record_case(case: Case, reason: Reason, how: Shrinking) -> RunSummary | None:

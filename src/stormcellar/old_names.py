@@ -65,6 +65,8 @@ MODULES = {
     "harness.run_dir": "harness.records.run_dir",
     "harness.run_plan": "harness.one_run.run_plan",
     "harness.settings": "harness.planning.settings",
+    "harness.shrink.scripts": "harness.shrink.older_classes",
+    "harness.shrink.search": "harness.shrink.older_classes",
     "harness.simulated": "harness.simulator.inside",
     "harness.simulator.world.cluster": "harness.bundled_store.sim.cluster",
     "harness.simulator.world.host": "harness.bundled_store.sim.host",
@@ -159,7 +161,11 @@ ATTRIBUTES = {
         "ChaosRun": "harness.api.result:Result",
     },
     "harness.service.arguments": {"time_limit": "duration:positive_seconds"},
-    "harness.shrink.search": {"Search": "harness.shrink.search:Shrinker"},
+    "harness.shrink.older_classes": {
+        "Search": "harness.shrink.older_classes:Shrinker",
+        "counterexample_of": "harness.shrink.smallest",
+        "processor_time_s": "harness.one_run.processor_time",
+    },
     "harness.shrink.smallest": {"STATEMENTS_FILE": "harness.report.explanation.text"},
     "harness.simulator.inside.files": {
         "keep_all": "harness.simulator.inside.durable",

@@ -164,13 +164,10 @@ class Crowded(Sales):
 def test_random_run_shrinks_as_a_script(bug, faults, size):
     load = (
         {"time_limit": 1.5, "rate": 50, "fault_interval": 0.2, "runs": 30, "jobs": 1, "skip_aims": only()}
-        | {"world": ["preemption=off"]}  # stops of threads would depend on the program's line numbers
         if faults
         else {"time_limit": 0.01, "min_operations": 20, "rate": 2000}
     )
-    result = run(
-        box_office(bug), Crowded, cluster="sim", seed=20 if faults else 1, faults=faults, **load, shrink=True
-    )
+    result = run(box_office(bug), Crowded, cluster="sim", seed=1, faults=faults, **load, shrink=True)
     assert result.smallest, result.text
     assert sizes(result.smallest) == size, result.text
     assert '"turn"' in (result.smallest.path / "schedule.jsonl").read_text()

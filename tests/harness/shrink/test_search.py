@@ -6,13 +6,13 @@ from itertools import count
 from types import SimpleNamespace
 
 import pytest
+from stormcellar.harness.shrink.search import Shrinker, is_same
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.shrink import search
+from stormcellar.harness.shrink import smallest as playing
 from stormcellar.harness.shrink.edits import Case
-from stormcellar.harness.shrink.search import Shrinker, is_same
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_local_cause_needs_few_runs(monkeypatch, culprit):
         fails = needed <= {op.index for op in pieces.recorded}
         return SimpleNamespace(reason=Cause("rules" if fails else "stats", ()))
 
-    monkeypatch.setattr(search, "play", play)
+    monkeypatch.setattr(playing, "play", play)
     operations = [Op(index=at, time=at, process=0, f="read", key="k", node="n1") for at in range(500)]
     case = Case(Plan(cluster="sim", faults=()), operations)
     smallest = Shrinker("rules", 2, 25, clock=lambda: spent.runs).smallest(case, ())

@@ -1,0 +1,67 @@
+"""The shrinker, which is made of a predicate and passes, as in Hypothesis.
+
+A pass proposes smaller cases, and the predicate says whether they still fail. Only the predicate plays cases
+and knows the time, so a search ends when it stops saying yes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, TypeVar
+
+from stormcellar.harness.one_run.case import Case
+
+ROUNDS_MAX: Final = 4
+
+Fails = Callable[[Case], Case | None]
+"""Returns None unless the case fails for the same reason. Otherwise it returns the case as it has failed,
+which may have another seed, or lack what did not take place."""
+Pass = Callable[[Case, Fails], Case]
+"""Returns the smallest failing case that it has found, or else the one that it got."""
+
+Part = TypeVar("Part")
+
+
+def shrink_case(
+    case: Case, passes: Sequence[Pass], fails: Fails, on_round: Callable[[Case], None] = lambda _: None
+) -> Case:
+    """Repeats the passes while they remove operations, faults or nodes. `case` must be known to fail."""
+    for _ in range(ROUNDS_MAX):
+        before = _size(case)
+        for make_smaller in passes:
+            case = make_smaller(case, fails)
+        on_round(case)
+        if _size(case) == before:
+            break
+    return case
+
+
+def _size(case: Case) -> tuple[int, int]:
+    return len(case.operations), len(case.plan.nodes)
+
+
+def first_failing(cases: Iterable[Case], fails: Fails) -> Case | None:
+    return next(filter(None, map(fails, cases)), None)
+
+
+def with_fewer(
+    case: Case, parts: Sequence[Part], without: Callable[[Case, Sequence[Part]], Case], fails: Fails
+) -> Case:
+    """Leaves out all of the parts, then halves of them, then quarters, and so on (Zeller and Hildebrandt,
+    "Simplifying and Isolating Failure-Inducing Input", 2002). It begins with the earliest parts, because the
+    violation is at the end."""
+    left, size = list(parts), len(parts)
+    while size:
+        first = 0
+        while first < len(left):
+            fewer = without(case, left[first : first + size])
+            smaller = case if fewer == case else fails(fewer)
+            if smaller is None:
+                first += size
+            else:
+                case = smaller
+                del left[first : first + size]
+        if size == 1:
+            break
+        size = max(1, min(size, len(left)) // 2)
+    return case
