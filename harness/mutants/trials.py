@@ -24,10 +24,12 @@ from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.search import Limits, Search
 from stormcellar.harness.generators.recorded import invocations
 from stormcellar.harness.mutants.changes import Mutant
+from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import Trial, play, summarized
 from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.shrink import search as shrink
+from stormcellar.harness.shrink import time_passes
 from stormcellar.harness.shrink.edits import Case
+from stormcellar.harness.shrink.smallest import Reason, counterexample_of, fails_by_chance
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 
 TRIES: Final = 5
@@ -77,14 +79,14 @@ class _Request(msgspec.Struct, frozen=True):
 
 def search(given: Mapping[str, Any], runs: int, definition: Definition = NAMES_ONLY) -> Cost:
     """Runs the seeds from the given one on until one fails, at most `runs`."""
-    began_s = shrink.processor_time_s()
+    began_s = processor_time_s()
     with TemporaryDirectory(prefix="stormcellar-") as folder:
         made = Search(Campaign(Path(folder), given, definition), Limits(runs), alone=runs)
         count = len(list(made.play()))
         if made.was_interrupted:
             raise KeyboardInterrupt
         plan = made.plan(made.failure.seed) if made.failure else None
-        return Cost(count, shrink.processor_time_s() - began_s, made.failure, plan)
+        return Cost(count, processor_time_s() - began_s, made.failure, plan)
 
 
 @warm_starts()
@@ -105,12 +107,11 @@ def _smallest(first: Cost, limit_s: float, definition: Definition) -> Small | No
         return None
     plan, pieces = first.plan, catalog.assemble(first.plan, definition)
     summary = summarized(plan, pieces)
-    counterexample = shrink.counterexample_of(summary.verdict)
+    counterexample = counterexample_of(summary.verdict)
     operations = invocations(summary.history, plan.concurrency)
     whole = Case(plan, [op for op in operations if pieces.workload.repeats_final or not op.final])
-    cause = first.failure.reason or first.failure.cause
-    shrinker = shrink.Shrinker(cause, TRIES, limit_s, clock=shrink.processor_time_s, definition=definition)
-    case = shrinker.smallest(whole, counterexample.steps if counterexample else ())
+    fails = fails_by_chance(plan, Reason.of(first.failure), definition, TRIES, limit_s)
+    case = time_passes.smallest(whole, counterexample.steps if counterexample else (), fails, limit_s)
     if case is None:
         return None
     begins = frozenset[str]().union(*(fault.begins for fault in pieces.requested))

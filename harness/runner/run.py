@@ -72,6 +72,7 @@ GRACE_S: Final = 180.0
 """The time after its time limit in which a real run must undo its faults and finish its operations."""
 
 STOP_POLL_S: Final = 0.1
+EXIT_S: Final = 0.5
 
 
 @runtime_checkable
@@ -379,6 +380,7 @@ class _Run:
                 )
                 beside.cancel_scope.cancel()
             self.recorded.gate.end()
+            await self._await_exit(cluster)
             await self._look_inside(cluster)
             # A script's workers have had their time to start, because the cluster waits for them.
             await self._check_service(cluster, 0.0 if self.pieces.turns else STABLE_S - elapsed_s())
@@ -388,6 +390,16 @@ class _Run:
             if isinstance(cluster, RecordsSteps):
                 self._keep_steps(cluster.recording(round(start * 1e9)))
             self._conclude(cluster)
+
+    async def _await_exit(self, cluster: Cluster) -> None:
+        """A process closes its connections a moment before its exit can be seen. So if the last operation got
+        no response, it may just have crashed its server."""
+        history = self.recorded.history
+        last = next((op for op in reversed(history) if op.process != NEMESIS), None)
+        if last is not None and last.type != "ok" and isinstance(cluster, NotesExits):
+            with trio.move_on_after(EXIT_S):
+                while not cluster.unexpected_deaths():  # noqa: ASYNC110 -- clusters have no event for it
+                    await trio.sleep(EXIT_S / 50)
 
     async def _look_inside(self, cluster: Cluster) -> None:
         """Notes where the logs end, since errors during the shutdown are no findings. If the system has not

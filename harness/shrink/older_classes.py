@@ -52,8 +52,7 @@ class Shrinker:
             self.clock,
             self.tries,
         )
-        found = time_passes.starting_point(case, steps, fails, self.limit_s)
-        return found and shrink_case(found, time_passes.PASSES, fails, self.on_smaller)
+        return time_passes.smallest(case, steps, fails, self.limit_s, self.on_smaller)
 
 
 class ScriptShrinker:

@@ -240,17 +240,27 @@ def _by_times(
     operations = read_invocations(run.history, plan.concurrency)
     if not catalog.asked_for(plan, how.definition)[0].repeats_final:
         operations = [op for op in operations if not op.final]
-    clock = _clock_for(plan)
-    is_over = _deadline(clock, how.limit_s, is_stopped)
-    fails = FailsByChance(partial(play_afresh, how.definition), reason.explains, is_over, clock, how.tries)
-    found = time_passes.starting_point(Case(plan, operations), steps, fails, how.limit_s)
-    if found is None:
+    fails = fails_by_chance(plan, reason, how.definition, how.tries, how.limit_s, is_stopped)
+    case = time_passes.smallest(Case(plan, operations), steps, fails, how.limit_s, how.on_smaller)
+    if case is None:
         return None
-    case = shrink_case(found, time_passes.PASSES, fails, how.on_smaller)
     for _ in range(how.tries):
         if (summary := record_case(case, reason, how)) is not None:
             return summary
     return None
+
+
+def fails_by_chance(
+    plan: Plan,
+    reason: Reason,
+    definition: Definition,
+    tries: int,
+    limit_s: float,
+    is_stopped: Callable[[], bool] = lambda: False,
+) -> FailsByChance:
+    clock = _clock_for(plan)
+    is_over = _deadline(clock, limit_s, is_stopped)
+    return FailsByChance(partial(play_afresh, definition), reason.explains, is_over, clock, tries)
 
 
 def play_afresh(definition: Definition, case: Case) -> Trial:

@@ -13,7 +13,7 @@ from stormcellar.checkers.transactions.accesses import is_transaction
 from stormcellar.harness.report.counterexample import Step
 from stormcellar.harness.shrink.edits import Case, sooner, with_nodes
 from stormcellar.harness.shrink.predicates import FailsByChance
-from stormcellar.harness.shrink.shrinker import Fails, Pass, first_failing, with_fewer
+from stormcellar.harness.shrink.shrinker import Fails, Pass, first_failing, shrink_case, with_fewer
 
 RACES_MAX: Final = 3
 FEW_OPERATIONS: Final = 8
@@ -23,9 +23,20 @@ BEGINNING_S: Final = 5.0
 """For each guess at the operations that matter, as a right one saves most of the search."""
 
 
-def starting_point(case: Case, steps: Sequence[Step], fails: FailsByChance, limit_s: float) -> Case | None:
-    """A short part of the run that fails, or None if even the whole run does not fail again. `steps` are the
-    operations of its counterexample, and `limit_s` is the time for all of the shrinking."""
+def smallest(
+    case: Case,
+    steps: Sequence[Step],
+    fails: FailsByChance,
+    limit_s: float,
+    on_round: Callable[[Case], None] = lambda _: None,
+) -> Case | None:
+    """Returns None if even the whole run does not fail again. `steps` are the operations of its
+    counterexample, and `limit_s` is the time that `fails` has."""
+    found = _starting_point(case, steps, fails, limit_s)
+    return None if found is None else shrink_case(found, PASSES, fails, on_round)
+
+
+def _starting_point(case: Case, steps: Sequence[Step], fails: FailsByChance, limit_s: float) -> Case | None:
     patiently = dataclasses.replace(fails, least_s=min(BEGINNING_S, limit_s / 24))
     found = first_failing(_races(case, steps), fails) or first_failing(_beginnings(case, steps), patiently)
     if found is None or len(found.operations) <= FEW_OPERATIONS:

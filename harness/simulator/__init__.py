@@ -9,5 +9,8 @@ isolation   the C library that keeps processes away from the user's files and se
 common      the C code that the libraries of `inside`, `native` and `isolation` share
 """
 
-WAY_OUT = "the same test works on real processes, so leave out `--chaos-sim`, or use `--cluster local`"
+WAY_OUT = (
+    "the same test works on real processes, so give pytest `--chaos` instead of `--chaos-sim`, "
+    "or use `--cluster local`"
+)
 """Ends every message about something that the simulator cannot run."""

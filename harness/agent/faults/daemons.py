@@ -39,6 +39,8 @@ TAIL_LINES = 3
 LINE_CHARS_MAX = 300
 REASON = re.compile(r"panic: |fatal error: |Exception in thread ")
 """The line with the reason for the end of a Go or Java program, which a long stack trace follows."""
+NODE_VERSION = re.compile(r"Node\.js v\d")
+"""The last line that Node prints after an uncaught error."""
 
 
 @dataclass
@@ -78,9 +80,21 @@ def last_output(path: Path, start: int) -> str:
             lines = log.read().decode(errors="replace").splitlines()
     except OSError as error:
         return f"cannot read its log {path}: {error.strerror}"
+    if uncaught := uncaught_in_node(lines):
+        return uncaught[:LINE_CHARS_MAX]
     lines = [line.strip()[:LINE_CHARS_MAX] for line in lines if line.strip()]
     reasons = [line for line in lines if REASON.match(line)]
     return " / ".join(reasons[-1:] or lines[-TAIL_LINES:]) or "no output"
+
+
+def uncaught_in_node(lines: list[str]) -> str:
+    """The error that has ended Node, or nothing. Node prints the line of code with a caret below it, then the
+    error with its stack and its fields, and last its own version."""
+    if not any(map(NODE_VERSION.match, lines)):
+        return ""
+    carets = [number for number, line in enumerate(lines) if set(line.strip()) == {"^"}]
+    after = lines[carets[-1] + 1 :] if carets else []
+    return next((line.strip() for line in after if line.strip()), "")
 
 
 @OPERATIONS.add("start")
