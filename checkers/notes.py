@@ -57,6 +57,12 @@ class NodeExited(Note, frozen=True):
         return NodeExited, self.node
 
 
+class DataElsewhere(Note, frozen=True):
+    """The application uses a database that is not compared. `name` is that of its file or its node."""
+
+    name: str
+
+
 class Remark(Note, frozen=True):
     """An observation that code only needs to know by its `subject`, such as `overload`."""
 
@@ -68,5 +74,5 @@ class Remark(Note, frozen=True):
         return Remark, self.subject
 
 
-RunNote: TypeAlias = Accepted | LeftScript | NodeExited | Remark
+RunNote: TypeAlias = Accepted | DataElsewhere | LeftScript | NodeExited | Remark
 """The notes that a verdict or a run can carry."""

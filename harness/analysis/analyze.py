@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.availability import Availability
 from stormcellar.checkers.compose import check_all
 from stormcellar.checkers.history import Op, PairedHistory
-from stormcellar.checkers.notes import NodeExited, Remark
+from stormcellar.checkers.notes import DataElsewhere, NodeExited, Remark, first_of
 from stormcellar.checkers.read_back import ReadBack
 from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.stats import Stats
@@ -101,7 +101,10 @@ def analyze(
         FunctionChecker("faults", lambda _: fault_ledger.judge(entries, requested)),
     ]
     unused = _unused_servers(plan, run_dir)
-    if unused and plan.cluster not in SIMULATED:
+    if elsewhere := first_of(DataElsewhere, recorded.typed_notes):
+        blind = Verdict("databases", Status.VACUOUS, in_words(elsewhere), {}, explains_others=True)
+        checkers.append(FunctionChecker(blind.checker, lambda _: blind))
+    elif unused and plan.cluster not in SIMULATED:
         vacuous = Verdict("databases", Status.VACUOUS, unused, {}, explains_others=True)
         checkers.append(FunctionChecker(vacuous.checker, lambda _: vacuous))
     takes_messages = "quorums" in plan.offers

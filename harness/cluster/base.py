@@ -11,7 +11,7 @@ healing one that is not in force.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import count
 from pathlib import Path
 from typing import Any, Final, Literal, Protocol, runtime_checkable
@@ -188,6 +188,15 @@ class Restarted(Protocol):
 class CountsQueries(Protocol):
     async def unused_servers(self) -> list[str]:
         """The databases that the other nodes should have queried since `prepare`, but never did."""
+
+    def watch_other_data(self) -> Callable[[], list[str]]:
+        """As `Database.watch_other_data`."""
+
+
+@runtime_checkable
+class GuardsServers(Protocol):
+    def refusals(self) -> list[str]:
+        """A sentence for each node that was kept from a database server outside the run."""
 
 
 @runtime_checkable

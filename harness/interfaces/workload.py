@@ -65,6 +65,8 @@ class Workload(ABC):
     workload that only uses `Target.run` has an empty mapping."""
     more_checkers: Sequence[Checker] = ()
     """A user's checkers, which judge the history after the workload's own."""
+    compares_contents: bool = False
+    """Whether its verdict rests on the contents of the databases, all of which its set-up uses."""
     repeats_final: bool = True
     """Whether a recorded schedule plays the final operations as they were. Otherwise they are generated
     again, because they wait for something, and a shrunk run must wait just as long."""

@@ -43,6 +43,7 @@ class JourneyWorkload(ScenarioWorkload):
 
     result_bytes_max = 1_000_000
     how_to_read = ""
+    compares_contents = True
 
     def __init__(self, journey: Journey, concurrency: int, nodes: Sequence[str]) -> None:
         super().__init__(journey, concurrency, nodes)

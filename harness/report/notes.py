@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import singledispatch
 
-from stormcellar.checkers.notes import Accepted, LeftScript, NodeExited, Note, Remark
+from stormcellar.checkers.notes import Accepted, DataElsewhere, LeftScript, NodeExited, Note, Remark
 from stormcellar.escape import brief
 
 
@@ -16,6 +16,14 @@ def in_words(note: Note) -> str:
 @in_words.register
 def _accepted(note: Accepted) -> str:
     return f"accepted by {note.text!r}: {note.summary}"
+
+
+@in_words.register
+def _data_elsewhere(note: DataElsewhere) -> str:
+    return (
+        f"the application keeps data in {note.name}, a database that is neither compared nor restored; give "
+        f"it a Postgres() instead, or add Service(outside=[{note.name!r}]) if those data do not matter"
+    )
 
 
 @in_words.register

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import dataclasses
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, NamedTuple, Protocol, runtime_checkable
@@ -18,11 +19,12 @@ from msgspec.structs import replace
 
 from stormcellar import marks
 from stormcellar.checkers.history import NEMESIS, QUIET, Op
-from stormcellar.checkers.notes import RunNote
+from stormcellar.checkers.notes import DataElsewhere, RunNote
 from stormcellar.harness.cluster.base import (
     Cluster,
     ClusterError,
     CountsQueries,
+    GuardsServers,
     Measured,
     Noting,
     Restarted,
@@ -249,7 +251,8 @@ class _Run:
             world.complete(cluster.setup(self.run_dir.path))
             was_up = True
             if isinstance(cluster, HasClients):
-                own_clients = world.complete(cluster.performer(self.pieces.workload))
+                with self._noting_other_data():
+                    own_clients = world.complete(cluster.performer(self.pieces.workload))
         except ClusterError:
             if was_up:  # a node that has exited may be why the set-up failed
                 self._conclude(cluster)
@@ -301,13 +304,32 @@ class _Run:
             nursery.start_soon(self._watch_start, processors, nursery.cancel_scope)
             try:
                 await self.pieces.cluster.setup(self.run_dir.path)
-                clients = await self._clients()
+                with self._noting_other_data():
+                    clients = await self._clients()
+                self._check_refusals()
             except ClusterError as error:
+                self._check_refusals()
                 if isinstance(self.pieces.cluster, Noting):
                     self.recorded.notes += self.pieces.cluster.notes()
                 raise blame_load(error, processors.found) from None
             nursery.cancel_scope.cancel()
         return clients
+
+    def _check_refusals(self) -> None:
+        """A refused connection is the reason for whatever else has failed. Raises `ClusterError`."""
+        if isinstance(self.pieces.cluster, GuardsServers) and (refusals := self.pieces.cluster.refusals()):
+            raise ClusterError(refusals[0]) from None
+
+    @contextmanager
+    def _noting_other_data(self) -> Iterator[None]:
+        """Surrounds the set-up of the workload."""
+        cluster = self.pieces.cluster
+        if not (self.pieces.workload.compares_contents and isinstance(cluster, CountsQueries)):
+            yield
+            return
+        found = cluster.watch_other_data()
+        yield
+        self.recorded.typed_notes += map(DataElsewhere, found())
 
     async def _clients(self) -> ClientThreads:
         if isinstance(self.pieces.cluster, SetsUpClients):

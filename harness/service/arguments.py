@@ -29,6 +29,19 @@ def list_of_names(option: str, given: Any) -> tuple[str, ...]:
     return names
 
 
+def outside(given: Any) -> tuple[str, ...]:
+    items = _items("outside", given, "ports and names")
+    for item in items:
+        is_port = type(item) is int and 0 < item < 65_536
+        is_name = isinstance(item, str) and item and ":" not in item and ("/" not in item or item[0] == "/")
+        if not (is_port or is_name):
+            raise ValueError(
+                f"outside has {item!r}; allowed: a port such as 5432, the absolute path of a socket, the "
+                "name of a file such as 'cache.db', or the name of a node"
+            )
+    return tuple(map(str, items))
+
+
 def shared_paths(given: Any, cwd: Path) -> tuple[Path, ...]:
     """Absolute paths. They need not exist, because a program may create them."""
     paths = _items("shared", given, "paths")

@@ -9,21 +9,23 @@ import os
 import re
 import shlex
 import sys
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from secrets import token_hex
+from tempfile import gettempdir
 from typing import Any, Final
 
 from stormcellar.duration import positive_seconds
 from stormcellar.harness.cluster.local.command_line import CommandLine, filled, words_of
 from stormcellar.harness.datastores.base import State
+from stormcellar.harness.datastores.elsewhere import SERVER_PROGRAMS, SqliteFiles
 from stormcellar.harness.planning.plan import NODES_MAX, SIMULATED, Plan, PlanError, node_names
 from stormcellar.harness.service import arguments
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
 from stormcellar.harness.service.servers import Server
 from stormcellar.harness.systems import copies
-from stormcellar.harness.systems.database import NotReady
+from stormcellar.harness.systems.database import NotReady, parameter_name
 from stormcellar.harness.systems.fakes.description import Fake, RunningFake
 from stormcellar.harness.systems.node import Node
 
@@ -38,6 +40,7 @@ HEALTH_S: Final = 2.5
 OBJECT_NODE: Final = (sys.executable, "-P", "-m", "stormcellar.harness.service.object_node")
 SUPERVISOR: Final = (sys.executable, "-P", str(Path(__file__).with_name("supervisor.py")))
 OWN_PORT: Final = ("port", "address")
+ABSOLUTE_PATH: Final = re.compile(r"(?:/[^/?:;\s]+)+")
 USES_HTTP: Final = re.compile(r"\bnode\.url\b|https?://\{node\.")
 
 
@@ -63,7 +66,8 @@ class Service(CommandLine):
     as `ready="/health"`, the nodes that clients use must also answer a GET of it with a status below 400.
 
     `shared` lists the files and directories of yours that simulated programs may really use, relative to
-    `cwd`.
+    `cwd`. `outside` lists the databases that your programs may use although the harness neither compares nor
+    restores them: a server by its port or its socket file, a file of SQLite by its name, or a node.
 
     `fakes` has a `Fake` or a `FakeSmtp` for each outside service by name, with the placeholders `{NAME}`,
     `{NAME_url}`, `{NAME_host}` and `{NAME_port}`. `files` has configuration files by their path below
@@ -83,6 +87,7 @@ class Service(CommandLine):
         ready_s: float | str = READY_S,
         supervised: Sequence[str] = (),
         shared: Sequence[str | os.PathLike[str]] = (),
+        outside: Sequence[str | int] = (),
         fakes: Mapping[str, Fake] = {},
         files: Mapping[str, str | os.PathLike[str]] = {},
     ) -> None:
@@ -94,6 +99,7 @@ class Service(CommandLine):
         self.ready = arguments.health_path(ready)
         self.health_needs_all = True
         self.shared = arguments.shared_paths(shared, self.cwd)
+        self.outside = arguments.outside(outside)
         nodes = 1 if nodes is None and isinstance(programs, type | Server) else nodes
         names = names_of_nodes(nodes, tuple(programs) if isinstance(programs, Mapping) else None)
         by_node = programs if isinstance(programs, Mapping) else dict.fromkeys(names, programs)
@@ -217,7 +223,39 @@ class Service(CommandLine):
         return super().placeholders(node, nodes) | of_servers | of_fakes
 
     def scenario_values(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
-        return {**super().scenario_values(node, nodes), **self.running_fakes}
+        logins = {parameter_name(name): value for name, value in self._test_values(nodes).items()}
+        return {**super().scenario_values(node, nodes), **logins, **self.running_fakes}
+
+    def _test_values(self, nodes: Sequence[Node]) -> dict[str, str]:
+        return {
+            f"{node.name}_{key}": value
+            for node in nodes
+            if node.name in self.queried
+            for key, value in self.servers[node.name].test_values(node).items()
+        }
+
+    def once(self, nodes: Sequence[Node]) -> None:
+        for node in nodes:
+            if node.name in self.queried:
+                self.servers[node.name].restrict(node)
+
+    def watch_other_data(self, nodes: Sequence[Node]) -> Callable[[], list[str]]:
+        """A simulated node keeps its copies of the project's files in its own directory, but it may
+        change the real files in the temporary directory."""
+        own = [node for node in nodes if node.name not in self.servers]
+        servers = [node.name for node in own if SERVER_PROGRAMS & set(_programs(self._by_node[node.name]))]
+        texts = [*self._env.values(), *(word for node in own for word in self._by_node[node.name])]
+        named = [
+            Path(path) for text in texts for path in ABSOLUTE_PATH.findall(text) if not os.path.isdir(path)
+        ]
+        has_copies = nodes[0].is_simulated and not self.cwd.is_relative_to(gettempdir())
+        homes = [Path(node.home) for node in own]
+        files = SqliteFiles([*homes, *self.shared, *named], [] if has_copies else [self.cwd])
+
+        def found() -> list[str]:
+            return sorted({*servers, *(file.name for file in files.changed())}.difference(self.outside))
+
+        return found
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Sequence[str]]:
         if node.name in self.servers:
@@ -311,9 +349,10 @@ class Service(CommandLine):
         and no proxy, because their requests would take it."""
         if not self.servers:
             return {}
-        values = super().environment(next((it for it in nodes if it.name in self.clients), node), nodes)
+        served = next((each for each in nodes if each.name in self.clients), node)
+        values = self.placeholders(served, nodes) | self._test_values(nodes)
         return {
-            name: values[name]
+            name: filled(text, values)
             for name, text in self._env.items()
             if not (_mentions([text], "data") or name.lower().endswith("_proxy"))
         }
@@ -343,6 +382,11 @@ def _words(program: Program) -> Any:
     if isinstance(program, type):
         return (*OBJECT_NODE, "{host}", "{port}", "{data}")
     return (type(program).__name__,) if isinstance(program, Server) else program
+
+
+def _programs(words: Sequence[str]) -> list[str]:
+    """The programs that a command line may run. A plain later word, such as `postgres`, is rather a value."""
+    return [os.path.basename(word) for word in (words[0], *(word for word in words if "bin/" in word))]
 
 
 def _commands(given: Any) -> list[tuple[str, ...]]:

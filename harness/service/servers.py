@@ -19,6 +19,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from stormcellar.harness.datastores.base import DataStore, State
+from stormcellar.harness.datastores.postgres import row_security
 from stormcellar.harness.datastores.postgres.client import Login
 from stormcellar.harness.datastores.postgres.state import PATIENCE_S, PostgresState
 from stormcellar.harness.datastores.postgres.store import POSTGRES
@@ -39,6 +40,8 @@ AS_NOBODY: Final = (
 )
 """PostgreSQL refuses to run as root. It keeps the right to enter root's directories, because its programs and
 the run directory often lie in /root."""
+OLDEST_POSTGRES: Final = 14
+OLDEST_SIMULATED_POSTGRES: Final = 15
 POSTGRES_FOLDERS: Final = ("usr/lib/postgresql/*/bin", "usr/pgsql-*/bin", "opt/homebrew/opt/postgresql@*/bin")
 POSTGRES_DEFAULTS: Final[Mapping[str, Setting]] = {
     "shared_buffers": "16MB",
@@ -104,6 +107,14 @@ class Server(ABC):
         """Its placeholders, without the node's name in front."""
         return {"url": self.url(node), "host": node.host, "port": str(node.port)}
 
+    def test_values(self, node: Node) -> dict[str, str]:
+        """The same for the test's own code, which may have more rights than the application."""
+        return self.values(node)
+
+    def restrict(self, node: Node) -> None:
+        """Called once the application has started, to take the rights away that only its migrations need."""
+        return
+
     def files(self, node: Node) -> Mapping[str, str]:
         return {}
 
@@ -119,6 +130,7 @@ class Postgres(Server):
     directory of `initdb` and `postgres`, if you want others than the ones on `PATH` or else the newest
     installed ones. The password is random unless you give one. `locale` is that of `initdb`, such as `C` or
     `de_DE.UTF-8`. By default text is sorted and compared as in American English, like in the official image.
+    With `superuser`, the application stays a superuser even if that bypasses its row-level security.
     Any other keyword is a setting of the server, for example `Postgres(synchronous_commit="off")`.
 
     Raises ValueError, for example if PostgreSQL is not installed."""
@@ -134,6 +146,7 @@ class Postgres(Server):
         password: str = "",
         programs: str | os.PathLike[str] | None = None,
         locale: str | None = None,
+        superuser: bool = False,
         **settings: Setting,
     ) -> None:
         super().__init__(settings, ("port", "listen_addresses", "data_directory", "unix_socket_directories"))
@@ -149,9 +162,24 @@ class Postgres(Server):
         if password:
             self.password = password
         self._folder = _postgres_folder(programs)
+        self._version = _postgres_version(self._folder)
+        if sys.platform == "linux":
+            self._require(OLDEST_POSTGRES)
+        if not isinstance(superuser, bool):
+            raise ValueError(f"Postgres: superuser is {superuser!r}; allowed: True or False")
+        self._stays_superuser = superuser
         if locale is not None and not (isinstance(locale, str) and locale and _has_locale(locale)):
             raise ValueError(f"Postgres: locale is {locale!r}; allowed: one of those that `locale -a` lists")
         self._locale = (f"--locale={locale}",) if locale else _usual_locale(self._folder)
+
+    def _require(self, oldest: int) -> None:
+        if self._version is not None and self._version < oldest:
+            raise ValueError(
+                f"Postgres: {self._folder} has PostgreSQL {self._version}, which is too old. The simulator "
+                f"needs version {OLDEST_SIMULATED_POSTGRES} or later, and real processes need "
+                f"{OLDEST_POSTGRES} or later. Install a newer one, for example with "
+                "`conda install -c conda-forge postgresql`, or say where it is: Postgres(programs=...)"
+            )
 
     @cached_property
     def password(self) -> str:
@@ -179,23 +207,39 @@ class Postgres(Server):
             "name": self.database,
         }
 
+    def test_values(self, node: Node) -> dict[str, str]:
+        user = self._superuser(node).user
+        url = self.url(node).replace(f"//{self.user}:", f"//{user}:", 1)
+        return self.values(node) | {"user": user, "url": url}
+
+    def restrict(self, node: Node) -> None:
+        if (login := self._superuser(node)).user != self.user:
+            row_security.enforce(login, self.user)
+
+    def _superuser(self, node: Node) -> Login:
+        is_restricted = not self._stays_superuser and node.home and row_security.has_policies(node.data)
+        user = row_security.ADMIN if is_restricted else self.user
+        return Login(node.host, node.port, user, self._password_at(node), self.database)
+
     def files(self, node: Node) -> Mapping[str, str]:
-        return {"password": self._password_at(node)}
+        statements = [row_security.creation(self._password_at(node))]
+        if self.database != "postgres":
+            statements.append(f'CREATE DATABASE "{self.database}"')
+        return {"password": self._password_at(node), "first.sql": "\n".join(statements) + "\n"}
 
     def prepare(self, node: Node) -> Sequence[Sequence[str]]:
         """Small log segments make the data cheap to copy, and md5 is the cheapest login that every driver
         has. The messages stay in English, because the harness reads the log."""
+        if node.is_simulated:
+            self._require(OLDEST_SIMULATED_POSTGRES)
         language = (*self._locale, "--lc-messages=C")
         options = ("--no-sync", "--wal-segsize=1", "--encoding=UTF8", *language, "--auth=md5")
         login = (f"--username={self.user}", f"--pwfile={node.home}/password")
         steps = [self._run("initdb", "-D", node.data, *options, *login)]
         if os.geteuid() == 0:
             steps.insert(0, ("chown", f"{NOBODY}:{NOBODY}", node.data))
-        if self.database != "postgres":
-            create = f'CREATE DATABASE "{self.database}"'
-            alone = self._run("postgres", "--single", "-D", node.data, "-c", "exit_on_error=on", "postgres")
-            steps.append(("sh", "-c", 'echo "$0" | "$@"', create, *alone))
-        return steps
+        alone = self._run("postgres", "--single", "-F", "-D", node.data, "-c", "exit_on_error=on", "postgres")
+        return [*steps, ("sh", "-c", '"$@" < "$0"', f"{node.home}/first.sql", *alone)]
 
     def command(self, node: Node) -> Sequence[str]:
         settings = {**POSTGRES_DEFAULTS, **self.settings}
@@ -209,7 +253,7 @@ class Postgres(Server):
         return _first_byte(node, struct.pack("!IHH", 8 + len(login), 3, 0) + login) == b"R"
 
     def state(self, node: Node) -> State[Any]:
-        login = Login(node.host, node.port, self.user, self._password_at(node), self.database)
+        login = self._superuser(node)
         return PostgresState(login, SIMULATED_PATIENCE_S if node.is_simulated else PATIENCE_S)
 
     def queries(self, node: Node, log: Path) -> int | None:
@@ -304,6 +348,13 @@ def _postgres_folder(given: str | os.PathLike[str] | None) -> Path:
         if (folder / "initdb").exists() and (folder / "postgres").exists():
             return folder
     raise ValueError(_missing("Postgres", f"{given}/initdb" if given else "initdb", "postgresql", "programs"))
+
+
+@cache
+def _postgres_version(folder: Path) -> int | None:
+    """Reads the program, because a simulated test cannot run it. A wrapper script shows no version."""
+    found = re.search(rb"\(PostgreSQL\) (\d+)", (folder / "initdb").read_bytes())
+    return int(found[1]) if found else None
 
 
 @cache

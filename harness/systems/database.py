@@ -7,7 +7,7 @@ programs, on `sim`, too.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from secrets import token_hex
@@ -98,6 +98,9 @@ class Database:
     queried: Collection[str] = ()
     """The nodes to which other nodes are expected to send queries. See `queries`."""
 
+    outside: Collection[str] = ()
+    """The databases beside the `queried` ones that its programs may use, as for a `Service`."""
+
     guards_orms: bool = False
     """Whether the project's SQL database is part of the run, so that clients must not use another one."""
 
@@ -181,6 +184,10 @@ class Database:
         """Called only for containers, before any request, with the environment and the command line of the
         first node that clients use. Take settings such as the user and the password from them."""
         return
+
+    def watch_other_data(self, nodes: Sequence[Node]) -> Callable[[], list[str]]:
+        """Returns a function that names the databases beside its `states` which have been in use since."""
+        return list
 
     def once(self, nodes: Sequence[Node]) -> Awaitable[None] | None:
         """Called once on the running cluster before the first operation, for example to create a table."""

@@ -51,6 +51,7 @@ class RunningDatabase:
     ) -> None:
         self.database = database
         self.nodes = tuple(nodes)
+        self._is_watched = False
         self.cancellations = Cancellations()
         self._own_network = enter
         self._enter = enter or (lambda: None)
@@ -145,6 +146,11 @@ class RunningDatabase:
             return await self.database.session(node, self._dial)
         client = self.database.client(self.database, node, self.nodes)
         return await ClientSession.open(client, self._enter, CONNECT_S, self._late[node.name])
+
+    def watch_other_data(self) -> Callable[[], list[str]]:
+        """Only looks the first time, because the later runs of a kept cluster have no set-up."""
+        was_watched, self._is_watched = self._is_watched, True
+        return list if was_watched else self.database.watch_other_data(self.nodes)
 
     async def once(self, is_configured: bool = False) -> None:
         """`is_configured`: the nodes are a cluster already."""

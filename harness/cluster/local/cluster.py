@@ -13,7 +13,7 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 from shutil import chown, rmtree
@@ -49,6 +49,7 @@ from stormcellar.harness.cluster.latency import evidence, links
 from stormcellar.harness.cluster.local.child_process import NodePrograms, Program, comes_true
 from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.cluster.local.loopback import Place, fixed_ports, own_ports
+from stormcellar.harness.cluster.local.outside_servers import ServerGuard
 from stormcellar.harness.cluster.local.process_cluster import ProcessCluster
 from stormcellar.harness.cluster.local.queries import UnusedServers
 from stormcellar.harness.cluster.local.relay import HeldBack, Relay, Watcher, Ways
@@ -107,6 +108,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         self.client_nodes = clients or nodes
         self.database = database
         self.fakes = tuple(database.fakes)
+        self._guard: ServerGuard | None = None
         self._orms: OrmGuard | None = None
         self._fake_servers: FakeServers | None = None
         self._running_database = RunningDatabase(database, ())
@@ -143,6 +145,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             if disposable := self._running_database.disposable():
                 self._janitor = Janitor(*disposable)
             self.open_stress(self._logs)
+            self._open_guard(places.values())
             if self._is_relayed:
                 routes = {name: place.routes for name, place in places.items()}
                 self._relay = Relay(routes, self._whose, self._watch)
@@ -167,6 +170,26 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             self._orms = OrmGuard(nodes, env, self._cwd)
         await self._running_database.once()
 
+    def _open_guard(self, places: Collection[Place]) -> None:
+        if not self.database.queried or sys.platform != "linux":
+            return
+        own = [str(port) for place in places for route in place.routes for _, port in route]
+        try:
+            self._guard = ServerGuard([*own, *self.database.outside])
+        except ClusterError:
+            self._deaths.notes.append(
+                "without a C compiler, nothing kept the nodes from other database servers"
+            )
+
+    def _environment(self, node: Node) -> Mapping[str, str]:
+        env = self._running_database.describe(self.database.environment, node)
+        if self._guard is None or node.name in self.database.queried:
+            return env
+        return self._guard.environment(node.name, env)
+
+    def refusals(self) -> list[str]:
+        return self._guard.refusals() if self._guard else []
+
     async def _serve_fakes(self, places: Mapping[str, Place]) -> None:
         """Raises `ClusterError` and OSError."""
         fakes, routes = self.database.fakes, {name: places[name].routes[0] for name in self.fakes}
@@ -183,7 +206,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     def unexpected_deaths(self) -> list[str]:
         refusals = self._orms.refusals if self._orms else []
-        return [*super().unexpected_deaths(), *failures_of(self.fakes, self._logs), *refusals]
+        deaths = [*super().unexpected_deaths(), *failures_of(self.fakes, self._logs), *refusals]
+        return [*self.refusals(), *deaths]
 
     async def connect(self, node: str) -> Caller | Session:
         return await self._running_database.connect(self.place(node).node)
@@ -206,6 +230,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         orms, self._orms = self._orms, None
         if orms is not None:
             orms.close()
+        guard, self._guard = self._guard, None
+        if guard is not None:
+            guard.close()
         if self._janitor is not None:
             self._janitor.clean_up()
         while self._runtime:
@@ -232,6 +259,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
     async def pause(self, nodes: tuple[str, ...]) -> Evidence:
         await self._count_queries(nodes)
         return await super().pause(nodes)
+
+    def watch_other_data(self) -> Callable[[], list[str]]:
+        return self._running_database.watch_other_data()
 
     async def unused_servers(self) -> list[str]:
         await self._count_queries(self.nodes)
@@ -376,7 +406,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     async def _run(self, words: Sequence[str], node: Node) -> None:
         """Raises `ClusterError`."""
-        env = {**os.environ, **self._running_database.describe(self.database.environment, node)}
+        env = {**os.environ, **self._environment(node)}
         cwd = self._cwd if isinstance(self.database, CommandLine) else None
         with trio.move_on_after(PREPARE_S):
             done = await trio.run_process(
@@ -396,7 +426,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
     def _launch(self, node: str) -> NodePrograms:
         own, describe = self._places[node].own, self._running_database.describe
         commands = describe(self.database.commands, own)
-        env = describe(self.database.environment, own)
+        env = self._environment(own)
         if any(map(needs_runtime_directory, commands.values())):
             env = {"XDG_RUNTIME_DIR": self._runtime_directory(node), **env}
         path = env.get("PYTHONPATH", os.environ.get("PYTHONPATH"))

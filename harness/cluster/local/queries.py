@@ -1,5 +1,5 @@
-"""Finds the databases of a run that the application never queries. On real processes nothing keeps it from
-using another server, such as the one in the developer's `.env`."""
+"""Finds the databases of a run that the application never queries. On real processes it may then be using
+another server, which `outside_servers.py` has not recognized."""
 
 from __future__ import annotations
 

@@ -313,6 +313,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         of_fakes = failures_of(self.fakes, self._logs) if self._hosts else []
         return [*self._deaths.unexpected(), *of_fakes]
 
+    def watch_other_data(self) -> Callable[[], list[str]]:
+        return self._running_database.watch_other_data()
+
     async def unused_servers(self) -> list[str]:
         return [name for name in self.database.queried if not self._hosts[name].station.is_queried]
 

@@ -94,7 +94,7 @@ def test_placeholders_are_filled_into_files(postgres, tmp_path):
 
 
 def test_locale_can_be_chosen(postgres):
-    assert "--locale=C" in postgres(locale="C").prepare(NODES[2])[-1]
+    assert "--locale=C" in postgres(locale="C").prepare(NODES[2])[-2]
     with pytest.raises(ValueError, match="locale -a"):
         postgres(locale="xx_XX")
 
@@ -103,3 +103,12 @@ def test_clients_get_the_settings(postgres):
     env = {"ENGINE": "postgres", "HOST": "{db_host}", "MEDIA": "{data}/media", "HTTPS_PROXY": "{db}"}
     service = Service({"db": postgres(), "app": ["app", "{port}"]}, env=env)
     assert service.client_environment(NODES[2], NODES) == {"ENGINE": "postgres", "HOST": "10.0.0.3"}
+
+
+@pytest.mark.needs("linux")
+@pytest.mark.parametrize("version", [13, 14])
+def test_old_postgres_is_told_versions(tmp_path, version):
+    for program in ("initdb", "postgres"):
+        (tmp_path / program).write_text(f"{program} (PostgreSQL) {version}.2")
+    with pytest.raises(ValueError, match=f"PostgreSQL {version}, which is too old.* 15 or later"):
+        Postgres(programs=tmp_path).prepare(Node("db", "", 0, is_simulated=True))
