@@ -18,7 +18,8 @@ PLUGINS = tuple(
 )
 ASKED_BY = frozenset({"chaos_cluster", "chaos_run"})
 NEED_CHAOS = tuple(
-    f"--chaos-{name}" for name in ("seed", "runs", "time", "jobs", "dask", "keep-going", "traces")
+    f"--chaos-{name}"
+    for name in ("seed", "runs", "time", "jobs", "dask", "keep-going", "only-earlier", "accept-all", "traces")
 )
 
 
@@ -43,14 +44,30 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         metavar="N",
         help="in the simulator, search N runs of each test for a failure",
     )
-    add("--chaos-time", metavar="TIME", help="search for this long, such as 5m (default: 50 runs or 20 s)")
+    add(
+        "--chaos-time",
+        metavar="TIME",
+        help="search for this long, such as 5m (default: a journey's whole plan, or else up to 50 runs)",
+    )
     add("--chaos-jobs", type=int, metavar="N", help="processes of a search (default: one for each core)")
     add("--chaos-dask", metavar="ADDRESS", help="search on this Dask cluster: tcp://HOST:PORT")
     add(
         "--chaos-keep-going",
         action="store_true",
         default=None,
-        help="search on after a failure, for others of another kind",
+        help="search on after a failure, as scenarios and journeys do unless you pass -x",
+    )
+    add(
+        "--chaos-only-earlier",
+        action="store_true",
+        default=None,
+        help="only try the findings of earlier commands, and skip the tests that have none",
+    )
+    add(
+        "--chaos-accept-all",
+        action="store_true",
+        default=None,
+        help="add all present findings of each journey to its file of accepted ones",
     )
     add("--chaos-traces", action="store_true", help="record what every node did for each operation")
 

@@ -29,6 +29,7 @@ class Rank(IntEnum):
     AT_ONCE = 8
     """These two are late because they need a fresh start."""
     VARIATION = 9
+    """A second fault. The plan counts as finished without these."""
 
 
 class Attempt(NamedTuple):

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import NamedTuple, Self
 
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.notes import Note
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.aim.attempts import Attempt, Part, Rank
 from stormcellar.harness.aim.observations import Background, Observation, Pace
@@ -43,6 +44,8 @@ class Planner(ABC):
     ever planned, by its digest, and the search adds to `covered` the digests of those that have reached
     their step and were judged. `is_ready` becomes true if `watch` has found something to aim at."""
 
+    keeps_going = True
+    """Whether the search continues after a failure, unless the user says otherwise."""
     accepted_file: Path | None = None
     """The file in which the user accepts findings, one `name_of` on each line."""
 
@@ -78,6 +81,9 @@ class Planner(ABC):
     def learn(self, look: Look, seen: Sequence[Observation]) -> None:
         """Plans what follows from the observations of a sequence that has not failed."""
 
+    def follow_up(self, task: Look | Attempt, tried: Tried) -> None:  # noqa: B027
+        """Gets each try that has passed, and may plan more."""
+
     def plan_ends(self) -> None:  # noqa: B027 -- not every planner has any
         """Plans the attempts that need all first observations."""
 
@@ -86,7 +92,7 @@ class Planner(ABC):
         failure counts."""
         return ""
 
-    def notes(self) -> list[str]:
+    def notes(self) -> Sequence[Note | str]:
         """What the user should know about the reach of the plan."""
         return []
 
@@ -150,5 +156,5 @@ class Planner(ABC):
         return heappop(self._waiting)[-1] if self._waiting else None
 
     def waiting(self) -> list[Look | Attempt]:
-        """The rest of the plan, without variations."""
+        """The rest of the plan, without second faults."""
         return [task for rank, *_, task in self._waiting if rank < Rank.VARIATION]

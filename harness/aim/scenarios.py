@@ -20,6 +20,7 @@ from stormcellar.harness.aim.observations import (
     one_by_one,
 )
 from stormcellar.harness.aim.planner import Allowed, Look, Planner
+from stormcellar.harness.aim.second_faults import SecondFaults
 from stormcellar.harness.aim.sequences import IDS_APART, joined, reuses_result, sequence_of
 from stormcellar.harness.aim.step_faults import step_faults
 from stormcellar.harness.interfaces.workload import Workload
@@ -46,20 +47,16 @@ IDLE_NS: Final = 240_000_000_000
 IDLE_STEPS_MAX: Final = 3000
 """A service that polls a lot is left idle for less than `IDLE_NS`, so that it sends about this many steps."""
 NEAR_MAX: Final = 6
-JOINED_MAX: Final = 30
-"""The most tries that are repeated as one run."""
 
 
 class ScenarioPlanner(Planner):
-    """`observed` has the observations of each sequence."""
-
     def __init__(self, declared: Mapping[str, Declared], allowed: Allowed, seed: int) -> None:
         super().__init__(allowed)
         self.declared = declared
         self.random = Random(f"aims of {seed}")
         self.operations = [name for name, each in declared.items() if each.kind == "operation"]
         self.invariants = [name for name, each in declared.items() if each.kind == "invariant"]
-        self.observed: list[Sequence[Observation]] = []
+        self._second_faults = SecondFaults(self)
         self._first_id = self.new_id()
         self._idle_ns = 0
         self._seen: dict[str, list[Observation]] = {}
@@ -124,7 +121,6 @@ class ScenarioPlanner(Planner):
 
     def learn(self, look: Look, seen: Sequence[Observation]) -> None:
         own = seen[look.needed :]
-        self.observed.append(own)
         for each in own:
             self._seen.setdefault(each.op.f, []).append(each)
             if (declared := self.declared[each.op.f]).kind == "operation":
@@ -134,6 +130,9 @@ class ScenarioPlanner(Planner):
             self.add_all(holds.races(first, second), look, position)
             self.add_all(holds.long_holds(first, second), look, position)
         self._add_pairs()
+
+    def follow_up(self, task: Look | Attempt, tried: Tried) -> None:
+        self._second_faults.note(task, tried)
 
     def excuse(self, task: Look | Attempt, tried: Tried) -> str:
         """If a sequence that uses a result twice breaks a rule, its beginning is observed instead."""
@@ -155,7 +154,7 @@ class ScenarioPlanner(Planner):
         return ""
 
     def with_past(self, failed: Tried) -> Case | None:
-        return joined(self.declared, failed.before[-JOINED_MAX:], failed.case) if failed.before else None
+        return joined(self.declared, failed.before, failed.case) if failed.before else None
 
     def plan_ends(self) -> None:
         self.add(Attempt("twins", Rank.AT_ONCE, ("at once",), self._twins_at_once(), is_calm=False))
@@ -173,12 +172,12 @@ class ScenarioPlanner(Planner):
         if "holds" not in self.allowed.parts:
             return
         steps = {
-            name: [it for each in seen for it in (*each.own, *each.of_jobs)]
+            name: [step for each in seen for step in (*each.own, *each.of_jobs)]
             for name, seen in self._seen.items()
         }
         for pair in permutations(steps, 2):
-            distinct = [list({it.kind: it for it in steps[name]}.values()) for name in pair]
-            if pair not in self._pairs and any(it.meets(distinct[1]) for it in distinct[0]):
+            distinct = [list({step.kind: step for step in steps[name]}.values()) for name in pair]
+            if pair not in self._pairs and any(step.meets(distinct[1]) for step in distinct[0]):
                 self._pairs.add(pair)
                 look = self.look([*pair, *pair], rank=Rank.SECOND_LOOK)
                 self.add(look._replace(subject=tuple(sorted(pair))))
@@ -196,7 +195,7 @@ class ScenarioPlanner(Planner):
         ids = self.random.sample(range(1020, IDS_MAX, IDS_APART), (IDS_MAX - 1020) // IDS_APART)
         for first_id, name in zip(ids, self._rounds(), strict=False):
             is_single = name in self._single_use
-            look = self.look([name] * (2 if is_single else 4), 1 + is_single, first_id=first_id)
+            look = self.look([name] * (2 if is_single else 4), 2 if is_single else 1, first_id=first_id)
             one_by_one(look.operations[: look.needed], self.pace.pause_ns, draft)
             own = look.operations[look.needed :]
             for first, second in zip(own[::2], own[1::2], strict=True):
@@ -212,7 +211,7 @@ class ScenarioPlanner(Planner):
 def _pace_of(cold: Sequence[Observation], warm: Sequence[Observation], jobs: Collection[Kind]) -> Pace:
     """`jobs` are the steps that followed the operations both times."""
     late_ns = [
-        it.after_ns - seen.took_ns for seen in (*cold, *warm) for it in seen.of_jobs if it.kind in jobs
+        step.after_ns - seen.took_ns for seen in (*cold, *warm) for step in seen.of_jobs if step.kind in jobs
     ]
     cold_ns = max(
         [first.took_ns - again.took_ns for first, again in zip(cold, warm, strict=False)], default=0
@@ -229,7 +228,7 @@ def _changes(seen: Sequence[Observation]) -> list[object]:
     return [
         (
             each.outcome,
-            {it.kind if it.step.uses_tables else it.name.receiver for it in each.own if it.changes},
+            {step.kind if step.step.uses_tables else step.name.receiver for step in each.own if step.changes},
         )
         for each in seen
     ]

@@ -1,12 +1,12 @@
-"""Plays what the planner asks for, until the plan is finished or the budget is spent."""
+"""The phase of the aimed tries: it proposes what the planner asks for, and keeps track of what is covered."""
 
 from __future__ import annotations
 
 import math
-import time
-from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import dataclass
-from typing import Final
+from collections import deque
+from collections.abc import Collection, Iterator, Sequence
+from functools import partial
+from typing import Final, Literal, NamedTuple
 
 from msgspec.structs import replace
 
@@ -14,221 +14,321 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import Accepted, LeftScript, NodeExited, Note, Remark
 from stormcellar.harness.aim.attempts import Attempt, Rank
 from stormcellar.harness.aim.coverage import covered
-from stormcellar.harness.aim.observations import (
-    observations_of,
-    one_by_one,
-)
+from stormcellar.harness.aim.observations import observations_of, one_by_one
 from stormcellar.harness.aim.planner import Look, Planner
-from stormcellar.harness.aim.scenarios import ScenarioPlanner
-from stormcellar.harness.aim.variations import Variations
 from stormcellar.harness.analysis.tolerated import Tolerated
-from stormcellar.harness.interfaces import progress
-from stormcellar.harness.one_run.case import without_chance
+from stormcellar.harness.one_run.case import Case, without_chance
 from stormcellar.harness.one_run.draft import Draft
-from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.report.notes import in_words
+from stormcellar.harness.report.search_notes import Covered, Uncovered, Unfinished, Unrepeated
+from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.old_names import keep_attributes
 
-VARIATIONS_MAX: Final = 150
+keep_attributes(__name__)
+
 REMARKS_MAX: Final = 8
 SECOND_CHANCES_MAX: Final = 2
-"""After this many new simulations that made no difference, none is started for that reason."""
+"""After this many fresh starts that made no difference, none is made for the same reason."""
 FRESH_COST: Final = 10
 """A fresh start costs about as much as this many restored tries."""
 LOST_MAX: Final = 3
 """After this many failures that did not repeat, each try gets a fresh start."""
+WORKER_PAYS: Final = 2
+"""A worker is only started for tries that take this many times as long as its start."""
+START_MIN_S: Final = 2.0
+ESTIMATE_AFTER: Final = 5
+"""The number of tries from which the time of the others is estimated."""
+
+Doubt = Literal["missed", "unjudged", "unrepeated"]
 
 
-@dataclass(frozen=True)
-class Budget:
-    """No try begins after `seconds`, or after `processor_s`, or once the tries have cost as much as `runs`
-    runs. Variations only begin within `varying_s` of processor time."""
+class Try(NamedTuple):
+    """A task to play. If its first try has left a `doubt`, it gets a fresh start. `why` has details."""
 
-    runs: float = math.inf
-    seconds: float = math.inf
-    processor_s: float = math.inf
-    varying_s: float = math.inf
+    task: Look | Attempt
+    doubt: Doubt | None = None
+    why: str = ""
 
 
-class AimedSearch:
-    """`plan` has the test's own settings. `done` has the digests of the attempts that are covered, and may
-    begin with those of earlier commands. `count` is the number of tries."""
+class AimedTries(Phase[Tried | None]):
+    """`plan` has the test's own settings, and `done` the digests of the attempts that earlier commands have
+    covered. With `is_only_near`, it tries nothing but what `search_near` asks for."""
 
-    def __init__(self, plan: Plan, planner: Planner, tries: Tries, done: Collection[str] = ()) -> None:
-        self.plan = replace(plan, faults=(), concurrency=planner.allowed.threads)
-        self.done = planner.covered = set(done)
+    def __init__(
+        self,
+        plan: Plan,
+        planner: Planner,
+        budget: Budget,
+        done: Collection[str] = (),
+        is_only_near: bool = False,
+    ) -> None:
+        super().__init__(budget)
+        self.planner = planner
+        planner.covered.update(done)
         self.count = 0
+        """The number of tries that have begun."""
         self.exceptions: list[tuple[Tolerated, ...]] = []
         """Those that the verdict of each try has tolerated."""
-        self._accepted = plan.accept
+        self._plan = replace(
+            plan, faults=(), concurrency=planner.allowed.threads, schedule="", min_operations=0
+        )
+        self._earlier = frozenset(done)
+        self._is_only_near = self._has_ends = is_only_near
+        self._has_work = not is_only_near
+        self._watch: Iterator[Tried] | None = None
+        self._has_watched = False
+        self._restores = True
+        self._workers = 0
+        self._begun: deque[Try] = deque()
+        self._again: deque[Try] = deque()
+        self._observed = self._unreached = self._unrepeated = 0
+        self._in_vain: list[tuple[Doubt, str]] = []
+        """The reasons for the fresh starts that made no difference."""
+        self._unjudged: list[str] = []
         self._remarks: dict[object, Note] = {}
         """By their topics, so that each kind is only made once."""
-        self._earlier = frozenset(done)
-        self.planner = planner
-        self._variations = Variations(planner) if isinstance(planner, ScenarioPlanner) else None
-        self._tries = tries
-        self._misled = self._varied = self._second_chances = 0
-        self._unreached: set[str] = set()
-        self._spent_s = 0.0
-        self._has_ends = self._is_near = False
 
-    def begin_with(self, operations: Sequence[Op], is_all: bool = False) -> None:
-        """Begins near an earlier failure, which had these operations. With `is_all`, nothing else is
-        tried."""
+    def search_near(self, operations: Sequence[Op]) -> None:
+        """Begins near an earlier failure, which had these operations."""
         self.planner.begin_near(operations)
-        self._is_near = self._has_ends = is_all
+        self._has_work = True
 
-    def accept(self, *causes: str) -> None:
-        """Lets the remaining tries pass over failures that have been found."""
-        self.plan = replace(self.plan, accept=tuple(dict.fromkeys((*self.plan.accept, *causes))))
+    # Proposing ---------------------------------------------------------------------------------------
 
-    def failures(self, budget: Budget, is_stopped: Callable[[], bool]) -> Iterator[Tried]:
-        """Yields each try that fails. The time until the next call does not count."""
-        ends_s = time.monotonic() + budget.seconds
+    def propose(self) -> Job[Tried | None] | None:
+        if not self._has_work:
+            return None
+        if not self._has_watched:
+            return Job(self._continue_watch, prepares=self._watch is None)
+        if not self.planner.is_ready or (chosen := self._next()) is None:
+            return None
+        self._begun.append(chosen)
+        self.count += 1
+        self._workers = self._workers or self._useful_workers()
+        is_fresh = chosen.doubt is not None
+        return Job(partial(_play, self._case_of(chosen.task), is_fresh, self._restores), self._workers)
 
-        def has_room(limit_s: float) -> bool:
-            cost = self.count / FRESH_COST + self._tries.starts
-            return (
-                cost < budget.runs
-                and self._spent_s < limit_s
-                and time.monotonic() < ends_s
-                and not is_stopped()
+    def _continue_watch(self, tries: Tries) -> Tried | None:
+        """Returns None once the planner has watched enough."""
+
+        def play(draft: Draft) -> Tried:
+            self.count += 1
+            tried = tries.play(self._case(draft, without_chance(self._plan)))
+            self._take_notes(tried)
+            return tried
+
+        self._watch = self._watch or self.planner.watch(play, tries)
+        tried = next(self._watch, None)
+        self._restores = tries.is_restoring
+        return tried
+
+    def _next(self) -> Try | None:
+        planner = self.planner
+        if self._again:
+            return self._again.popleft()
+        if not self._has_ends and not any(task.rank == Rank.FIRST_LOOK for task in planner.waiting()):
+            if any(begun.task.rank == Rank.FIRST_LOOK for begun in self._begun):
+                return None
+            self._has_ends = True
+            planner.plan_ends()
+        # With fresh starts, a random run does more than a second fault for the same cost.
+        has_extras = self._restores and not self._is_only_near
+        while (task := planner.next()) is not None:
+            if not self._is_done(task) and (task.rank < Rank.VARIATION or has_extras):
+                return Try(task)
+        return None
+
+    def _case_of(self, task: Look | Attempt) -> Case:
+        if isinstance(task, Look):
+            pace = self.planner.pace
+            return self._case(
+                one_by_one(task.operations, pace.pause_ns, pace.draft()), without_chance(self._plan)
             )
+        if task.is_calm:
+            return self._case(task.draft, without_chance(self._plan))
+        return self._case(task.draft, replace(self._plan, seed=self._plan.seed + task.later_seed))
 
-        steps = self._steps(lambda: has_room(min(budget.processor_s, budget.varying_s)))
-        while has_room(budget.processor_s):
-            began_s = processor_time_s()
-            tried = next(steps, None)
-            self._spent_s += (processor_time_s() - began_s) * (self.count > 1)  # not the preparation
-            if tried is None:
-                return
-            if tried.trial.is_failure:
-                yield tried
+    def _case(self, draft: Draft, plan: Plan) -> Case:
+        """Only faults can leave a service stuck, so the other tries need no quiet phase."""
+        if not draft.faults:
+            plan = replace(plan, recovery_limit_s=0.0)
+        return draft.case(replace(plan, accept=(*plan.accept, *self.passed_over)))
 
-    def was_misled(self) -> None:
-        """Called when a try's failure did not repeat from a fresh start."""
-        self._tries.close()
-        self._misled += 1
-        self._tries.restores &= self._misled < LOST_MAX
+    def _useful_workers(self) -> int:
+        """Each worker must start the service, which would be at the expense of tries if the budget counts
+        runs or processor time."""
+        budget = self.budget
+        if budget.runs is not None or math.isfinite(budget.processor_s) or self.count <= ESTIMATE_AFTER:
+            return 0
+        start_s = max(START_MIN_S, self.spent.longest_start_s)
+        workers = min(budget.jobs, int(min(self._left_s(), budget.seconds) / (WORKER_PAYS * start_s)))
+        return workers if workers > 1 else 0
+
+    # Observing ---------------------------------------------------------------------------------------
+
+    def observe(self, result: Tried | None) -> Suspect | None:
+        if result is None:
+            self._has_watched = True
+            if self.planner.is_ready and not self._is_only_near:
+                self.planner.begin()
+            return None
+        if not self._has_watched:
+            return self.suspect_of(result) if result.trial.is_failure else None
+        self._take_notes(result)
+        played = self._begun.popleft()
+        if result.trial.is_failure:
+            return self._failed(played, result)
+        if result.trial.status == "unknown":
+            if self._gets_fresh_start(played, result, "unjudged", result.trial.summary):
+                return None
+            self._unjudged.append(result.trial.summary)
+        elif isinstance(played.task, Attempt):
+            self._cover(played, played.task, result)
+        self._learn(played.task, result)
+        return None
+
+    def suspect_of(self, tried: Tried) -> Suspect:
+        planner, trial = self.planner, tried.trial
+        has_name = trial.reason is not None and planner.name_of(trial.reason) is not None
+        return Suspect(
+            trial,
+            tried.case.plan,
+            tried,
+            planner.origin(tried),
+            planner.rank(tried),
+            planner.family(tried),
+            planner.with_past(tried),
+            can_wait=has_name,
+            survives_restore=has_name and bool(tried.before),
+            is_minimal=planner.is_minimal(tried.case),
+            source=f"aimed try {self._observed:,} found this failure" if self._observed else "",
+        )
+
+    def _failed(self, played: Try, tried: Tried) -> Suspect | None:
+        task = played.task
+        if isinstance(task, Attempt):
+            self.planner.covered.add(task.digest)
+        if why := self.planner.excuse(task, tried):
+            remark = Remark(why, f"one try did not count, because {why}; in it, {tried.trial.summary}")
+            self._remarks.setdefault(remark.topic, remark)
+            return None
+        suspect = self.suspect_of(tried)
+        suspect.on_refuted = partial(self._doubt, played, tried)
+        suspect.on_accepted = partial(self._again.append, Try(task))  # its failure may have hidden another
+        if suspect.can_wait:
+            self._learn(task, tried)
+        return suspect
+
+    def _doubt(self, played: Try, tried: Tried) -> None:
+        """Called if the try's failure did not repeat from a fresh start."""
+        if isinstance(played.task, Attempt):
+            self.planner.covered.discard(played.task.digest)
+        why = f"it failed, but not when it was repeated ({tried.trial.summary})"
+        if played.doubt == "unrepeated":
+            self._unjudged.append(why)
+            return
+        self._again.append(Try(played.task, "unrepeated", why))
+        self._unrepeated += 1
+        if self._unrepeated >= LOST_MAX:
+            self._restores = False
+
+    def _cover(self, played: Try, attempt: Attempt, tried: Tried) -> None:
+        """If an operation does not even reach the step that it had sent before, the past of the cluster may
+        have misled it, for example because its login has expired."""
+        first = next((turn for turn in attempt.draft.turns if turn.step), None)
+        if first is None or first not in tried.missed:
+            self.planner.covered.add(attempt.digest)
+            return
+        if attempt.rank == Rank.VARIATION:
+            return
+        if first.operation is None or not self._gets_fresh_start(played, tried, "missed"):
+            self._unreached += 1
+
+    def _gets_fresh_start(self, played: Try, tried: Tried, doubt: Doubt, why: str = "") -> bool:
+        """Plans the task once more, if the past of its cluster may be to blame."""
+        if played.doubt == doubt:
+            self._in_vain.append((doubt, played.why))
+        if not tried.before or self._in_vain.count((doubt, why)) >= SECOND_CHANCES_MAX:
+            return False
+        self._again.append(Try(played.task, doubt, why))
+        return True
+
+    def _learn(self, task: Look | Attempt, tried: Tried) -> None:
+        planner = self.planner
+        if isinstance(task, Look):
+            planner.learn(task, list(observations_of(tried, planner.pace, planner.background)))
+        planner.follow_up(task, tried)
+
+    def _take_notes(self, tried: Tried) -> None:
+        self._observed += 1
+        self.exceptions.append(tried.trial.exceptions)
+        for note in tried.trial.evidence.notes:
+            is_ours = isinstance(note, Accepted) and note.text not in self._plan.accept
+            if not is_ours and not isinstance(note, LeftScript | NodeExited):
+                self._remarks.setdefault(note.topic, note)
+
+    # What is covered ---------------------------------------------------------------------------------
+
+    def runs(self) -> float:
+        return self.count / FRESH_COST + self.spent.starts
+
+    def progress(self) -> str:
+        if self.count <= ESTIMATE_AFTER:
+            return f"aimed try {max(1, self.count)}"
+        bound = "about" if self._is_known() else "at least"
+        total, left_s = self._observed + len(self._left()), self._left_s() / max(1, self._workers)
+        return f"aimed try {self.count:,} of {bound} {total:,}; the plan needs {bound} {left_s:.0f} s more"
 
     @property
     def is_finished(self) -> bool:
         return self.planner.is_ready and self._has_ends and not self._left()
 
-    def notes(self) -> list[str]:
-        """Two or three lines on what was covered."""
-        if not (self.planner.is_ready and self.count):
-            return []
-        unseen = [it.subject for it in self._left() if isinstance(it, Look) and it.subject]
-        if not (text := covered(self.planner.attempts.values(), self.done, unseen)):
-            text = "no conflict, and no failure of a step"
-        earlier = len(self._earlier & self.planner.attempts.keys())
-        text += f", with {earlier:,} tries of earlier commands" * bool(earlier)
-        notes = [f"{self.count:,} aimed {'try' if self.count == 1 else 'tries'} covered {text}"]
-        if not self.is_finished:
-            left = self._left()
-            is_known = self._has_ends and all(isinstance(task, Attempt) for task in left)
-            more_s = max(1, max(1, len(left)) * self._spent_s / self.count)
-            notes.append(
-                f"the plan of tries needs {'about' if is_known else 'at least'} {more_s:.0f} s more; "
-                "search_time sets the limit"
-            )
-        if self._unreached:
-            notes.append(
-                f"{len(self._unreached):,} of the tries did not reach their step or could not be judged, "
-                "and so do not count as covered"
-            )
-        return [*notes, *self.planner.notes(), *map(in_words, self.remarks[:REMARKS_MAX])]
+    @property
+    def unjudged(self) -> list[str]:
+        """For each try that has neither passed nor shown a finding, the reason."""
+        return [*self._unjudged, *(again.why for again in self._again if again.why)]
 
     @property
     def remarks(self) -> list[Note]:
         return list(self._remarks.values())
 
-    def _left(self) -> list[Look | Attempt]:
-        return [it for it in self.planner.waiting() if isinstance(it, Look) or it.digest not in self.done]
-
-    # The order of the work. Each of these generators yields every try that it plays. ------------------
-
-    def _steps(self, may_vary: Callable[[], bool]) -> Iterator[Tried]:
-        planner = self.planner
-        yield from planner.watch(self._play, self._tries)
+    def notes(self) -> list[Note | str]:
+        """A few lines on what was covered."""
+        planner, left = self.planner, self._left()
         if not planner.is_ready:
-            return
-        if not self._is_near:
-            planner.begin()
-        while True:
-            if not self._has_ends and not any(it.rank == Rank.FIRST_LOOK for it in planner.waiting()):
-                self._has_ends = True
-                planner.plan_ends()
-            is_varying = not planner.waiting()
-            if is_varying and not (may_vary() and self._can_vary()):
-                return
-            if (task := planner.next()) is None:
-                assert self._variations is not None
-                self._variations.add_one()
-            elif isinstance(task, Look):
-                yield self._judged(task, self._observe(task))
-            elif task.digest not in self.done:
-                yield self._judged(task, self._attempt(task))
-            self._varied += is_varying and task is not None
+            return []
+        unseen = [task.subject for task in left if isinstance(task, Look) and task.subject]
+        what = covered(planner.attempts.values(), planner.covered, unseen)
+        earlier = len(self._earlier & planner.attempts.keys())
+        notes: list[Note] = [
+            Covered(self._observed, what or "no conflict, and no failure of a step", earlier)
+        ]
+        if not self.is_finished:
+            notes.append(Unfinished(len(left), self._left_s(), self._is_known()))
+        if uncovered := self._unreached + len(self._unjudged):
+            notes.append(Uncovered(uncovered))
+        if self._unrepeated:
+            notes.append(Unrepeated(self._unrepeated))
+        return [*notes, *planner.notes(), *self.remarks[:REMARKS_MAX]]
 
-    def _can_vary(self) -> bool:
-        """With fresh starts, a random run does more for the same cost."""
-        is_open = not self._is_near and self._tries.is_restoring and self._varied < VARIATIONS_MAX
-        return is_open and self._variations is not None and self._variations.are_possible
+    def _is_done(self, task: Look | Attempt) -> bool:
+        return bool(self._earlier) and isinstance(task, Attempt) and task.digest in self._earlier
 
-    def _observe(self, look: Look) -> Tried:
-        pace = self.planner.pace
-        tried = self._play(one_by_one(look.operations, pace.pause_ns, pace.draft()))
-        if not tried.trial.is_failure:
-            self.planner.learn(look, list(observations_of(tried, pace, self.planner.background)))
-        return tried
+    def _left(self) -> list[Look | Attempt]:
+        waiting = [task for task in self.planner.waiting() if not self._is_done(task)]
+        return [*(chosen.task for chosen in (*self._begun, *self._again)), *waiting]
 
-    def _attempt(self, attempt: Attempt) -> Tried:
-        """If an operation does not even reach the step that it had sent before, the past of the simulation
-        may have misled it, for example because its login has expired. So it gets another chance in a new
-        one."""
-        tried = self._play(attempt.draft, attempt.is_calm, attempt.later_seed)
-        first = next((turn for turn in attempt.draft.turns if turn.step), None)
-        is_planned = attempt.rank < Rank.VARIATION
-        is_suspect = first is not None and first.operation is not None and is_planned and bool(tried.before)
-        if is_suspect and first in tried.missed and self._second_chances < SECOND_CHANCES_MAX:
-            self._tries.close()
-            tried = self._play(attempt.draft)
-            self._second_chances += first in tried.missed
-        if first not in tried.missed and tried.trial.status != "unknown":
-            self.done.add(attempt.digest)
-        elif is_planned:
-            self._unreached.add(attempt.digest)
-        return tried
+    def _left_s(self) -> float:
+        return len(self._left()) * self.spent.seconds / max(1, self._observed - 1)
 
-    def _judged(self, task: Look | Attempt, tried: Tried) -> Tried:
-        if not tried.trial.is_failure:
-            if self._variations is not None:
-                self._variations.note(task, tried)
-        elif why := self.planner.excuse(task, tried):
-            self._remarks.setdefault(
-                why, Remark(why, f"one try did not count, because {why}; in it, {tried.trial.summary}")
-            )
-            return _passed(tried)
-        return tried
-
-    def _play(self, draft: Draft, is_calm: bool = True, later_seed: int = 0) -> Tried:
-        """Only faults can leave a service stuck, so the other tries need no quiet phase."""
-        plan = without_chance(self.plan) if is_calm else replace(self.plan, seed=self.plan.seed + later_seed)
-        plan = plan if draft.faults else replace(plan, recovery_limit_s=0.0)
-        left = f", {len(self._left()):,} more planned" * self.planner.is_ready
-        progress.show(f"aimed try {self.count + 1:,}{left}")
-        self.count += 1
-        tried = self._tries.play(draft.case(plan))
-        self.exceptions.append(tried.trial.exceptions)
-        for note in tried.trial.evidence.notes:
-            is_ours = isinstance(note, Accepted) and note.text not in self._accepted
-            if not is_ours and not isinstance(note, LeftScript | NodeExited):
-                self._remarks.setdefault(note.topic, note)
-        return tried
+    def _is_known(self) -> bool:
+        """Whether the rest of the plan can lead to no further tries."""
+        return self._has_ends and all(isinstance(task, Attempt) for task in self._left())
 
 
-def _passed(tried: Tried) -> Tried:
-    return tried._replace(trial=replace(tried.trial, status="vacuous"))
+def _play(case: Case, is_fresh: bool, restores: bool, tries: Tries) -> Tried:
+    tries.restores = restores
+    if is_fresh:
+        tries.close()
+    return tries.play(case)

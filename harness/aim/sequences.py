@@ -62,7 +62,7 @@ def reuses_result(declared: Mapping[str, Declared], operations: Sequence[Op]) ->
 def joined(declared: Mapping[str, Declared], before: Sequence[Case], last: Case) -> Case:
     """One case that plays all of them in turn, each with ids of its own. Those that use a result twice are
     left out, because the scenario may not allow that."""
-    cases = [it for it in before if reuses_result(declared, _of_clients(it)) is None] + [last]
+    cases = [case for case in before if reuses_result(declared, _of_clients(case)) is None] + [last]
     operations: list[Op] = []
     turns = []
     for number, case in enumerate(cases, 1):
@@ -71,7 +71,8 @@ def joined(declared: Mapping[str, Declared], before: Sequence[Case], last: Case)
             replace(_moved(op, number * JOINED_IDS), index=first + op.index) for op in case.operations
         ]
         turns += [
-            it if it.operation is None else replace(it, operation=first + it.operation) for it in case.turns
+            turn if turn.operation is None else replace(turn, operation=first + turn.operation)
+            for turn in case.turns
         ]
     faults = tuple(dict.fromkeys(fault for case in cases for fault in case.plan.faults))
     return Case(replace(last.plan, faults=faults), operations, turns)
@@ -85,6 +86,6 @@ def _moved(op: Op, distance: int) -> Op:
     if op.process == NEMESIS or op.key is None:
         return op
     value = {
-        name: it if name == CLIENT_OF else str(int(it) + distance) for name, it in (op.value or {}).items()
+        name: id if name == CLIENT_OF else str(int(id) + distance) for name, id in (op.value or {}).items()
     }
     return replace(op, key=str(int(op.key) + distance), value=value or None)

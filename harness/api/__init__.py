@@ -4,6 +4,9 @@ run          the function, from its arguments to a result
 options      its arguments, as a plan's settings and a `Definition`
 result       `Result`
 caller       the test or program that calls it: where its runs are kept, and how they are repeated
-search       the search of a test: its last failure first, and the run that decides it
+request      the arguments that concern a search, as budgets
+search       the phases of a test's search, and its result
+examiner     shrinks and records its failures
+memory       what it leaves for the next command
 handover     gives `harness replay` and `harness shrink` the objects of a test
 """

@@ -60,6 +60,8 @@ class RunOptions(_OldOptions, total=False):
     dask: str | None
     shrink: bool | Time | None
     keep_going: bool | None
+    only_earlier: bool | None
+    accept_all: bool | None
     skip_aims: Names
     # The options of `harness run`.
     plan: File

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import Note
+from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
 from stormcellar.errors import Failed
 from stormcellar.harness.analysis.evidence import Evidence
@@ -152,7 +153,7 @@ class Result:
         ended = Counter(op.type for op in self.history if is_users(op, verdict))
         rests_on = [f"{ended['ok']:,} of {ended['invoke']:,} operations succeeded"]
         if verdict.parts and not has_random_runs(self._definition.workload):
-            rests_on = [verdict.parts[0].summary]
+            rests_on = [verdict.parts[0].summary if verdict.status is Status.VALID else verdict.summary]
         injected = Counter(entry.asked or entry.fault for entry in self.ledger)
         effective = Counter(entry.asked or entry.fault for entry in self.ledger if entry.observed)
         rests_on += [f"{name} took effect {effective[name]} of {injected[name]} times" for name in injected]
@@ -196,8 +197,9 @@ class Result:
             places = [excerpt.place for excerpt in kept._explanation.excerpts] if kept._explanation else []
             say("", f"Another failure is explained in {kept.report}:")
             say(*textwrap.wrap(reason_of(other), width, initial_indent="  ", subsequent_indent="  "))
-            say(*[f"  see {', '.join(places)}"] * bool(places))
-        shrunk = [f"Shrunk from {_size(self)} to {_size(shown)}."] * (shown.path != self.path)
+            if places:
+                say(f"  see {', '.join(places)}")
+        shrunk = [f"Shrunk from {_size(self)} to {_size(shown)}."] if shown.path != self.path else []
         say(
             "",
             *shrunk,
@@ -248,7 +250,5 @@ def _unseen(result: Result) -> Result:
 def _size(result: Result) -> str:
     verdict = _unseen(result).verdict
     operations = sum(op.type == "invoke" and is_users(op, verdict) and not op.final for op in result.history)
-    faults = len(result.ledger)
-    return (
-        f"{operations:,} operation{'s' * (operations != 1)} and {faults or 'no'} fault{'s' * (faults != 1)}"
-    )
+    faults = counted(len(result.ledger), "fault") if result.ledger else "no faults"
+    return f"{counted(operations, 'operation')} and {faults}"

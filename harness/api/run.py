@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-import math
-import os
 import shutil
 import threading
-from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final, Unpack
 
 import msgspec
@@ -17,15 +16,15 @@ import trio
 
 from stormcellar.harness.analysis.evidence import evidence_of
 from stormcellar.harness.api import handover
-from stormcellar.harness.api.aimed import searched_near
 from stormcellar.harness.api.caller import Caller, current_caller
+from stormcellar.harness.api.examiner import RecordingExaminer, shrunk
 from stormcellar.harness.api.options import Operations, Options, System, read_arguments, seconds_of
+from stormcellar.harness.api.request import OF_SEARCH, request_of
 from stormcellar.harness.api.result import SHRINK_S, Result, with_notes
-from stormcellar.harness.api.search import DEFAULT_RUNS, DEFAULT_S, RecordedSearch, shrunk
+from stormcellar.harness.api.search import RecordedSearch, searched_near
 from stormcellar.harness.assembly.catalog import has_random_runs
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.assembly.plan_defaults import complete
-from stormcellar.harness.fuzz.search import Limits
 from stormcellar.harness.interfaces.progress import showing
 from stormcellar.harness.one_run.repetition import first_difference
 from stormcellar.harness.one_run.run_plan import prepare, run_plan
@@ -34,7 +33,6 @@ from stormcellar.harness.planning.plan_file import SCHEDULE
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 
-OF_SEARCH: Final = ("runs", "search_time", "jobs", "dask", "keep_going")
 CLOCK_FAULTS: Final = ("clock", "strobe", "drift")
 
 
@@ -70,30 +68,24 @@ def _run(system: System | None, operations: Operations | None, options: dict[str
     handover.offer(caller.calls, definition, given)
     plan = complete(given, (), definition)
     prepare(plan, definition)
-    is_only_aimed = not has_random_runs(definition.workload)
-    limits = _limits(plan, given, of_search, is_only_aimed)
+    request = request_of(plan, of_search, "seed" in given, has_random_runs(definition.workload))
     if repeats and plan.cluster not in SIMULATED:
         raise PlanError(f"check_determinism is only for the cluster sim, and this is {plan.cluster}")
     if shrink is None or isinstance(shrink, bool):
-        shrink_s = SHRINK_S if shrink or (shrink is None and limits) else None
+        shrink_s = SHRINK_S if shrink or (shrink is None and request) else None
     else:
         shrink_s = seconds_of("shrink", shrink)
     record = partial(_record, definition, caller)
+    examiner = RecordingExaminer(definition, caller, record, shrink_s)
     with warm_starts(), showing(caller.progress()):
-        if limits is None:
-            result = record(plan, True)
-            result = shrunk(searched_near(result, given, definition, caller), shrink_s)
+        if request is None:
+            result = record(plan, not options.get("plan"))
+            result = shrunk(searched_near(result, examiner), shrink_s)
             result = with_notes(result, *_never_chosen(result))
         else:
-            search = RecordedSearch(
-                {**given, "cluster": plan.cluster},
-                definition,
-                caller,
-                limits,
-                record,
-                bool(of_search.get("keep_going", is_only_aimed)),
-            )
-            result = search.run(plan, shrink_s)
+            with TemporaryDirectory(prefix="stormcellar-") as folder:
+                fixed = {**given, "cluster": plan.cluster}
+                result = RecordedSearch(plan, fixed, request, examiner, Path(folder)).run()
     result = _compared(result, record(result.plan, False)) if repeats else result
     return with_notes(result, *_on_clocks(result))
 
@@ -109,7 +101,8 @@ def _never_chosen(result: Result) -> list[str]:
 def _on_clocks(result: Result) -> list[str]:
     """Most locks and sessions rely on clocks, so a team may accept a failure that needs a wrong one."""
     shown = result.smallest or result
-    found = [name for name in CLOCK_FAULTS if any(it.fault == name and it.observed for it in shown.ledger)]
+    effective = {entry.fault for entry in shown.ledger if entry.observed}
+    found = [name for name in CLOCK_FAULTS if name in effective]
     if not (found and result.plan.objects and result.status == "invalid"):
         return []
     where = "the run had" if shown is result else "the shrunk run still has"
@@ -119,37 +112,13 @@ def _on_clocks(result: Result) -> list[str]:
     ]
 
 
-def _limits(
-    plan: Plan, given: Mapping[str, Any], asked: Mapping[str, Any], is_only_aimed: bool
-) -> Limits | None:
-    """Returns None for a single run. A journey is always searched, unless it repeats a schedule. Raises
-    `PlanError`."""
-    is_possible = (is_only_aimed or plan.cluster in SIMULATED) and not plan.schedule
-    if is_only_aimed and (unused := sorted(asked.keys() & {"jobs", "dask"})):
-        raise PlanError(f"{unused[0]} is for random runs, and a journey has none")
-    if asked and not is_possible:
-        why = "a schedule is a single run" if plan.schedule else f"the cluster is {plan.cluster}"
-        raise PlanError(f"{next(iter(asked))} is for a search in the simulator, but {why}")
-    if not (asked or (is_possible and plan.objects and (is_only_aimed or "seed" not in given))):
-        return None
-    for name in asked.keys() & {"runs", "jobs"}:
-        if type(asked[name]) is not int or asked[name] < 1:
-            raise PlanError(f"{name} is {asked[name]!r}; allowed: a whole number from 1")
-    runs, seconds, processor_s = asked.get("runs"), math.inf, math.inf
-    if "search_time" in asked:
-        seconds = seconds_of("search_time", asked["search_time"])
-    elif runs is None:
-        runs, processor_s = DEFAULT_RUNS, DEFAULT_S
-    return Limits(runs, seconds, asked.get("jobs", os.cpu_count() or 1), asked.get("dask"), processor_s)
-
-
 def _record(definition: Definition, caller: Caller, plan: Plan, is_usual: bool) -> Result:
     """Makes one run in a new directory. `is_usual` says whether the test's seed alone repeats it."""
     pieces = prepare(plan, definition)
     run_dir = caller.new_directory(plan)
     plan = msgspec.structs.replace(plan, test=caller.test, call=caller.calls)
     argv = run_dir.replay_argv(plan)
-    if caller.command and is_usual:
+    if caller.command and is_usual and not plan.schedule:
         argv = (*caller.command, "--chaos-seed", str(plan.seed), caller.test)
     schedule = plan.schedule and str(shutil.copy(plan.schedule, run_dir.path / SCHEDULE))
     plan = msgspec.structs.replace(plan, argv=argv, schedule=schedule)

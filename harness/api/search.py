@@ -1,265 +1,336 @@
-"""The search of a test: the failure of an earlier search, then the aimed tries, and then random runs. It
-records the run that decides the search, shrinks a failure, and remembers it."""
+"""The search of a test: its phases, and the `Result` that sums them up.
+
+The phases are the earlier findings, the aimed tries, the random runs, and one run with the test's own
+settings.
+"""
 
 from __future__ import annotations
 
-import math
 import sys
-import time
 from collections import Counter
-from collections.abc import Callable, Generator, Mapping, Sequence
-from contextlib import closing
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import msgspec
 
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.notes import LeftScript, Note, first_of
 from stormcellar.checkers.operations import counted
-from stormcellar.checkers.verdict import Status, Verdict, worst
-from stormcellar.errors import Failed
-from stormcellar.harness.aim.search import Budget
+from stormcellar.checkers.verdict import Cause, Status, Verdict, worst
+from stormcellar.errors import InvalidInput
+from stormcellar.harness.aim.planners import planner_for
+from stormcellar.harness.aim.search import AimedTries
 from stormcellar.harness.analysis.acceptance import needless
+from stormcellar.harness.analysis.evidence import NAME
 from stormcellar.harness.analysis.tolerated import notes_of_search
-from stormcellar.harness.api.aimed import Aiming
-from stormcellar.harness.api.caller import Caller
-from stormcellar.harness.api.memory import Memory
+from stormcellar.harness.api.examiner import RecordingExaminer
+from stormcellar.harness.api.memory import Memory, append_lines
+from stormcellar.harness.api.request import Request
 from stormcellar.harness.api.result import Result, with_notes
-from stormcellar.harness.assembly.catalog import has_random_runs
-from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.fuzz.campaign import Campaign
-from stormcellar.harness.fuzz.search import Limits, Search
+from stormcellar.harness.fuzz.search import LongerRuns, RandomRuns
 from stormcellar.harness.interfaces import progress
-from stormcellar.harness.one_run.processor_time import processor_time_s
-from stormcellar.harness.one_run.trial import FAILURES, Trial
-from stormcellar.harness.planning.plan import SIMULATED, Plan
-from stormcellar.harness.shrink.smallest import Interrupted, has_crashed
+from stormcellar.harness.one_run.trial import FAILURES, NOT_COMPLETED, Trial
+from stormcellar.harness.one_run.tries import Tried, Tries
+from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.report.notes import in_words
+from stormcellar.harness.report.search_notes import EarlierFinding, Unshown
+from stormcellar.harness.search.loop import Search
+from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.harness.search.player import Player
+from stormcellar.harness.search.reuse import Reuse
+from stormcellar.old_names import keep_attributes
 
-DEFAULT_RUNS: Final = 50
-DEFAULT_S: Final = 20.0
-"""The limits of a test's search, unless it has its own. The seconds are processor time, because a search on a
-busy machine would otherwise pass after a few runs."""
-AIMED_S: Final = 25.0
-VARYING_S: Final = 10.0
-"""The processor time for the plan of aimed tries, and the time within which variations follow it."""
-JOURNEY_S: Final = 45.0
-JOURNEY_WALL_S: Final = 180.0
-"""Real processes spend most of a try waiting, so their search also has a limit in wall time."""
+keep_attributes(__name__)
+
 FAILURES_MAX: Final = 10
 """The most failures that a search looks for if it keeps going."""
 RUNS_ALONE: Final = 5
 """The first runs are made in this process, because many bugs are found before a worker would have started."""
+NEAR_S: Final = 30.0
 FORBIDDING: Final = 'forbid_errors=["{}"]'
 START_METHOD: Final = "fork" if sys.platform == "linux" else "spawn"
 """Forked workers cost no imports, and a program need not guard its main code for them."""
 
 
-@dataclass(frozen=True)
+class NoEarlierFindings(InvalidInput):
+    """`only_earlier` has nothing to try."""
+
+
+class OwnRun(Phase[Result]):
+    """One recorded run with the test's settings as they are, if that `is_needed`."""
+
+    def __init__(
+        self, own: Plan, examiner: RecordingExaminer, random: RandomRuns | None, is_needed: Callable[[], bool]
+    ) -> None:
+        super().__init__(Budget(runs=1))
+        self.result: Result | None = None
+        self._own = own
+        self._examiner = examiner
+        self._random = random
+        self._is_needed = is_needed
+
+    def propose(self) -> Job[Result] | None:
+        return Job(self._play) if self._is_needed() else None
+
+    def _play(self, tries: Tries) -> Result:
+        tries.close()
+        return self._examiner.record(self._own, True)
+
+    def observe(self, result: Result) -> Suspect | None:
+        self.result = result
+        if self._random is not None:
+            self._random.more.append(result._evidence)
+        if result.status not in FAILURES:
+            return None
+        cause = NOT_COMPLETED if result.failures else result.cause
+        summary = "; ".join(result.failures) or result.verdict.summary
+        trial = Trial(result.seed, result.status, str(cause), summary, 0, result.digest, "", reason=cause)
+        suspect = Suspect(trial, result.plan)
+        self._examiner.recorded[suspect] = result
+        return suspect
+
+    def progress(self) -> str:
+        return "a run with the test's own settings"
+
+
 class RecordedSearch:
-    """`given` has the settings that are not varied. `record` makes a run with a directory; its second
-    argument says whether the test's seed alone would repeat it. With `keeps_going`, the search continues
-    after a failure."""
+    """`own` has the test's settings, of which those in `given` are not varied. The random runs keep their
+    results in `folder`."""
 
-    given: Mapping[str, Any]
-    definition: Definition
-    caller: Caller
-    limits: Limits
-    record: Callable[[Plan, bool], Result]
-    keeps_going: bool = False
+    def __init__(
+        self, own: Plan, given: Mapping[str, Any], request: Request, examiner: RecordingExaminer, folder: Path
+    ) -> None:
+        """Raises `InvalidInput`."""
+        definition, caller = examiner.definition, examiner.caller
+        self._own = own = msgspec.structs.replace(own, test=caller.test, call=caller.calls)
+        self._request = request
+        self._examiner = replace(examiner, name_of=self._name_of)
+        self._memory = Memory(caller, own, given, definition)
+        self._planner = planner_for(own, definition, "faults" in given)
+        self._check_request()
+        # A search with a seed of its own must be the same each time, so it uses nothing of earlier ones.
+        self._continues = "seed" not in given and not request.only_earlier
+        self._reuse = self._aimed = self._random = None
+        if self._continues or request.only_earlier:
+            self._reuse = Reuse(self._memory.ledger, own, self._suspect_of, self._search_near)
+        if self._planner is not None:
+            done = self._memory.done() if self._continues else ()
+            self._aimed = AimedTries(own, self._planner, request.aimed, done, request.only_earlier)
+        player, longer = Player(Tries(definition, is_simulated=own.cluster in SIMULATED), START_METHOD), None
+        if request.random is not None and not request.only_earlier:
+            campaign = Campaign(folder, {**given, "seed": own.seed + 1}, definition)
+            alone = sys.maxsize if request.random.jobs == 1 else RUNS_ALONE
+            self._random = RandomRuns(campaign, request.random, alone=alone)
+            player, longer = self._random.player(START_METHOD), LongerRuns(self._random)
+        self._own_run = OwnRun(own, self._examiner, self._random, self._needs_own_run)
+        phases: list[Phase[Any] | None] = [self._reuse, self._aimed, self._random, self._own_run, longer]
+        self._search = Search(list(filter(None, phases)), player, self._examiner, self._most_findings())
 
-    def run(self, own: Plan, shrink_s: float | None) -> Result:
-        """Returns the first failure, or the verdict on the whole search. Raises KeyboardInterrupt, after it
-        has shown what was covered and kept the smallest failure."""
-        memory = Memory.of(self.caller, own, self.given)
-        aiming = Aiming(own, self.given, self.definition, self.caller, memory.done() if self._is_new else ())
-        made: list[Search] = []
+    def run(self) -> Result:
+        """Returns the worst finding, or the verdict on the whole search. Raises KeyboardInterrupt, after it
+        has shown what was covered and found."""
         try:
-            found = self._results(own, shrink_s, memory, aiming, made)
-            with closing(found):
-                first, *others = found if self.keeps_going else [next(found)]
-        except KeyboardInterrupt as interrupt:
-            progress.conclude(_so_far(aiming, made, memory, interrupt))
-            memory.keep_done(aiming.search, has_passed=self._is_new and not memory.has_failure)
+            self._search.run()
+        except KeyboardInterrupt:
+            self._remember(is_whole=False)
+            progress.conclude("\n  ".join(["stormcellar: the search was interrupted", *self._so_far()]))
             raise
-        memory.keep_done(aiming.search, has_passed=first.status not in FAILURES and self._is_new)
-        if first.status == "invalid":
-            memory.keep((first.smallest or first).path)
-        failures = tuple([other for other in others if other.status in FAILURES])
-        covered = aiming.notes() if self.keeps_going and first.status == "invalid" else []
-        causes = [result.cause for result in (first, *failures)]
-        advice = aiming.search.planner.advice(causes, aiming.alike) if aiming.search else []
-        return with_notes(replace(first, others=failures), *covered, *memory.notes, *advice)
+        result = self._failed() if self._search.findings else self._passed()
+        is_planned_out = self._aimed is None or (self._aimed.is_finished and not self._aimed.unjudged)
+        is_judged = result.status in ("valid", "invalid") and not self._search.has_enough
+        self._remember(is_whole=is_planned_out and is_judged and not self._request.only_earlier)
+        return with_notes(result, *self._earlier(), *self._memory.notes, *self._on_accepting())
 
-    @property
-    def _is_new(self) -> bool:
-        """A search with a seed of its own must be the same each time, so it uses nothing of earlier ones."""
-        return "seed" not in self.given
+    # What the phases need ----------------------------------------------------------------------------
 
-    def _results(
-        self, own: Plan, shrink_s: float | None, memory: Memory, aiming: Aiming, made: list[Search]
-    ) -> Generator[Result, None, None]:
-        """Yields each different failure, and last the verdict on the rest. Once a failure has been yielded,
-        the remaining tries and runs accept it."""
-        known = own.accept
-
-        def shrink(result: Result) -> Result:
-            if result.status == "invalid" and known == own.accept:
-                memory.keep(result.path)  # in case the shrinking is interrupted
-            return shrunk(result, shrink_s)
-
-        again = memory.try_again(self.definition, self.record, aiming.search) if self._is_new else None
-        if again is not None:
-            yield again
-            known += (str(again.cause),)
-            if aiming.search is not None:
-                aiming.search.accept(*known)
-        most = FAILURES_MAX if self.keeps_going else 1
-        with closing(aiming.failures(self._budget(own), shrink_s, shrink, most)) as aimed:
-            for result in aimed:
-                yield result
-                if result.cause is None:
-                    return
-                known += (str(result.cause),)
-        if not has_random_runs(self.definition.workload):
-            if known == own.accept:  # a run that only records it says whether the journey can show anything
-                yield self._with_coverage(self.record(own, True), own, aiming, ())
-            return
-        limits = replace(self.limits, seconds=self.limits.seconds - aiming.seconds)
-        for _ in range(FAILURES_MAX):
-            began_s = time.monotonic()
-            result = self._explored(msgspec.structs.replace(own, accept=known), limits, made)
-            if result.status not in FAILURES:
-                yield self._with_coverage(result, own, aiming, made[-1].trials)
-                return
-            yield shrink(result)
-            if result.cause is None:
-                return
-            known += (str(result.cause),)
-            limits = replace(limits, seconds=limits.seconds - (time.monotonic() - began_s))
-
-    @staticmethod
-    def _with_coverage(result: Result, own: Plan, aiming: Aiming, trials: Sequence[Trial]) -> Result:
-        """Only a finished plan can show that an acceptance is no longer needed."""
-        remarks = [*result.typed_notes, *(note for trial in trials for note in trial.evidence.notes)]
-        search = aiming.search
-        if search is not None:  # the exceptions of the random runs have their notes already
-            seen = {(it.kind, it.place) for trial in trials for it in trial.exceptions}
-            new = [[it for it in each if (it.kind, it.place) not in seen] for each in search.exceptions]
-            result = with_notes(result, *notes_of_search(new, FORBIDDING))
-            if result.valid and (gaps := search.planner.gaps()):
-                vacuous = Verdict("search", Status.VACUOUS, "; ".join(gaps))
-                result = replace(result, verdict=_joined(vacuous, result.verdict))
-        unused = needless(own.accept, [*remarks, *(search.remarks if search else ())])
-        return with_notes(
-            result, *aiming.notes(), *unused * (result.valid and (search is None or search.is_finished))
-        )
-
-    def _budget(self, own: Plan) -> Budget:
-        """The aimed tries get as much as the random runs, and leave them the time that they do not need."""
-        limits = self.limits
-        if not has_random_runs(self.definition.workload):
-            is_default = math.isfinite(limits.processor_s)
-            runs = math.inf if is_default or limits.runs is None else limits.runs
-            seconds = JOURNEY_WALL_S if is_default and own.cluster not in SIMULATED else limits.seconds
-            return Budget(runs, seconds, JOURNEY_S if is_default else math.inf)
-        if math.isfinite(limits.processor_s):
-            return Budget(processor_s=AIMED_S, varying_s=VARYING_S)
-        runs = math.inf if limits.runs is None else limits.runs - 1
-        varying_s = limits.seconds / 4 if math.isfinite(limits.seconds) else VARYING_S
-        return Budget(runs, limits.seconds / 2, varying_s=varying_s)
-
-    def _explored(self, own: Plan, limits: Limits, made: list[Search]) -> Result:
-        """The random runs begin short and grow. If none of them fails, the last one is `own`, which has the
-        test's settings as they are."""
-        given = {**self.given, "seed": own.seed + 1} | ({"accept": own.accept} if own.accept else {})
-        with TemporaryDirectory(prefix="stormcellar-") as folder:
-            search = Search(
-                Campaign(Path(folder), given, self.definition),
-                replace(limits, runs=limits.runs and limits.runs - 1),
-                alone=sys.maxsize if limits.jobs == 1 else RUNS_ALONE,
-                start_method=START_METHOD,
+    def _check_request(self) -> None:
+        if self._request.accept_all and (self._planner is None or self._planner.accepted_file is None):
+            raise PlanError(
+                'accept_all needs a file to write to, which you name with @journey(accepted="accepted.txt"); '
+                "other tests accept their failures with accept=[...]"
             )
-            made.append(search)
-            for number, _ in enumerate(search.play(), 1):
-                progress.show(f"{counted(number, 'random run')} so far")
-            if search.was_interrupted:
-                raise KeyboardInterrupt
-            return self._concluded(search, own)
+        if self._request.only_earlier and not self._memory.ledger.entries():
+            raise NoEarlierFindings(
+                "only_earlier has nothing to try, because this test has no earlier findings"
+            )
 
-    def _concluded(self, search: Search, own: Plan) -> Result:
-        """Makes the last runs, and returns the one that decides the search, with the verdict on all of
-        them."""
-        last = [] if search.failure or search.is_hopeless else [self.record(own, True)]
-        more = [each._evidence for each in last]
-        if last and last[0].status not in FAILURES:
-            search.check_faults(more)
-        runs = Counter([trial.status for trial in search.trials] + [each.status for each in last])
-        valid = [trial for trial in search.trials if trial.status == "valid"]
-        if last and not search.failure and (last[0].status in (*FAILURES, "valid") or not valid):
-            result = replace(last[0], runs=runs)
-        else:
-            trial = search.failure or (valid or search.trials)[-1]
-            result = replace(self._repeated(search.plan(trial.seed), trial), runs=runs)
+    def _most_findings(self) -> int:
+        request = self._request
+        if request.accept_all:
+            return sys.maxsize
+        keeps_going = request.keep_going
+        if keeps_going is None:
+            keeps_going = request.only_earlier or (self._planner is not None and self._planner.keeps_going)
+        return FAILURES_MAX if keeps_going else 1
+
+    def _name_of(self, cause: Cause) -> str:
+        return (self._planner and self._planner.name_of(cause)) or str(cause)
+
+    def _suspect_of(self, tried: Tried) -> Suspect:
+        return self._aimed.suspect_of(tried) if self._aimed else Suspect(tried.trial, tried.case.plan, tried)
+
+    def _search_near(self, operations: Sequence[Op]) -> None:
+        if self._aimed is not None:
+            self._aimed.search_near(operations)
+
+    def _needs_own_run(self) -> bool:
+        return not self._search.findings and not (self._random and self._random.is_hopeless)
+
+    # The result --------------------------------------------------------------------------------------
+
+    def _failed(self) -> Result:
+        first, *others = [finding.record for finding in self._search.findings]
+        notes = self._aimed.notes() if self._aimed and self._most_findings() > 1 else []
+        if unshown := self._search.worst_suspects():
+            notes.append(Unshown(len(unshown)))
+        return with_notes(replace(first, others=tuple(others), runs=first.runs or self._runs()), *notes)
+
+    def _passed(self) -> Result:
+        result = self._own_run.result if self._random is None else self._of_random_runs(self._random)
+        assert result is not None
+        if result.valid and (lack := self._lack()) is not None:
+            result = replace(result, verdict=_joined(lack, result.verdict))
+        trials = self._random.trials if self._random else []
+        remarks = [*result.typed_notes, *(note for trial in trials for note in trial.evidence.notes)]
+        if (aimed := self._aimed) is not None:
+            remarks += aimed.remarks
+            result = with_notes(result, *_on_exceptions(aimed, trials), *aimed.notes())
+        # Only a whole plan can show that an acceptance is no longer needed.
+        if result.valid and not self._request.only_earlier and (aimed is None or aimed.is_finished):
+            result = with_notes(result, *needless(self._own.accept, remarks))
+        return result
+
+    def _of_random_runs(self, random: RandomRuns) -> Result:
+        """A run that stands for the search, with the verdict on all of them."""
+        result = self._own_run.result
+        valid = [trial for trial in random.trials if trial.status == "valid"]
+        if result is None or (valid and not result.valid):
+            trial = (valid or random.trials)[-1]
+            result = self._examiner.repeat_run(random.plan(trial.seed), trial)
+        result = replace(result, runs=self._runs())
         if result.status in FAILURES:
             return result
-        notes = search.evidence(more).notes(search.space.owed_faults)
-        notes += notes_of_search([trial.exceptions for trial in search.trials], FORBIDDING)
-        if added := len(search.added):
+        notes = random.evidence().notes(random.space.owed_faults)
+        notes += notes_of_search([trial.exceptions for trial in random.trials], FORBIDDING)
+        if added := len(random.added):
             notes.append(
                 f"the search added {counted(added, 'longer run')} for faults without a conclusive one"
             )
-        if not last:
+        if self._own_run.result is None:
             notes.append("the search stopped early, because no operation had succeeded")
-        return with_notes(replace(result, verdict=_joined(search.verdict(more), result.verdict)), *notes)
+        return with_notes(replace(result, verdict=_joined(random.verdict(), result.verdict)), *notes)
 
-    def _repeated(self, plan: Plan, trial: Trial) -> Result:
-        """Records the run that decides the search."""
-        result = self.record(plan, False)
-        if result.status == trial.status:
-            note = (
-                f"seed {result.seed} had another history when it was repeated, so the test is not "
-                "deterministic, and a replay may differ, too"
-            )
-            return result if trial.digest in ("", result.digest) else with_notes(result, note)
-        differs = (
-            f"seed {result.seed} was {trial.status} in the search ({trial.summary}), "
-            f"but {result.status} when it was repeated, so the test is not deterministic "
-            "(docs/reference/simulation.md)"
-        )
-        return replace(result, failures=(*result.failures, differs))
+    def _lack(self) -> Verdict | None:
+        """Why a search without a finding does not pass. Random runs make up for a try that went wrong."""
+        aimed = self._aimed
+        if self._request.only_earlier:
+            untried = [in_words(note) for note in self._earlier() if note.fate in ("untried", "outdated")]
+            advice = "only a whole search can say more"
+            return Verdict(NAME, Status.UNKNOWN, "; ".join([*untried, advice])) if untried else None
+        if aimed is None:
+            return None
+        if self._random is None and (unjudged := aimed.unjudged):
+            summary = f"{len(unjudged):,} of the tries could not be judged; for the first, {unjudged[0]}"
+            return Verdict(NAME, Status.UNKNOWN, summary, {"unjudged": unjudged})
+        if gaps := aimed.planner.gaps():
+            return Verdict(NAME, Status.VACUOUS, "; ".join(gaps), {"gaps": gaps})
+        if self._random is None and not aimed.is_finished and not aimed.planner.covered:
+            return Verdict(NAME, Status.VACUOUS, "the search ended before it had tried any race or crash")
+        return None
+
+    def _runs(self) -> Counter[str]:
+        runs = Counter([trial.status for trial in self._random.trials] if self._random else [])
+        if self._own_run.result is not None:
+            runs[self._own_run.result.status] += 1
+        return runs
+
+    def _earlier(self) -> list[EarlierFinding]:
+        return self._reuse.notes() if self._reuse else []
+
+    def _shown(self) -> list[Cause]:
+        return [finding.record.cause for finding in self._search.findings if finding.record.cause]
+
+    def _alike(self) -> list[Cause]:
+        """The other names under which the tries have shown the findings."""
+        findings = self._search.findings
+        causes = [suspect.cause for finding in findings for suspect in (finding.suspect, *finding.alike)]
+        return [cause for cause in dict.fromkeys(causes) if cause not in self._shown()]
+
+    def _on_accepting(self) -> list[str]:
+        """Says how to accept the findings, or does it."""
+        if (planner := self._planner) is None:
+            return []
+        names = list(filter(None, map(planner.name_of, dict.fromkeys([*self._shown(), *self._alike()]))))
+        if not (self._request.accept_all and names and planner.accepted_file):
+            return planner.advice(self._shown(), self._alike())
+        append_lines(planner.accepted_file, names)
+        added = f"these findings were added to {planner.accepted_file}, so the next command accepts them:"
+        return [added, *[f"  {name}" for name in names]]
+
+    def _remember(self, is_whole: bool) -> None:
+        """Only a search without a failure is continued, because a failure means that the code will change."""
+        search, aimed = self._search, self._aimed
+        if self._reuse is not None:
+            unconfirmed = [suspect.cause for suspect in search.suspects]
+            self._reuse.conclude([*self._shown(), *self._alike(), *unconfirmed], is_whole)
+        self._memory.keep_findings(search, self._name_of)
+        if self._continues and aimed is not None:
+            is_over = aimed.is_finished or search.findings or search.suspects
+            self._memory.keep_done(() if is_over else aimed.planner.covered)
+
+    def _so_far(self) -> list[str]:
+        """What an interrupted search has done."""
+        lines = _sentences([*self._earlier(), *(self._aimed.notes() if self._aimed else ())])
+        if runs := self._runs():
+            statuses = ", ".join(f"{count:,} {status}" for status, count in runs.most_common())
+            lines.append(f"{counted(runs.total(), 'random run')} ({statuses})")
+        for finding in self._search.findings:
+            lines.append(f"{finding.record.status}: {finding.suspect.trial.summary}")
+        for suspect in self._search.worst_suspects():
+            lines.append(f"not confirmed yet: {suspect.trial.summary}")
+        if kept := len(self._memory.ledger.entries()):
+            lines.append(f"the next command without a seed tries {counted(kept, 'kept failure')} first")
+        return [*lines, *self._memory.notes]
 
 
-def _so_far(aiming: Aiming, made: Sequence[Search], memory: Memory, interrupt: KeyboardInterrupt) -> str:
-    """What an interrupted search has done. It keeps the failure that it was shrinking."""
-    lines = ["stormcellar: the search was interrupted", *aiming.notes()]
-    if runs := Counter(trial.status for search in made for trial in search.trials):
-        statuses = ", ".join(f"{count:,} {status}" for status, count in runs.most_common())
-        lines.append(f"{counted(runs.total(), 'random run')} ({statuses})")
-    if isinstance(interrupt, Interrupted):
-        memory.keep(interrupt.smallest.run_dir)
-        lines += [f"invalid: {interrupt.smallest.reason}", f"kept in {interrupt.smallest.run_dir}"]
-    if memory.has_failure:
-        lines.append("the next command tries the failure first")
-    return "\n  ".join(lines)
+def searched_near(result: Result, examiner: RecordingExaminer) -> Result:
+    """A run that has left its script has not tried what it was asked to. So the holds and the failures of
+    steps are tried anew for its operations, and the first one that fails replaces the result."""
+    if not (result.valid and first_of(LeftScript, result.typed_notes)):
+        return result
+    plan, definition = result.plan, examiner.definition
+    if (planner := planner_for(plan, definition, names_faults=False)) is None:
+        return result
+    aimed = AimedTries(plan, planner, Budget(processor_s=NEAR_S), is_only_near=True)
+    aimed.search_near([op for op in result.history if op.type == "invoke"])
+    player = Player(Tries(definition, is_simulated=plan.cluster in SIMULATED))
+    search = Search([aimed], player, replace(examiner, shrink_s=None))
+    search.run()
+    if search.findings:
+        note = "the schedule no longer fits the code, so this run was found near it"
+        return with_notes(search.findings[0].record, note)
+    return with_notes(result, *[f"near that schedule, {note}" for note in _sentences(aimed.notes())])
+
+
+def _sentences(notes: Sequence[Note | str]) -> list[str]:
+    return [in_words(note) if isinstance(note, Note) else note for note in notes]
+
+
+def _on_exceptions(aimed: AimedTries, trials: Sequence[Trial]) -> list[str]:
+    """The exceptions of the random runs have their notes already."""
+    seen = {(error.kind, error.place) for trial in trials for error in trial.exceptions}
+    new = [
+        [error for error in errors if (error.kind, error.place) not in seen] for errors in aimed.exceptions
+    ]
+    return notes_of_search(new, FORBIDDING)
 
 
 def _joined(of_search: Verdict, of_run: Verdict) -> Verdict:
-    """The verdict of a run without a violation, with that of its search as one more part."""
+    """The verdict of a run without a violation, with the verdict of its search as one more part."""
     if of_search.status is Status.VALID:
         return msgspec.structs.replace(of_run, parts=(*of_run.parts, of_search))
     status, summary = worst([of_search.status, of_run.status]), f"{of_search.checker}: {of_search.summary}"
     return Verdict(of_run.checker, status, summary, parts=(*of_run.parts, of_search))
-
-
-def shrunk(result: Result, limit_s: float | None) -> Result:
-    """Adds the smallest run to a violation or to the crash of a node, unless `limit_s` is None."""
-    is_crash = has_crashed(result.typed_notes) and bool(result.history)
-    if limit_s is None or not (result.status == "invalid" or is_crash):
-        return result
-    began_s = processor_time_s()
-    try:
-        return replace(result, smallest=replace(result.shrink(limit_s), _is_smallest=True))
-    except Failed:
-        took_s = min(limit_s, processor_time_s() - began_s)
-        return with_notes(result, f"no smaller run failed within {max(1, took_s):.0f} s")

@@ -20,7 +20,7 @@ from stormcellar.harness.assembly.own_workload import check_operations, own_work
 from stormcellar.harness.cluster.base import Cancellation, Cluster
 from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
 from stormcellar.harness.cluster.local.command_line import CommandLine
-from stormcellar.harness.cluster.local.scripted import ScriptedCluster
+from stormcellar.harness.cluster.local.kept import KeptProcesses
 from stormcellar.harness.generators.recorded import decode_invocations
 from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec, HostNeed, RequestedFault
 from stormcellar.harness.interfaces.store_rules import Replicas, StoreRules
@@ -342,10 +342,10 @@ def _simulated(plan: Plan, system: Any, definition: Definition) -> Cluster:
             raise PlanError("--clients is not for the simulated store, whose nodes all have clients")
         _refuse_lag(plan)
         return system.simulated(spares(plan.fault_specs))
-    from stormcellar.harness.simulator.programs.cluster import ProgramCluster  # few runs need it
+    from stormcellar.harness.simulator.programs.kept import KeptCluster  # few runs need it
 
     ready_s, conditions = definition.ready_s or READY_S, parse_conditions(plan.world)
-    cluster = ProgramCluster(system, plan.nodes, plan.seed, ready_s, definition.cwd, conditions, plan.clients)
+    cluster = KeptCluster(system, plan.nodes, plan.seed, ready_s, definition.cwd, conditions, plan.clients)
     cluster.abilities = abilities(plan.fault_specs)
     cluster.objects = [
         getattr(definition.workload, "function", definition.workload),
@@ -362,7 +362,7 @@ def _refuse_lag(plan: Plan) -> None:
 
 
 def _local(plan: Plan, system: Database, definition: Definition) -> Cluster:
-    cluster = (ScriptedCluster if isinstance(definition.workload, Journey) else LocalCluster)(
+    cluster = (KeptProcesses if isinstance(definition.workload, Journey) else LocalCluster)(
         system,
         plan.nodes,
         spares(plan.fault_specs),

@@ -185,6 +185,23 @@ class Restarted(Protocol):
 
 
 @runtime_checkable
+class Rewinds(Protocol):
+    """A cluster that can outlive its run, so that the next try finds the service already started."""
+
+    def keep(self) -> bool:
+        """Called before `setup`. Returns False if this service needs a fresh start for each run.
+
+        Otherwise, the first `setup` starts the nodes, and their state is saved once the workload's set-up has
+        run. After that, `setup` and `teardown` do nothing, and the owner calls `rewind` between runs and
+        `close` after the last. All runs must use the same directory."""
+
+    def rewind(self) -> bool:
+        """Restores the saved state. Returns False if the next run needs a fresh start."""
+
+    def close(self) -> None: ...
+
+
+@runtime_checkable
 class CountsQueries(Protocol):
     async def unused_servers(self) -> list[str]:
         """The databases that the other nodes should have queried since `prepare`, but never did."""

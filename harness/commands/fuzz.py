@@ -20,10 +20,12 @@ from stormcellar.errors import Failed
 from stormcellar.harness.commands.run import USAGE, add_settings, given_settings
 from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.draw import drawn
-from stormcellar.harness.fuzz.search import Limits, Search
+from stormcellar.harness.fuzz.search import RandomRuns
 from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.records.run_dir import ROOT, create_run_dir
 from stormcellar.harness.report.checked_file import STYLES
+from stormcellar.harness.search.loop import Search
+from stormcellar.harness.search.phase import Budget
 from stormcellar.terminal import Console, Text
 from stormcellar.whole_number import whole
 
@@ -104,17 +106,17 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         args.time = math.inf if args.runs else 60.0
     console = Console()
     try:
-        search = Search(campaign, Limits(args.runs, args.time, args.jobs, args.dask), stops_at_failure=False)
-        _play(search, console)
+        runs = RandomRuns(campaign, Budget(args.runs, args.time, args.jobs, args.dask))
+        _play(runs, console)
     except BrokenExecutor:
         raise Failed(
             f"a worker process exited unexpectedly; continue with --resume {campaign.path}"
         ) from None
     statuses = {result.status for result in campaign.results.values()}
-    if search.space.first_runs and not search.failure:
-        for note in search.evidence().notes(search.space.owed_faults):
+    if runs.space.first_runs and not runs.has_failed:
+        for note in runs.evidence().notes(runs.space.owed_faults):
             console.print(Text(note), soft_wrap=True)
-        if (judged := search.verdict()).status is Status.VACUOUS:
+        if (judged := runs.verdict()).status is Status.VACUOUS:
             console.print(
                 Text.assemble(("vacuous", STYLES["vacuous"]), f": {judged.summary}"), soft_wrap=True
             )
@@ -148,11 +150,11 @@ def _print_mutants(args: argparse.Namespace, given: Mapping[str, Any]) -> int:
     return print_table(args.mutants, given, effort, args.jobs)
 
 
-def _play(search: Search, console: Console) -> None:
+def _play(runs: RandomRuns, console: Console) -> None:
     """Shows the progress: on a terminal in one line that changes, else in a line now and then."""
-    campaign, line_s = search.campaign, 0.0
+    campaign, line_s = runs.campaign, 0.0
     with console.status("starting processes") as shown:
-        for _ in search.play():
+        for _ in Search([runs], runs.player()).play():
             shown.update(_counts(campaign))
             if not console.is_terminal and time.monotonic() > line_s:
                 line_s = time.monotonic() + LINE_S

@@ -1,7 +1,7 @@
-"""The search for a failure in many simulated runs.
+"""The random runs of a search.
 
-search      the search: its limits, when it stops, and its verdict
-campaign    the runs of many seeds on an executor, and the folder of their results
+search      their phases, and their verdict
+campaign    the runs of many seeds, and the folder of their results
 single_run  the run of one seed
 draw        the plan of a seed
 space       what a search may try on a system

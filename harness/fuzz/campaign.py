@@ -7,36 +7,38 @@ runs/fuzz/<time>/  options.json         the settings that are not drawn, with th
 
 from __future__ import annotations
 
-import os
-import signal
 from bisect import bisect_left, insort
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from concurrent.futures import FIRST_COMPLETED, Executor, Future, ProcessPoolExecutor, wait
-from multiprocessing import get_context, parent_process
+from concurrent.futures import Executor
+from contextlib import nullcontext
+from functools import partial
+from itertools import takewhile
 from pathlib import Path
-from threading import Thread
 from typing import Any, Final
 
 import msgspec
 
+from stormcellar.checkers.operations import counted
 from stormcellar.harness.analysis.summary import FAILED
 from stormcellar.harness.analysis.tolerated import notes_of_search
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.fuzz.draw import drawn
-from stormcellar.harness.fuzz.single_run import run_timed
+from stormcellar.harness.fuzz.single_run import run_seed
 from stormcellar.harness.generators.seeded import choice, fork
 from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.planning.plan import Plan, replay_command
 from stormcellar.harness.planning.plan_file import FORMAT, read_plan_file
 from stormcellar.harness.records import recorded_plan
 from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
-from stormcellar.harness.runner.signals import SIGNALS
-from stormcellar.harness.simulator.programs.warm_starts import warm_starts_for_ever
+from stormcellar.harness.search.loop import Search
+from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.harness.search.player import Player
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
-POLL_S: Final = 0.5
 AT_ONCE: Final = 32
 PLAN_SUFFIX: Final = ".plan.json"
 RAREST: Final = 8
@@ -78,8 +80,6 @@ class Campaign:
         """Continues the campaign in `path`, or begins one there if `given` is not None. Raises `PlanError`,
         `HistoryError` or `ArtifactsError`."""
         self.path = path
-        self.spent_s = 0.0
-        """The processor time of the runs that this object has played."""
         self.definition = definition
         self.failures = path / "failures"
         self._runs = path / "runs.jsonl"
@@ -105,32 +105,10 @@ class Campaign:
     ) -> Iterator[Trial]:
         """Runs those of the consecutive `seeds` that have no result yet, until `ends`; then finishes the ones
         that have begun."""
-        missing = (seed for seed in seeds if seed not in self.results)
-        seed = next(missing, None)
-        running: dict[Future[tuple[Trial, float]], int] = {}
-        while running or (seed is not None and not ends()):
-            while seed is not None and len(running) < workers and not ends():
-                if min(running.values(), default=seed) < self._learns_below(seed):
-                    break
-                future = executor.submit(run_timed, self.given, seed, self.model(seed), self.definition)
-                running[future] = seed
-                seed = next(missing, None)
-            for future in wait(running, POLL_S, FIRST_COMPLETED).done:
-                result = self._result(running.pop(future), future)
-                self._keep(result)
-                yield result
+        phase = Seeds(self, takewhile(lambda _: not ends(), seeds), Budget(jobs=workers))
+        return Search([phase], Player(Tries(self.definition), elsewhere=lambda: nullcontext(executor))).play()
 
-    def _result(self, seed: int, future: Future[tuple[Trial, float]]) -> Trial:
-        """Dask gives up on a run after it has killed several workers, which counts as a failure of that
-        run."""
-        if type(future.exception()).__name__ != "KilledWorker":
-            result, took_s = future.result()
-            self.spent_s += took_s
-            return result
-        summary = "the run was repeated on several of Dask's workers, and each of them died"
-        return Trial(seed, FAILED, "workers died", summary, 0, "", replay_command(self.plan(seed)))
-
-    def _learns_below(self, seed: int) -> int:
+    def learns_below(self, seed: int) -> int:
         """The run of `seed` depends on those below this seed. The others can be played at the same time: a
         quarter, and at least `AT_ONCE`."""
         first: int = self.given["seed"]
@@ -138,13 +116,13 @@ class Campaign:
 
     def model(self, seed: int) -> Plan | None:
         """The plan that the one of `seed` is to be like; None: none."""
-        example = self.coverage.example(seed, self._learns_below(seed))
+        example = self.coverage.example(seed, self.learns_below(seed))
         return None if example is None else self.plan(example)
 
     def plan(self, seed: int) -> Plan:
         return drawn(self.given, seed, self.model(seed), self.definition)[0]
 
-    def _keep(self, result: Trial) -> None:
+    def keep(self, result: Trial) -> None:
         if result.is_failure:
             self.failures.mkdir(exist_ok=True)
             recorded_plan.save(self.plan(result.seed), self.failures / f"{result.seed}{PLAN_SUFFIX}")
@@ -169,29 +147,57 @@ class Campaign:
         return notes_of_search([result.exceptions for _, result in sorted(self.results.items())], option)
 
 
-class InThisProcess(Executor):
-    """Makes each run at once."""
+class Seeds(Phase[Trial]):
+    """The phase that plays those of the consecutive `seeds` that have no result in the campaign yet. The
+    first `alone` runs are made in this process."""
 
-    def submit(self, function: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> Future[Any]:
-        future: Future[Any] = Future()
-        future.set_result(function(*arguments, **keywords))
-        return future
+    def __init__(self, campaign: Campaign, seeds: Iterable[int], budget: Budget, alone: int = 0) -> None:
+        super().__init__(budget)
+        self.campaign = campaign
+        self._alone = alone
+        self._missing = (seed for seed in seeds if seed not in campaign.results)
+        self._seed = next(self._missing, None)
+        self._begun: deque[tuple[int, Mapping[str, Any]]] = deque()
+        """The seed and the fixed settings of each run that is under way."""
+
+    def runs(self) -> int:
+        first: int = self.campaign.given["seed"]
+        return len(self.campaign.results) if self._seed is None else self._seed - first
+
+    def propose(self) -> Job[Trial] | None:
+        campaign, seed = self.campaign, self._seed
+        if seed is None or (self._begun and self._begun[0][0] < campaign.learns_below(seed)):
+            return None
+        given, workers = campaign.given, self._workers()
+        if self.passed_over:
+            given = {**given, "accept": (*given.get("accept", ()), *self.passed_over)}
+        self._begun.append((seed, given))
+        self._seed = next(self._missing, None)
+        return Job(
+            partial(_play, given, seed, campaign.model(seed)), workers, if_fatal=partial(self._fatal, seed)
+        )
+
+    def observe(self, result: Trial) -> Suspect | None:
+        campaign, (seed, given) = self.campaign, self._begun.popleft()
+        campaign.keep(result)
+        if not result.is_failure:
+            return None
+        return Suspect(result, drawn(given, seed, campaign.model(seed), campaign.definition)[0])
+
+    def progress(self) -> str:
+        return f"{counted(len(self.campaign.results), 'random run')} so far"
+
+    def _workers(self) -> int:
+        if self.runs() < self._alone:
+            return 0
+        if self.budget.runs is None:
+            return self.budget.jobs
+        return min(self.budget.jobs, self.budget.runs - self._alone)
+
+    def _fatal(self, seed: int) -> Trial:
+        summary = "the run was repeated on several of Dask's workers, and each of them died"
+        return Trial(seed, FAILED, "workers died", summary, 0, "", replay_command(self.campaign.plan(seed)))
 
 
-def processes(number: int, method: str = "spawn") -> ProcessPoolExecutor:
-    """Processes that end with this one, and leave ctrl-C and other signals to it. `method` is the start
-    method of `multiprocessing`."""
-    return ProcessPoolExecutor(number, get_context(method), _prepare)
-
-
-def _prepare() -> None:
-    for signum in SIGNALS:
-        signal.signal(signum, lambda *_: None)  # not ignored, as programs that they start would inherit that
-    warm_starts_for_ever()
-    Thread(target=_end_with_parent, daemon=True).start()
-
-
-def _end_with_parent() -> None:
-    if parent := parent_process():
-        parent.join()
-        os._exit(1)
+def _play(given: Mapping[str, Any], seed: int, like: Plan | None, tries: Tries) -> Trial:
+    return run_seed(given, seed, like, tries.definition)

@@ -1,28 +1,27 @@
-"""The search for a failure, which `harness fuzz`, `stormcellar.run` and the mutants all use."""
+"""The phases of the random runs, and their verdict."""
 
 from __future__ import annotations
 
-import math
-import sys
-import time
-import warnings
-from collections.abc import Iterator, Sequence
-from concurrent.futures import Executor
-from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass
-from itertools import count, islice, product
+from collections.abc import Iterator
+from functools import partial
+from itertools import count, product
 from typing import Final
 
 from msgspec.structs import replace
 
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.harness.analysis.evidence import AllEvidence, Evidence
-from stormcellar.harness.fuzz.campaign import Campaign, InThisProcess, processes
+from stormcellar.harness.fuzz.campaign import Campaign, Seeds
 from stormcellar.harness.fuzz.draw import space_of
 from stormcellar.harness.one_run.run_plan import prepare
 from stormcellar.harness.one_run.trial import Trial, play
+from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.runner.signals import StopRequest
+from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.harness.search.player import Player
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 HOPELESS_RUNS: Final = 4
 """A search of programs stops after this many runs if no operation has succeeded in any of them."""
@@ -30,42 +29,38 @@ LONGER: Final = (3, 9)
 """A fault without a conclusive run gets a run that is this many times as long, and then another one."""
 
 
-@dataclass(frozen=True)
-class Limits:
-    """There are at most `runs` runs, and none begins after `seconds`, or after `processor_s` if every fault
-    has been tried by then. They are made by `jobs` processes, or on the Dask cluster at `dask`."""
+class RandomRuns(Seeds):
+    """Makes the runs of a campaign's seeds, with the settings that the system proposes for each. The first
+    `alone` runs are made in this process, and the others in workers."""
 
-    runs: int | None
-    seconds: float = math.inf
-    jobs: int = 1
-    dask: str | None = None
-    processor_s: float = math.inf
-
-
-class Search:
-    """Makes the runs of a campaign's seeds, with the settings that the system proposes for each.
-
-    The first `alone` runs are made in this process, and the others in workers that `start_method` starts."""
-
-    def __init__(
-        self,
-        campaign: Campaign,
-        limits: Limits,
-        *,
-        stops_at_failure: bool = True,
-        alone: int = 0,
-        start_method: str = "spawn",
-    ) -> None:
+    def __init__(self, campaign: Campaign, budget: Budget, *, alone: int = 0) -> None:
         """Raises `PlanError`."""
-        self.campaign = campaign
+        super().__init__(campaign, count(campaign.given["seed"]), budget, 0 if budget.dask else alone)
         self.space = space_of(campaign.given, campaign.definition)
-        self.was_interrupted = False
         self.added: dict[int, tuple[Plan, Trial]] = {}
-        """The runs of `check_faults`, by their seeds."""
-        self._limits = limits
-        self._stops_at_failure = stops_at_failure
-        self._alone = alone
-        self._start_method = start_method
+        """The runs of `LongerRuns`, by their seeds."""
+        self.more: list[Evidence] = []
+        """The evidence of the runs that other phases have made."""
+
+    def player(self, start_method: str = "spawn") -> Player:
+        """A player that makes the runs where the budget says."""
+        given, definition = self.campaign.given, self.campaign.definition
+        if not self.budget.dask:
+            return Player(Tries(definition), start_method)
+        from stormcellar.harness.fuzz.remote.executor import on_dask  # few searches need it
+
+        return Player(Tries(definition), elsewhere=partial(on_dask, self.budget.dask, given, definition))
+
+    def propose(self) -> Job[Trial] | None:
+        return None if self.is_hopeless else super().propose()
+
+    def owes_runs(self) -> bool:
+        """Every fault is tried, however long that takes, unless the test fails anyway."""
+        if self.passed_over:
+            return False
+        trials = self.campaign.results.values()
+        tried = {name for trial in trials for name in trial.evidence.faults}
+        return len(trials) < self.space.first_runs or not tried >= set(self.space.owed_faults)
 
     @property
     def trials(self) -> list[Trial]:
@@ -74,10 +69,8 @@ class Search:
         return own + [trial for _, trial in self.added.values()]
 
     @property
-    def failure(self) -> Trial | None:
-        """The first violation, or else the first run that could not be completed."""
-        failures = [trial for trial in self.trials if trial.is_failure]
-        return min(failures, key=lambda trial: trial.status != "invalid", default=None)
+    def has_failed(self) -> bool:
+        return any(trial.is_failure for trial in self.trials)
 
     @property
     def is_hopeless(self) -> bool:
@@ -88,64 +81,45 @@ class Search:
     def plan(self, seed: int) -> Plan:
         return self.added[seed][0] if seed in self.added else self.campaign.plan(seed)
 
-    def play(self) -> Iterator[Trial]:
-        """Yields each run as it ends, until a limit is reached or the user interrupts the search."""
-        limits, campaign = self._limits, self.campaign
-        runs = sys.maxsize if limits.runs is None else limits.runs
-        alone = 0 if limits.dask else min(runs, self._alone)
-        ends_s, has_failed = time.monotonic() + limits.seconds, False
-
-        def ends() -> bool:
-            is_over = stop.requested or time.monotonic() > ends_s or self._is_spent() or self.is_hopeless
-            return is_over or (has_failed and self._stops_at_failure)
-
-        with warnings.catch_warnings(), StopRequest() as stop:
-            warnings.filterwarnings("ignore", ".*use of fork", DeprecationWarning)
-            for before, last in ((0, alone), (alone, runs)):
-                if before == last or ends():
-                    continue
-                jobs = 1 if last == alone else min(limits.jobs, last - before)
-                with self._executor(jobs) if last > alone else nullcontext(InThisProcess()) as executor:
-                    for trial in campaign.play(
-                        executor, jobs, islice(count(campaign.given["seed"]), last), ends
-                    ):
-                        has_failed |= trial.is_failure
-                        yield trial
-        self.was_interrupted = stop.requested
-
-    def _executor(self, jobs: int) -> AbstractContextManager[Executor]:
-        if not self._limits.dask:
-            return processes(jobs, self._start_method)
-        from stormcellar.harness.fuzz.remote.executor import on_dask  # few searches need it
-
-        return on_dask(self._limits.dask, self.campaign.given, self.campaign.definition)
-
-    def _is_spent(self) -> bool:
-        trials = self.campaign.results.values()
-        if self.campaign.spent_s <= self._limits.processor_s or len(trials) < self.space.first_runs:
-            return False
-        return {name for trial in trials for name in trial.evidence.faults} >= set(self.space.owed_faults)
-
-    def evidence(self, more: Sequence[Evidence] = ()) -> AllEvidence:
-        """That of all runs. `more` is that of runs which the caller has made itself."""
+    def evidence(self) -> AllEvidence:
+        """The evidence of all runs."""
         named = [spec.name for spec in self.space.usual.fault_specs] if "faults" in self.space.given else []
-        return AllEvidence([*[trial.evidence for trial in self.trials], *more], named)
+        return AllEvidence([*[trial.evidence for trial in self.trials], *self.more], named)
 
-    def verdict(self, more: Sequence[Evidence] = ()) -> Verdict:
+    def verdict(self) -> Verdict:
         """Whether the runs together have checked enough, if none of them has failed."""
-        return self.evidence(more).verdict(with_operations="workload" in self.space.given)
+        return self.evidence().verdict(with_operations="workload" in self.space.given)
 
-    def check_faults(self, more: Sequence[Evidence] = ()) -> None:
-        """Repeats the short runs of faults that had no conclusive one with more time, so that bad luck does
-        not make the search vacuous. It stops at the first failure."""
-        for factor, name in product(LONGER, self.evidence(more).unchecked_faults()):
-            seeds = [trial.seed for trial in self.trials if name in trial.evidence.faults]
-            evidence = self.evidence(more)
-            if self.failure or not (seeds and evidence.has_worked and name in evidence.unchecked_faults()):
-                continue
-            short, seed = self.plan(seeds[0]), self.trials[-1].seed + 1
-            times = {it: getattr(short, it) * factor for it in ("time_limit_s", "fault_interval_s")}
-            plan = replace(
-                short, seed=seed, **{it: s for it, s in times.items() if it not in self.space.given}
-            )
-            self.added[seed] = plan, play(plan, prepare(plan, self.campaign.definition))
+
+class LongerRuns(Phase[tuple[Plan, Trial]]):
+    """Repeats the short runs of faults that had no conclusive one with more time, so that bad luck does not
+    make a search vacuous. A search with a finding needs none."""
+
+    def __init__(self, random: RandomRuns) -> None:
+        super().__init__()
+        self._random = random
+        self._plans = self._needed()
+
+    def propose(self) -> Job[tuple[Plan, Trial]] | None:
+        if self.passed_over or (plan := next(self._plans, None)) is None:
+            return None
+        return Job(lambda tries: (plan, play(plan, prepare(plan, tries.definition))))
+
+    def observe(self, result: tuple[Plan, Trial]) -> Suspect | None:
+        plan, trial = result
+        self._random.added[plan.seed] = result
+        return Suspect(trial, plan) if trial.is_failure else None
+
+    def progress(self) -> str:
+        return "a longer run for a fault without a conclusive one"
+
+    def _needed(self) -> Iterator[Plan]:
+        random = self._random
+        free = [name for name in ("time_limit_s", "fault_interval_s") if name not in random.space.given]
+        for factor, fault in product(LONGER, random.evidence().unchecked_faults()):
+            seeds = [trial.seed for trial in random.trials if fault in trial.evidence.faults]
+            evidence = random.evidence()
+            if seeds and evidence.has_worked and fault in evidence.unchecked_faults():
+                short = random.plan(seeds[0])
+                times = {name: getattr(short, name) * factor for name in free}
+                yield replace(short, seed=random.trials[-1].seed + 1, **times)

@@ -20,11 +20,3 @@ def run_seed(
 ) -> Trial:
     """Draws and plays the plan of `seed`. The arguments are those of `drawn`."""
     return play(*drawn(given, seed, like, definition))
-
-
-def run_timed(
-    given: Mapping[str, Any], seed: int, like: Plan | None, definition: Definition
-) -> tuple[Trial, float]:
-    """Like `run_seed`, but also returns the seconds of processor time that the run took."""
-    began_s = processor_time_s()
-    return run_seed(given, seed, like, definition), processor_time_s() - began_s

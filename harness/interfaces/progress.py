@@ -31,26 +31,39 @@ class Progress:
         self._width = width
         self._clock = clock
         self._began_s = self._shown_s = clock()
-        self._has_line = False
+        self._has_line = self._has_concluded = False
+        self._text = ""
         self._pid = getpid()
 
     def show(self, text: str) -> None:
+        self._text = text
+        self.tick()
+
+    def tick(self) -> None:
+        """Shows the last text again if that is due, with the present time."""
         now_s = self._clock()
-        if now_s - self._shown_s < (REDRAW_S if self._is_terminal else LINE_S) or getpid() != self._pid:
+        if now_s - self._shown_s < (REDRAW_S if self._is_terminal else LINE_S):
             return
-        self._shown_s, line = now_s, f"stormcellar: {now_s - self._began_s:.0f} s, {text}"
-        if self._is_terminal:
-            self._write(f"{_CLEAR if self._has_line else chr(10)}{line[: self._width - 1]}")
-        else:
-            self._write(f"{'' if self._has_line else chr(10)}{line}\n")
+        if getpid() != self._pid or not self._text:
+            return
+        self._shown_s, line = now_s, f"stormcellar: {now_s - self._began_s:.0f} s, {self._text}"
+        self._write(self._start() + (line[: self._width - 1] if self._is_terminal else f"{line}\n"))
         self._has_line = True
 
     def conclude(self, text: str = "") -> None:
         """Removes the line from a terminal, and prints `text` for good."""
-        start = (_CLEAR if self._is_terminal else "") if self._has_line else "\n" * bool(text)
-        if start or text:
-            self._write(f"{start}{text}{chr(10) * bool(text)}")
+        if text:
+            self._write(f"{self._start()}{text}\n")
+            self._has_concluded = True
+        elif self._has_line and self._is_terminal:
+            self._write(_CLEAR)
         self._has_line = False
+
+    def _start(self) -> str:
+        """What leads to the beginning of an empty line."""
+        if self._has_line and self._is_terminal:
+            return _CLEAR
+        return "" if self._has_line or self._has_concluded else "\n"
 
 
 _current: ContextVar[Progress | None] = ContextVar("progress", default=None)
@@ -70,6 +83,12 @@ def show(text: str) -> None:
     """Says what is happening now, such as "starting app". It may be called any number of times."""
     if (progress := _current.get()) is not None:
         progress.show(text)
+
+
+def tick() -> None:
+    """Called often during long work, so that the progress is shown by the clock."""
+    if (progress := _current.get()) is not None:
+        progress.tick()
 
 
 def conclude(text: str) -> None:

@@ -21,13 +21,17 @@ from stormcellar.harness.api.handover import within_test
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.fuzz.campaign import Campaign
-from stormcellar.harness.fuzz.search import Limits, Search
+from stormcellar.harness.fuzz.search import RandomRuns
 from stormcellar.harness.generators.recorded import invocations
 from stormcellar.harness.mutants.changes import Mutant
 from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import Trial, play, summarized
+from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.shrink import time_passes
+
+from stormcellar.harness.search.loop import Search
+from stormcellar.harness.search.phase import Budget, Suspect
 from stormcellar.harness.shrink.edits import Case
 from stormcellar.harness.shrink.smallest import Reason, counterexample_of, fails_by_chance
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
@@ -77,16 +81,27 @@ class _Request(msgspec.Struct, frozen=True):
     plan: Plan | None = None
 
 
+class _Trusting:
+    """An `Examiner` that takes each failure as it is, so that only the time until it is measured."""
+
+    def announce(self, suspect: Suspect) -> None: ...
+    def shrink(self, suspect: Suspect, tries: Tries) -> None: ...
+    def confirm(self, suspect: Suspect) -> Suspect:
+        return suspect
+
+
 def search(given: Mapping[str, Any], runs: int, definition: Definition = NAMES_ONLY) -> Cost:
     """Runs the seeds from the given one on until one fails, at most `runs`."""
     began_s = processor_time_s()
     with TemporaryDirectory(prefix="stormcellar-") as folder:
-        made = Search(Campaign(Path(folder), given, definition), Limits(runs), alone=runs)
-        count = len(list(made.play()))
-        if made.was_interrupted:
-            raise KeyboardInterrupt
-        plan = made.plan(made.failure.seed) if made.failure else None
-        return Cost(count, processor_time_s() - began_s, made.failure, plan)
+        random = RandomRuns(Campaign(Path(folder), given, definition), Budget(runs), alone=runs)
+        made = Search([random], random.player(), _Trusting())
+        made.run()
+    count, took_s = len(random.trials), processor_time_s() - began_s
+    if not made.findings:
+        return Cost(count, took_s, None)
+    failure = made.findings[0].record
+    return Cost(count, took_s, failure.trial, failure.plan)
 
 
 @warm_starts()

@@ -20,6 +20,7 @@ from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan, replay_command
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.run import Pieces, execute
+from stormcellar.harness.runner.signals import abandonment
 from stormcellar.marks import collected
 from stormcellar.old_names import keep_attributes
 
@@ -94,7 +95,8 @@ def summarized(plan: Plan, pieces: Pieces) -> RunSummary:
         run_dir = RunDir(Path(folder))
         run_dir.nodes.mkdir()
         recorded = execute(plan, pieces, run_dir)
-        return analyze(plan, pieces.workload, pieces.requested, recorded, run_dir)
+        with abandonment:
+            return analyze(plan, pieces.workload, pieces.requested, recorded, run_dir)
 
 
 def cause_of(summary: RunSummary) -> Cause | None:

@@ -10,49 +10,32 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final, NamedTuple, Protocol, Self
+from typing import Final, NamedTuple, Self
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import Definition
-from stormcellar.harness.cluster.base import Cluster, Power
-from stormcellar.harness.cluster.local.kept import KeptProcesses
+from stormcellar.harness.cluster.base import Cluster, Power, Rewinds
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.trial import Trial, trial_of
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.run import Pieces, RecordedRun, execute
+from stormcellar.harness.runner.signals import abandonment
 from stormcellar.harness.script.naming import Names
 from stormcellar.harness.script.turns import Turn
-from stormcellar.harness.simulator.programs.kept import KeptCluster
 from stormcellar.harness.steps.recording import Recording
+from stormcellar.old_names import keep_attributes
 
+keep_attributes(__name__)
 
-class Kept(Cluster, Protocol):
-    """A cluster that outlives its run. The first `setup` starts the nodes, and the state is saved once the
-    workload's set-up has run. After that, `setup` and `teardown` do nothing, and the owner calls `rewind`
-    between runs and `close` after the last. All runs must use the same directory."""
-
-    def __init__(self, like: Cluster) -> None:
-        """`like` is a cluster that has not been started."""
-
-    @staticmethod
-    def fits(cluster: Cluster) -> bool:
-        """Whether this class can stand in for the cluster."""
-
-    def rewind(self) -> bool:
-        """Returns False if the next run needs a fresh start."""
-
-    def close(self) -> None: ...
-
-
-KEPT: Final[Sequence[type[Kept]]] = (KeptCluster, KeptProcesses)
+BEFORE_MAX: Final = 30
 
 
 class Tried(NamedTuple):
     """`names` are those of the steps in `recording`, and `missed` has the turns whose steps were never sent.
-    `before` lists the cases that the same cluster has played earlier."""
+    `before` lists the last cases that the same cluster has played earlier."""
 
     case: Case
     trial: Trial
@@ -71,9 +54,9 @@ class Tries:
         self.is_simulated = is_simulated
         self.starts = 0
         """The number of fresh starts."""
-        self._definition = definition
+        self.definition = definition
         self._open = ExitStack()
-        self._kept: Kept | None = None
+        self._kept: Cluster | None = None
         self._kind: object = None
         self._played: list[Case] = []
         self._has_kept = False
@@ -96,17 +79,29 @@ class Tries:
 
     def play(self, case: Case) -> Tried:
         """Raises `PlanError`."""
-        plan = case.plan
-        pieces = catalog.assemble(plan, self._definition)._replace(recorded=case.operations, turns=case.turns)
-        pieces, recorded = self._placed(case, pieces), RecordedRun()
+        pieces = catalog.assemble(case.plan, self.definition)
+        return self._play(
+            case, self._placed(case, pieces._replace(recorded=case.operations, turns=case.turns))
+        )
+
+    def play_afresh(self, case: Case) -> Tried:
+        """Plays a case on a cluster of its own, just as a recorded run does. Without operations, the case
+        gets those of its seed. Raises `PlanError`."""
+        pieces = catalog.assemble(case.plan, self.definition)
+        self._begin()
+        return self._play(case, pieces._replace(recorded=case.operations or None, turns=case.turns))
+
+    def _play(self, case: Case, pieces: Pieces) -> Tried:
+        plan, recorded = case.plan, RecordedRun()
 
         def summarized() -> RunSummary:
             nonlocal recorded
             recorded = execute(plan, pieces, self._run_dir)
-            return analyze(plan, pieces.workload, pieces.requested, recorded, self._run_dir)
+            with abandonment:
+                return analyze(plan, pieces.workload, pieces.requested, recorded, self._run_dir)
 
         trial = trial_of(plan, pieces.workload, summarized)
-        gate, before = recorded.gate, tuple(self._played)
+        gate, before = recorded.gate, tuple(self._played[-BEFORE_MAX:])
         self._played.append(case)
         if self._kept is None or not trial.operations:
             self.close()
@@ -115,10 +110,6 @@ class Tries:
     def _placed(self, case: Case, pieces: Pieces) -> Pieces:
         """Gives the pieces the restored cluster, or else a new one."""
         plan, fresh = case.plan, pieces.cluster
-        keep = next((each for each in KEPT if self.restores and each.fits(fresh)), None)
-        if keep is None:
-            self._begin()
-            return pieces
         kind = (
             plan.nodes,
             plan.clients,
@@ -126,14 +117,16 @@ class Tries:
             plan.world,
             Power in catalog.abilities(plan.fault_specs),
         )
-        if self._kept is not None and kind == self._kind and self._kept.rewind():
+        kept = self._kept
+        if self.restores and kind == self._kind and isinstance(kept, Rewinds) and kept.rewind():
             for file in filter(Path.is_file, self._run_dir.path.iterdir()):
                 file.unlink()
-        else:
-            self._begin()
-            self._kept, self._kind, self._has_kept = keep(fresh), kind, True
-            self._open.callback(self._kept.close)
-        return pieces._replace(cluster=self._kept)
+            return pieces._replace(cluster=kept)
+        self._begin()
+        if self.restores and isinstance(fresh, Rewinds) and fresh.keep():
+            self._kept, self._kind, self._has_kept = fresh, kind, True
+            self._open.callback(fresh.close)
+        return pieces
 
     def _begin(self) -> None:
         self.close()

@@ -21,6 +21,7 @@ from stormcellar.harness.api.caller import Caller, calling
 from stormcellar.harness.api.options import Operations, Placed, RunOptions
 from stormcellar.harness.api.result import Result, is_ignored, reason_of, with_notes
 from stormcellar.harness.api.run import run
+from stormcellar.harness.api.search import NoEarlierFindings
 from stormcellar.harness.assembly.catalog import has_random_runs
 from stormcellar.harness.planning.plan_file import read_plan_file
 from stormcellar.harness.plugin.clusters import MakeCluster as MakeCluster
@@ -48,6 +49,8 @@ SEARCH_FLAGS: Final = {
     "jobs": "jobs",
     "dask": "dask",
     "keep_going": "keep-going",
+    "only_earlier": "only-earlier",
+    "accept_all": "accept-all",
 }
 """The arguments of a search, with their options in pytest: `--chaos-runs` and so on."""
 LIMITS: Final = frozenset({"runs", "search_time"})
@@ -60,7 +63,9 @@ class MakeRun:
 
     def __init__(self, item: pytest.Item) -> None:
         self._config = config = item.config
-        command = ("pytest", "--chaos", *["--chaos-sim"] * config.getoption("--chaos-sim"))
+        command = (
+            ("pytest", "--chaos", "--chaos-sim") if config.getoption("--chaos-sim") else ("pytest", "--chaos")
+        )
         self.caller = Caller(item.nodeid, config.rootpath / run_dir.ROOT, command, config.stash[WIDTH])
         self.caller.write, self.caller.is_terminal = progress_writer(config), config.stash[IS_TERMINAL]
         self.runs: list[Result] = []
@@ -80,10 +85,14 @@ class MakeRun:
             arguments, unused = self._with_defaults(cluster, options, not has_random_runs(operations))
             with calling(self.caller):
                 result = with_notes(run(cluster, operations, **arguments), *moved, *unused)
+        except NoEarlierFindings:
+            pytest.skip("this test has no earlier findings")
         except (InvalidInput, run_dir.ArtifactsError, RecorderError) as error:
             sentence = str(error)
         else:
-            broken = [it for it in result.verdict.parts if it.details.get("exception") == "CheckerError"]
+            broken = [
+                part for part in result.verdict.parts if part.details.get("exception") == "CheckerError"
+            ]
             self.runs.append(result := replace(result))  # which nobody has looked at yet
             if not broken:
                 return result
@@ -98,7 +107,7 @@ class MakeRun:
 
         The same test runs on real and on simulated nodes, so its arguments for a search hold only in the
         simulator. `--chaos-seed` replaces the search by one run, and `--chaos-runs` and `--chaos-time`
-        replace its limits. A journey is searched everywhere, and in one process."""
+        replace its limits. A journey is searched everywhere."""
         option = self._config.getoption
         own: dict[str, Any] = {name: value for name, value in options.items() if value is not None}
         own |= {"traces": True} if option("--chaos-traces") else {}
@@ -108,30 +117,29 @@ class MakeRun:
         flags, seed = [f"--chaos-{SEARCH_FLAGS[name]}" for name in asked], option("--chaos-seed")
         fixed = next((name for name in ("plan", "schedule", "seed") if name in own), None)
         own |= {} if fixed else {"seed": seed}
-        if fixed:
-            flags += ["--chaos-seed"] * (seed is not None)
+        if fixed and seed is not None:
+            flags.append("--chaos-seed")
+        unlimited = {name: value for name, value in search.items() if name not in LIMITS}
+        searched = own | (search if LIMITS.isdisjoint(asked) else unlimited)
+        if option("maxfail") == 1 and cluster.definition.given and "accept_all" not in searched | asked:
+            searched.setdefault("keep_going", False)
         if is_only_aimed and fixed in (None, "seed"):
-            parallel = [flag for flag in flags if flag in ("--chaos-jobs", "--chaos-dask")]
-            asked = {name: value for name, value in asked.items() if name not in ("jobs", "dask")}
-            search = {
-                name: it for name, it in search.items() if name not in LIMITS or LIMITS.isdisjoint(asked)
-            }
-            return own | search | asked, _unused(parallel, "a journey has no random runs")
+            remote = ["--chaos-dask"] if asked.pop("dask", None) else []
+            return searched | asked, _unused(remote, "a journey has no random runs")
         if cluster.options["cluster"] != "sim":
             return own, _unused([*flags, *search], "real nodes get a single run; a search needs --chaos-sim")
         if fixed:
             return own | search, _unused(flags, f"the test gives its own {fixed}")
-        if not LIMITS.isdisjoint(asked):
-            return own | {name: value for name, value in search.items() if name not in LIMITS} | asked, []
-        if seed is not None:
+        if seed is not None and LIMITS.isdisjoint(asked):
             return own, _unused(flags, "--chaos-seed makes a single run")
-        return own | search | asked, []
+        accepting = ["--chaos-accept-all"] if asked.pop("accept_all", None) else []
+        return searched | asked, _unused(accepting, "only a journey has a file of accepted findings")
 
 
 def _unused(names: list[str], why: str) -> list[str]:
-    return [f"{' and '.join(names)} {'was' if len(names) == 1 else 'were'} not used, because {why}"] * bool(
-        names
-    )
+    if not names:
+        return []
+    return [f"{' and '.join(names)} {'was' if len(names) == 1 else 'were'} not used, because {why}"]
 
 
 def _as_recorded(cluster: Placed, options: RunOptions) -> tuple[Placed, list[str]]:

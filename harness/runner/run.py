@@ -36,6 +36,7 @@ from stormcellar.harness.cluster.base import (
 )
 from stormcellar.harness.cluster.deaths import NotesExits
 from stormcellar.harness.generators.generator import Generator
+from stormcellar.harness.interfaces import progress
 from stormcellar.harness.interfaces.fault import RequestedFault
 from stormcellar.harness.interfaces.store_rules import Replicas
 from stormcellar.harness.interfaces.workload import Workload
@@ -43,7 +44,7 @@ from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.records.run_dir import RunDir, append_lines
 from stormcellar.harness.runner.backlog import DRAIN_MAX_NS
 from stormcellar.harness.runner.client_threads import ClientThreads
-from stormcellar.harness.runner.crash_loops import STABLE_S, crash_loop, exits_in
+from stormcellar.harness.runner.crash_loops import STABLE_S, StartWatch, crash_loop, exits_in
 from stormcellar.harness.runner.interpreter import interpret
 from stormcellar.harness.runner.interpreter_sim import simulate
 from stormcellar.harness.runner.node_logs import note_sizes
@@ -59,7 +60,7 @@ from stormcellar.harness.runner.quiet_phase import has_own_clients, owed_after, 
 from stormcellar.harness.runner.recorder import Recorder, RecorderError
 from stormcellar.harness.runner.schedule import Faults, early_end, replayed, schedule
 from stormcellar.harness.runner.scheduler import Scheduler
-from stormcellar.harness.runner.signals import StopRequest
+from stormcellar.harness.runner.signals import StopRequest, abandonment
 from stormcellar.harness.runner.stalls import Stall, StallDetector
 from stormcellar.harness.runner.virtual import HasClients, HoldsUp, VirtualCluster
 from stormcellar.harness.script.gate import Gate
@@ -210,6 +211,7 @@ def _carry_out(run: _Run, cluster: Cluster) -> None:
         cluster.complete(run.real)
     else:
         trio.run(run.real)
+    abandonment.check()
 
 
 def _traces(plan: Plan, cluster: Cluster, run_dir: RunDir) -> TraceRecorder:
@@ -243,6 +245,9 @@ class _Run:
         def on_progress(now: int) -> None:
             if self.traces is not None:
                 self.traces.begin(SIMULATED_EPOCH_NS, world.now - now)
+            abandonment.check()
+            progress.tick()
+            starts.check()
             self.recorder.tick()
             samples.read(cluster, now / 1e9)
             self.observer.tick(now / 1e9, cluster.states())
@@ -258,7 +263,10 @@ class _Run:
                 self._conclude(cluster)
             world.complete(cluster.teardown())
             raise
-        start = world.now
+        except KeyboardInterrupt:
+            world.complete(cluster.teardown())
+            raise
+        start, starts = world.now, self._watch_starts()
         samples = StatusRecorder(self.run_dir.status_samples, self.plan.time_limit_s)
         self.observer.phase(RUNNING)
         try:
@@ -288,9 +296,12 @@ class _Run:
     async def real(self) -> None:
         self.observer.phase("starting nodes")
         try:
-            if (clients := await self._set_up()) is not None:
-                self.observer.phase(RUNNING)
-                await self._interpreted(clients)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(_until_abandoned, nursery.cancel_scope)
+                if (clients := await self._set_up()) is not None:
+                    self.observer.phase(RUNNING)
+                    await self._interpreted(clients)
+                nursery.cancel_scope.cancel()
             self.observer.phase("stopping nodes")
         finally:
             with trio.CancelScope(shield=True):
@@ -356,7 +367,7 @@ class _Run:
 
     async def _interpreted(self, clients: ClientThreads) -> None:
         cluster = self.pieces.cluster
-        start = trio.current_time()
+        start, starts = trio.current_time(), self._watch_starts()
         if self.traces is not None:
             self.traces.begin(now := time.time_ns(), now)
         stalls = StallDetector(self.run_dir.stalls)
@@ -371,6 +382,7 @@ class _Run:
             return bool(cluster.unexpected_deaths()) or self._is_stopped(elapsed_s())
 
         def tick() -> None:
+            starts.check()
             stalls.tick(elapsed_s())
             self._measure(processors, elapsed_s())
             self.recorder.tick()
@@ -422,6 +434,10 @@ class _Run:
             with trio.move_on_after(EXIT_S):
                 while not cluster.unexpected_deaths():  # noqa: ASYNC110 -- clusters have no event for it
                     await trio.sleep(EXIT_S / 50)
+
+    def _watch_starts(self) -> StartWatch:
+        logs = {node: self.run_dir.nodes / f"{node}.log" for node in self.pieces.supervised}
+        return StartWatch(logs, self.recorded.history, self.plan.allow_errors)
 
     async def _look_inside(self, cluster: Cluster) -> None:
         """Notes where the logs end, since errors during the shutdown are no findings. If the system has not
@@ -478,6 +494,13 @@ class _Run:
             self.recorded.interrupted_s = elapsed_s
             self.observer.phase("stopping: undoing faults, and finishing what is under way")
         return self.stop.requested
+
+
+async def _until_abandoned(scope: trio.CancelScope) -> None:
+    while not abandonment.is_requested:
+        progress.tick()
+        await trio.sleep(STOP_POLL_S)
+    scope.cancel()
 
 
 def _first(group: BaseExceptionGroup[Exception]) -> BaseException:

@@ -19,12 +19,48 @@ from typing import Final
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
+class Abandonment:
+    """Whether this process should drop its run at once, without undoing faults or judging it. A search asks
+    for that when it is stopped, because its nodes are its own, and half a run is of no use to it.
+
+    The run then raises KeyboardInterrupt, but only where it can still clean up: in `check`, and anywhere
+    within `with abandonment:`, which goes around the main thread's long waits."""
+
+    def __init__(self) -> None:
+        self.is_requested = False
+        self._is_waiting = False
+
+    def request(self) -> None:
+        """Called by signal handlers."""
+        self.is_requested = True
+        if self._is_waiting:
+            self._is_waiting = False
+            raise KeyboardInterrupt
+
+    def check(self) -> None:
+        if self.is_requested:
+            raise KeyboardInterrupt
+
+    def __enter__(self) -> None:
+        self.check()
+        self._is_waiting = True
+
+    def __exit__(self, *error: object) -> None:
+        self._is_waiting = False
+
+
+abandonment: Final = Abandonment()
+
+
 class StopRequest:
     """While entered, the first signal only sets `requested`. A second one, unless it is SIGHUP, calls
     `at_once` and ends the process, and with it its nodes, as by default. A request that lies within another
-    one passes the signal on to it, so that Ctrl-C during a run also stops the search."""
+    one passes the signal on to it, so that Ctrl-C during a run also stops the search. Within one that
+    `abandons`, a signal also requests the `abandonment` of the run."""
 
-    def __init__(self, at_once: Callable[[], object] = lambda: None) -> None:
+    def __init__(self, at_once: Callable[[], object] = lambda: None, abandons: bool = False) -> None:
+        self._abandons = abandons
+        self._outer: StopRequest | None = None
         self.requested = False
         self._signalled = False
         self._at_once = at_once
@@ -33,6 +69,8 @@ class StopRequest:
         self._before: dict[signal.Signals, signal._HANDLER] = {}
 
     def __enter__(self) -> StopRequest:
+        outer = getattr(signal.getsignal(signal.SIGINT), "__self__", None)
+        self._outer = outer if isinstance(outer, StopRequest) else None
         self._terminals = [stream for stream in (1, 2) if os.isatty(stream)]
         for signum in SIGNALS:
             if signum != signal.SIGHUP or signal.getsignal(signum) is not signal.SIG_IGN:
@@ -44,9 +82,10 @@ class StopRequest:
     def __exit__(self, *error: object) -> None:
         for signum, handler in self._before.items():
             signal.signal(signum, handler)
-        outer = getattr(self._before[signal.SIGINT], "__self__", None)
-        if self._signalled and isinstance(outer, StopRequest):
-            outer.requested = outer._signalled = True
+        if self._signalled and self._outer is not None:
+            self._outer.requested = self._outer._signalled = True
+        if self._abandons:
+            abandonment.is_requested = False
         if self._postponed is not None:
             raise self._postponed
 
@@ -57,6 +96,7 @@ class StopRequest:
             handler(number, frame)
         except BaseException as error:
             self._postponed, self.requested = error, True
+            self._abandon()
 
     def _on_signal(self, number: int, frame: FrameType | None) -> None:
         if number == signal.SIGHUP:
@@ -66,6 +106,13 @@ class StopRequest:
             signal.signal(number, signal.SIG_DFL)
             os.kill(os.getpid(), number)
         self.requested = self._signalled = True
+        self._abandon()
+
+    def _abandon(self) -> None:
+        if self._abandons:
+            abandonment.request()
+        elif self._outer is not None:
+            self._outer._abandon()
 
     def _leave_terminals(self) -> None:
         """Redirects output to /dev/null, once: a shell passes its own SIGHUP on, so that two may arrive."""

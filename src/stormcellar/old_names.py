@@ -29,6 +29,8 @@ OLD_NAMES = frozenset({"store", "harness", "nemesis", "checkers", "workloads"})
 """The folders that were once packages of their own."""
 MODULES = {
     "harness.agent_bundle": "harness.cluster.agent_bundle",
+    "harness.aim.variations": "harness.aim.second_faults",
+    "harness.api.aimed": "harness.api.search",
     "harness.analysis.fault_ledger": "harness.interfaces.fault_ledger",
     "harness.atomic_write": "harness.records.atomic_write",
     "harness.calls": "harness.interfaces.calls",
@@ -153,7 +155,20 @@ ATTRIBUTES = {
         "summarized": "harness.one_run.trial",
         "violation": "harness.one_run.trial",
     },
-    "harness.fuzz.campaign": {"on_dask": "harness.fuzz.remote.executor"},
+    "harness.fuzz.campaign": {
+        "on_dask": "harness.fuzz.remote.executor",
+        "processes": "harness.search.player",
+    },
+    "harness.fuzz.search": {
+        "Limits": "harness.search.phase:Budget",
+        "Search": "harness.fuzz.search:RandomRuns",
+    },
+    "harness.aim.search": {"AimedSearch": "harness.aim.search:AimedTries", "THREADS": "harness.aim.planners"},
+    "harness.api.search": {
+        **dict.fromkeys(("AIMED_S", "DEFAULT_RUNS", "DEFAULT_S"), "harness.api.request"),
+        "shrunk": "harness.api.examiner",
+    },
+    "harness.one_run.tries": {"Kept": "harness.cluster.base:Rewinds"},
     "harness.maelstrom.operations": {"Operation": "harness.maelstrom.operations:RequestKind"},
     "harness.one_run.trial": {"Result": "harness.one_run.trial:Trial"},
     "harness.plugin.fixtures": {

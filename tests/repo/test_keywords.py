@@ -15,8 +15,8 @@ import pytest
 from docs.includes import ROOT
 from stormcellar import Scenario, Service, operation
 from stormcellar.harness.api.options import Options, RunOptions, read_arguments
+from stormcellar.harness.api.request import DEFAULT_RUNS
 from stormcellar.harness.api.result import SHRINK_S
-from stormcellar.harness.api.search import DEFAULT_RUNS
 from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.planning.plan_file import FIELDS
 from stormcellar.old_names import KEYWORDS
@@ -25,7 +25,15 @@ PAGE = (ROOT / "docs/reference/keywords.md").read_text()
 ROW = re.compile(r"^\| `(\w+)` \| (.*?) \|", re.MULTILINE)
 DESCRIBED = {"search_time", "keep_going", "seed", "jobs", "workload", "level", "nodes", "clients"}
 """Their defaults depend on the test, the system or the machine."""
-OF_RUN = {"runs": DEFAULT_RUNS, "shrink": SHRINK_S, "dask": None, "plan": None, "check_determinism": False}
+OF_RUN = {
+    "runs": DEFAULT_RUNS,
+    "shrink": SHRINK_S,
+    "dask": None,
+    "plan": None,
+    "check_determinism": False,
+    "only_earlier": False,
+    "accept_all": False,
+}
 """The defaults that are neither in the plan nor in the definition."""
 
 

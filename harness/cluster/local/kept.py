@@ -1,4 +1,4 @@
-"""Real processes that outlive their run, so that the next try finds the application already started."""
+"""Real processes that can outlive their run, so that the next try finds the application already started."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from typing import Final, TypeVar
 
 import trio
 
-from stormcellar.harness.cluster.base import Cluster
 from stormcellar.harness.cluster.local.child_process import comes_true
 from stormcellar.harness.cluster.local.scripted import AttributedClients, ScriptedCluster
 from stormcellar.harness.datastores.base import Saved
@@ -28,14 +27,13 @@ T = TypeVar("T")
 
 
 class KeptProcesses(ScriptedCluster):
-    """Implements `Kept` and `HasLoop`. The relay must keep forwarding between runs, so one trio loop lives in
-    a thread until `close`. That thread also starts the nodes, so Linux kills them if the harness dies."""
+    """Implements `Rewinds` and `HasLoop`. The relay must keep forwarding between runs, so one trio loop lives
+    in a thread until `close`. That thread also starts the nodes, so Linux kills them if the harness dies."""
 
-    def __init__(self, like: Cluster) -> None:
-        """`like` is a cluster that has not been started."""
-        vars(self).update(vars(like))
-        self._is_started = False
-        self._workload: Workload | None = None
+    _is_kept = _is_started = False
+
+    def keep(self) -> bool:
+        self._is_kept = True
         self._saved: Saved | None = None
         started: Future[trio.lowlevel.TrioToken] = Future()
         self._closed = trio.Event()
@@ -48,21 +46,22 @@ class KeptProcesses(ScriptedCluster):
         self._thread = threading.Thread(target=trio.run, args=(live,), name="kept cluster", daemon=True)
         self._thread.start()
         self._token = started.result()
-
-    @staticmethod
-    def fits(cluster: Cluster) -> bool:
-        return isinstance(cluster, ScriptedCluster)
+        return True
 
     def complete(self, work: Callable[[], Awaitable[T]]) -> T:
+        if not self._is_kept:
+            return trio.run(work)
         return trio.from_thread.run(work, trio_token=self._token)
 
     async def setup(self, run_dir: Path) -> None:
         if not self._is_started:
-            self._is_started = True
+            self._is_started = self._is_kept
             await super().setup(run_dir)
 
     async def clients(self, workload: Workload) -> ClientThreads:
         """The workload of the first run performs all operations, because only it has been set up."""
+        if not self._is_kept:
+            return await super().clients(workload)
         if self._workload is None:
             await super().clients(workload)
             self._workload = workload
@@ -76,7 +75,8 @@ class KeptProcesses(ScriptedCluster):
         return AttributedClients(self, self._workload, self._tap)
 
     async def teardown(self) -> None:
-        pass
+        if not self._is_kept:
+            await super().teardown()
 
     def close(self) -> None:
         if self._saved is not None:

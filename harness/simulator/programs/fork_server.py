@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import signal
 import socket
 import subprocess
 import sys
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -14,6 +16,7 @@ from typing import Final, Protocol
 
 import stormcellar
 from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.runner.signals import abandonment
 from stormcellar.harness.simulator.inside.link import Link
 from stormcellar.harness.simulator.machine import fixed_addresses, not_loaded
 from stormcellar.harness.simulator.protocol import journal
@@ -105,11 +108,19 @@ class ForkServer:
     def _import(self, names: list[str], services: list[str], variables: list[str]) -> None:
         self._asked = sha256(ascii((self._asked, names, services, variables)).encode()).hexdigest()
         self._link.send(("import", (*self._shortcuts.get(self._asked, (names, services)), variables)))
-        pid, self._shortcuts[self._asked] = self._link.receive()
+        try:
+            with abandonment:
+                pid, self._shortcuts[self._asked] = self._link.receive()
+        except KeyboardInterrupt:  # it would not notice our absence until it has imported everything
+            os.killpg(self._process.pid, signal.SIGKILL)
+            self._process.wait()
+            raise
         self.pids += [pid] * (pid not in self.pids)
 
     def status(self, pid: int) -> int:
         """The exit status of a process that has ended; negative for a signal."""
+        if self._process.returncode is not None:
+            return -signal.SIGKILL
         self._link.send(("status", pid))
         status: int = self._link.receive()
         return status
@@ -130,6 +141,8 @@ class ForkServer:
         return self._journal.read()
 
     def close(self) -> None:
+        with suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)  # the forked workers of a search have copies of it
         self._socket.close()
         self._process.wait()
         self._journal.close()

@@ -1,4 +1,4 @@
-"""A simulation that outlives its run, so that the next try finds the application already started."""
+"""A simulation that can outlive its run, so that the next try finds the application already started."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Cluster, ClusterError
+from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.datastores.errors import NotRestorable
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.simulator.inside.durable import listing
@@ -25,27 +25,26 @@ LOGS: Final = (".log", ".pid", ".pyc")
 
 
 class KeptCluster(ProgramCluster):
-    """Implements `Kept`."""
+    """Also implements `Rewinds`."""
 
-    def __init__(self, like: Cluster) -> None:
-        """`like` is a cluster that has not been started."""
-        vars(self).update(vars(like))
-        self._is_started = self._has_workload = self._is_saved = False
-        self._files: dict[str, object] = {}
-        """For each node that is no database, what its directory held when the state was saved."""
+    _is_kept = _is_started = _has_workload = _is_saved = False
 
-    @staticmethod
-    def fits(cluster: Cluster) -> bool:
+    def keep(self) -> bool:
         """A service without a database keeps its state in memory or in files, so it needs a fresh start.
         Stops at random lines depend on the past of each process."""
-        return isinstance(cluster, ProgramCluster) and bool(cluster.database.queried) and cluster.is_calm
+        self._is_kept = bool(self.database.queried) and self.is_calm
+        self._files: dict[str, object] = {}
+        """For each node that is no database, what its directory held when the state was saved."""
+        return self._is_kept
 
     async def setup(self, run_dir: Path) -> None:
         if not self._is_started:
-            self._is_started = True
+            self._is_started = self._is_kept
             await super().setup(run_dir)
 
     async def performer(self, workload: Workload) -> Callable[[int, Op, float], Awaitable[Op]]:
+        if not self._is_kept:
+            return await super().performer(workload)
         if not self._has_workload:
             await super().performer(workload)
             self._has_workload = True
@@ -55,7 +54,8 @@ class KeptCluster(ProgramCluster):
         return self._perform
 
     async def teardown(self) -> None:
-        pass
+        if not self._is_kept:
+            await super().teardown()
 
     def close(self) -> None:
         self.world.complete(super().teardown())

@@ -6,12 +6,15 @@ import os
 import re
 import signal
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 from typing import Final, Protocol
 
 from stormcellar import marks
 from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.interfaces import progress
+from stormcellar.harness.runner.signals import abandonment
 from stormcellar.harness.simulator import WAY_OUT
 from stormcellar.harness.simulator.inside.boundary import STUCK_SIGNAL
 from stormcellar.harness.simulator.inside.link import Link
@@ -134,7 +137,9 @@ class Member:
         world = self._world
         try:
             self._link.send((world.now, self._family.wall_offset(), world.quiet_until(), encoded(events)))
-            now, until, actions, reached = self._link.receive()
+            progress.tick()
+            with abandonment:
+                now, until, actions, reached = self._link.receive()
             marks.add(reached)
             return now, until, decoded(actions)
         except TimeoutError:
@@ -157,7 +162,8 @@ class Member:
         self.is_running = False
         self._close_fds()
         if self._real_pid:
-            os.kill(self._real_pid, by)
+            with suppress(ProcessLookupError):  # it has died with its fork server
+                os.kill(self._real_pid, by)
             self.reap()
 
     def _close_fds(self) -> None:

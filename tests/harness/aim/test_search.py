@@ -4,13 +4,16 @@ import re
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from stormcellar import Refused, Scenario, invariant, operation, run
 from stormcellar.harness.aim.attempts import PARTS
+from stormcellar.harness.api.search import OwnRun
+from stormcellar.harness.fuzz.search import RandomRuns
 from tests.support.box_office import MARKS, Sales, SalesAndSeats, box_office, post, report
 
 pytestmark = MARKS
-SEARCH = {"cluster": "sim", "jobs": 1, "runs": 12}
+SEARCH = {"cluster": "sim", "jobs": 1, "runs": 12, "keep_going": False}
 
 
 @pytest.fixture(autouse=True)
@@ -21,15 +24,12 @@ def _in_own_directory(tmp_path, monkeypatch):
 @pytest.fixture
 def no_random_runs(monkeypatch):
     """One short run stands in for them, so that only aimed tries can fail."""
-    from msgspec.structs import replace
 
-    from stormcellar.harness.api.search import RecordedSearch
+    def short_run(self, tries):
+        return self._examiner.record(replace(self._own, faults=(), time_limit_s=0.2, rate=30.0), True)
 
-    def one_run(self, own, limits, made):
-        made.append(type("Search", (), {"trials": []}))
-        return self.record(replace(own, faults=(), time_limit_s=0.2, rate=30.0), True)
-
-    monkeypatch.setattr(RecordedSearch, "_explored", one_run)
+    monkeypatch.setattr(RandomRuns, "propose", lambda self: None)
+    monkeypatch.setattr(OwnRun, "_play", short_run)
 
 
 def only(*parts):

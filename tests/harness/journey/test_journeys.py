@@ -188,7 +188,7 @@ WITH_REDIS = Service({"app": [sys.executable, "-c", "", "{port}"], "cache": Redi
     [
         (Service([sys.executable, "-c", "", "{port}"], nodes=1), sell_out, {}, "SQLite"),
         (WITH_REDIS, sell_out, {"faults": ["pause"]}, "random runs"),
-        (WITH_REDIS, sell_out, {"jobs": 2}, "random runs"),
+        (WITH_REDIS, sell_out, {"dask": "tcp://127.0.0.1:1"}, "random runs"),
         (WITH_REDIS, journey(compare=["db"])(buy_two), {}, "compare has 'db'"),
         (WITH_REDIS, journey(lambda node, db_url: None), {}, "asks for 'db_url'"),
     ],

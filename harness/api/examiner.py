@@ -1,0 +1,119 @@
+"""Shrinks and repeats the suspects of a test's search, and makes a `Result` of each that fails again."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+
+from stormcellar.checkers.verdict import Cause
+from stormcellar.errors import Failed
+from stormcellar.harness.api.caller import Caller
+from stormcellar.harness.api.result import Result, with_notes
+from stormcellar.harness.assembly.definition import Definition
+from stormcellar.harness.interfaces import progress
+from stormcellar.harness.one_run.case import is_without_chance
+from stormcellar.harness.one_run.processor_time import processor_time_s
+from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.one_run.tries import Tried, Tries
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.runner.signals import abandonment
+from stormcellar.harness.search.phase import Suspect
+from stormcellar.harness.shrink.smallest import Reason, Shrinking, has_crashed, record_case, smallest_script
+
+Record = Callable[[Plan, bool], Result]
+"""Makes a run with a directory. The second argument says whether the test's seed alone would repeat it."""
+
+
+@dataclass
+class RecordingExaminer:
+    """An `Examiner`. Each cause is shrunk for up to `shrink_s`, unless that is None. `recorded` has the
+    suspects that were a recorded run in the first place, and so need no repetition."""
+
+    definition: Definition
+    caller: Caller
+    record: Record
+    shrink_s: float | None
+    name_of: Callable[[Cause], str] = str
+    recorded: dict[Suspect, Result] = field(default_factory=dict)
+
+    def announce(self, suspect: Suspect) -> None:
+        if not suspect.is_known:
+            reason = suspect.trial.summary.partition("\n")[0]
+            progress.conclude(
+                f"stormcellar: found {self.name_of(suspect.cause)!r}, to be confirmed: {reason}"
+            )
+
+    def shrink(self, suspect: Suspect, tries: Tries) -> None:
+        trial = suspect.trial
+        if suspect.tried is None or self.shrink_s is None:
+            return
+        case = suspect.tried.case
+        if suspect.is_minimal:
+            suspect.smallest = case
+        elif is_without_chance(case.plan) and (
+            trial.status == "invalid" or has_crashed(trial.evidence.notes)
+        ):
+            suspect.smallest = smallest_script(
+                case, Reason.of(trial), tries, self._how, lambda: abandonment.is_requested
+            )
+
+    def confirm(self, suspect: Suspect) -> Result | None:
+        progress.show("repeating a failure from a fresh start")
+        if suspect.tried is not None:
+            result = self._repeat_try(suspect, suspect.tried)
+        elif suspect in self.recorded:
+            result = shrunk(self.recorded[suspect], self.shrink_s)
+        else:
+            result = self.repeat_run(suspect.plan, suspect.trial)
+            result = result if suspect.is_minimal else shrunk(result, self.shrink_s)
+        return with_notes(result, suspect.source) if result is not None and suspect.source else result
+
+    def repeat_run(self, plan: Plan, trial: Trial) -> Result:
+        """Records a random run, which must end as it did in the search."""
+        result = self.record(plan, False)
+        if result.status == trial.status:
+            note = (
+                f"seed {result.seed} had another history when it was repeated, so the test is not "
+                "deterministic, and a replay may differ, too"
+            )
+            return result if trial.digest in ("", result.digest) else with_notes(result, note)
+        differs = (
+            f"seed {result.seed} was {trial.status} in the search ({trial.summary}), "
+            f"but {result.status} when it was repeated, so the test is not deterministic "
+            "(docs/reference/simulation.md)"
+        )
+        return replace(result, failures=(*result.failures, differs))
+
+    def _repeat_try(self, suspect: Suspect, tried: Tried) -> Result | None:
+        """If the try only fails after those before it, they are repeated together, without a restore between
+        them."""
+        reason = Reason.of(tried.trial)._replace(family=suspect.family)
+        whole = None if tried.case == suspect.smallest else tried.case
+        for case in filter(None, (suspect.smallest, whole, suspect.with_past)):
+            summary = record_case(case, reason, self._how)
+            abandonment.check()
+            if summary is None:
+                continue
+            result = replace(Result.of(summary, self.definition, self.caller), runs=Counter([summary.status]))
+            if case is suspect.smallest:
+                return replace(result, smallest=replace(result, _is_smallest=True))
+            return shrunk(result, self.shrink_s)
+        return None
+
+    @property
+    def _how(self) -> Shrinking:
+        return Shrinking(self.definition, 1, self.shrink_s or 0, self.caller.new_directory)
+
+
+def shrunk(result: Result, limit_s: float | None) -> Result:
+    """Adds the smallest run to a violation or to the crash of a node, unless `limit_s` is None."""
+    is_crash = has_crashed(result.typed_notes) and bool(result.history)
+    if limit_s is None or not (result.status == "invalid" or is_crash):
+        return result
+    began_s = processor_time_s()
+    try:
+        return replace(result, smallest=replace(result.shrink(limit_s), _is_smallest=True))
+    except Failed:
+        took_s = min(limit_s, processor_time_s() - began_s)
+        return with_notes(result, f"no smaller run failed within {max(1, took_s):.0f} s")

@@ -1,0 +1,80 @@
+"""The findings that a test keeps for its next command, as Hypothesis keeps its examples:
+
+runs/failures/<test>.<finding>/  plan.json, schedule.jsonl   the smallest run that showed it
+                                 finding.json                an `Entry`
+
+Earlier releases kept one failure without a name, in `runs/failures/<test>/`.
+"""
+
+from __future__ import annotations
+
+import shutil
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.one_run.case import Case
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.planning.plan_file import SCHEDULE
+from stormcellar.harness.records.atomic_write import write_atomically
+from stormcellar.harness.records.run_dir import RunDir
+from stormcellar.harness.script.turns import schedule_text
+
+ENTRY: Final = "finding.json"
+FORMAT: Final = 1
+
+
+class Entry(msgspec.Struct, frozen=True):
+    """`is_confirmed` is false if the search ended before it had repeated the failure. One that
+    `survives_restore` has been seen on a restored cluster, so it can be tried without a fresh start."""
+
+    cause: Cause | None = None
+    name: str = ""
+    is_confirmed: bool = True
+    survives_restore: bool = False
+    format: int = FORMAT
+
+
+class Ledger:
+    """`stem` is the path with which the folders of one test begin."""
+
+    def __init__(self, stem: Path) -> None:
+        self._stem = stem
+
+    def entries(self) -> dict[Path, Entry]:
+        """By their folders."""
+        folders = sorted(filter(Path.is_dir, self._stem.parent.glob(f"{self._stem.name}*")))
+        return {folder: _read(folder) for folder in folders}
+
+    def keep(self, entry: Entry, run: Plan | Case) -> None:
+        """Replaces the entry with the same cause, unless only that one is confirmed. Raises
+        `ArtifactsError`."""
+        digest = sha256(str(entry.cause).encode()).hexdigest()[:8]
+        folder = self._stem.with_name(f"{self._stem.name}.{digest}")
+        if folder.is_dir() and _read(folder).is_confirmed and not entry.is_confirmed:
+            return
+        if isinstance(run, Case):
+            plan, schedule = run.plan, schedule_text(run.operations, run.turns)
+        else:
+            plan, schedule = run, Path(run.schedule).read_bytes() if run.schedule else b""
+        self.forget(folder)
+        folder.mkdir(parents=True)
+        write_atomically(folder / ENTRY, msgspec.json.encode(entry))
+        if schedule:
+            write_atomically(folder / SCHEDULE, schedule)
+            plan = msgspec.structs.replace(plan, schedule=str(folder / SCHEDULE))
+        RunDir(folder).write_plan(plan)
+
+    def forget(self, folder: Path) -> None:
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def _read(folder: Path) -> Entry:
+    """A failure can be tried again without its entry; it then only lacks a name."""
+    try:
+        return msgspec.json.decode((folder / ENTRY).read_bytes(), type=Entry)
+    except (OSError, ValueError):
+        return Entry()

@@ -1,0 +1,209 @@
+"""The loop of every search.
+
+It plays the jobs of each phase until the phase has no more, or its budget is spent. A failure is only a
+suspect at first, because a try on a restored cluster proves nothing by itself. Of the suspects with one
+cause, the worst is shrunk and repeated from a fresh start, and that makes it a finding.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Future, wait
+from dataclasses import dataclass, field
+from typing import Any, Final, Generic, Protocol, TypeVar
+
+from stormcellar.harness.analysis.summary import FAILED
+from stormcellar.harness.interfaces import progress
+from stormcellar.harness.one_run.tries import Tries
+from stormcellar.harness.runner.signals import StopRequest, abandonment
+from stormcellar.harness.search.phase import Job, Phase, Suspect
+from stormcellar.harness.search.player import Played, Player
+
+POLL_S: Final = 0.2
+
+R = TypeVar("R")
+R_co = TypeVar("R_co", covariant=True)
+
+
+class Examiner(Protocol[R_co]):
+    """Does to a suspect what the loop asks for."""
+
+    def announce(self, suspect: Suspect) -> None:
+        """Called at once for the first suspect of each cause."""
+
+    def shrink(self, suspect: Suspect, tries: Tries) -> None:
+        """Sets its `smallest`, as far as tries on the running cluster can."""
+
+    def confirm(self, suspect: Suspect) -> R_co | None:
+        """Repeats it from a fresh start, and returns the record of that, or None if it did not fail again."""
+
+
+@dataclass
+class Finding(Generic[R]):
+    """A confirmed suspect with its `record`, and the suspects that are `alike`."""
+
+    suspect: Suspect
+    record: R
+    alike: list[Suspect] = field(default_factory=list)
+
+
+class Search(Generic[R]):
+    """Looks for at `most` this many findings. Without an `examiner`, failures are left to the phases, and do
+    not end the search."""
+
+    def __init__(
+        self,
+        phases: Sequence[Phase[Any]],
+        player: Player,
+        examiner: Examiner[R] | None = None,
+        most: int = 1,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self.findings: list[Finding[R]] = []
+        """The worst is first."""
+        self.suspects: list[Suspect] = []
+        """Those that have been neither confirmed nor refuted."""
+        self.was_interrupted = False
+        self._phases = phases
+        self._player = player
+        self._examiner = examiner
+        self._most = most
+        self._clock = clock
+        self._began_s = clock()
+
+    def run(self) -> None:
+        """Raises KeyboardInterrupt."""
+        for _ in self.play():
+            pass
+        if self.was_interrupted:
+            raise KeyboardInterrupt
+
+    def play(self) -> Iterator[Any]:
+        """Yields the result of each job. Ctrl-C and SIGTERM end it at once, and set `was_interrupted`."""
+        with StopRequest(abandons=True) as stop, self._player.tries:
+            try:
+                for phase in self._phases:
+                    yield from self._play_phase(phase)
+            except KeyboardInterrupt:
+                stop.requested = True
+            except BrokenExecutor:  # Ctrl-C kills a worker that is still starting
+                if not stop.requested:
+                    raise
+        self.was_interrupted = stop.requested
+
+    @property
+    def has_enough(self) -> bool:
+        """A run that could not be completed ends the search, because nothing can pass over it."""
+        is_broken = any(finding.suspect.trial.status == FAILED for finding in self.findings)
+        return is_broken or len(self.findings) >= self._most
+
+    def worst_suspects(self) -> list[Suspect]:
+        """One of `suspects` for each cause, the worst first."""
+        worst: list[Suspect] = []
+        for suspect in sorted(self.suspects, key=lambda suspect: suspect.rank):
+            if not any(map(suspect.is_like, worst)):
+                worst.append(suspect)
+        return worst
+
+    def _play_phase(self, phase: Phase[Any]) -> Iterator[Any]:
+        """A suspect that is refuted gives its phase more to do."""
+        while True:
+            with self._player:
+                yield from self._play_jobs(phase)
+            if phase.hands_over:
+                return
+            waiting = self.worst_suspects()[: self._most - len(self.findings)]
+            if not waiting:
+                break
+            self._examine(waiting)
+        self._player.tries.close()
+
+    def _play_jobs(self, phase: Phase[Any]) -> Iterator[Any]:
+        """Results are observed in the order of their jobs, so the speed of a worker does not decide which
+        failure is first."""
+        begun: deque[tuple[Job[Any], Future[Played[Any]]]] = deque()
+        while not self.has_enough:
+            abandonment.check()
+            running = [future for _, future in begun if not future.done()]
+            has_idle_worker = not begun or len(running) < begun[-1][0].workers
+            if begun and begun[0][1] not in running:
+                yield self._observe(phase, *begun.popleft())
+            elif has_idle_worker and self._has_room(phase) and (job := phase.propose()):
+                progress.show(phase.progress())
+                begun.append((job, self._player.submit(job)))
+            elif begun:
+                wait(running, POLL_S, FIRST_COMPLETED)
+                progress.tick()
+            else:
+                return
+
+    def _has_room(self, phase: Phase[Any]) -> bool:
+        budget = phase.budget
+        if budget.runs is not None and phase.runs() >= budget.runs:
+            return False
+        if self._clock() - self._began_s >= budget.seconds:
+            return False
+        return phase.spent.processor_s < budget.processor_s or phase.owes_runs()
+
+    def _observe(self, phase: Phase[Any], job: Job[Any], future: Future[Played[Any]]) -> Any:
+        if job.if_fatal is not None and type(future.exception()).__name__ == "KilledWorker":
+            played = Played(job.if_fatal())
+        else:
+            played = future.result()
+        spent = phase.spent
+        spent.jobs += 1
+        spent.starts += played.starts
+        if played.starts:
+            spent.longest_start_s = max(spent.longest_start_s, played.seconds)
+        if not job.prepares:
+            spent.seconds += played.seconds
+            spent.processor_s += played.processor_s
+        if (suspect := phase.observe(played.result)) is not None:
+            self._add(suspect)
+        return played.result
+
+    def _add(self, suspect: Suspect) -> None:
+        if self._examiner is None:
+            return
+        for finding in self.findings:
+            is_worse = suspect.rank < finding.suspect.rank and suspect.cause != finding.suspect.cause
+            if suspect.is_like(finding.suspect) and not is_worse:
+                finding.alike.append(suspect)
+                return
+        if not any(map(suspect.is_like, self.suspects)):
+            self._examiner.announce(suspect)
+        self.suspects.append(suspect)
+        if self._most == 1 or not suspect.can_wait:
+            self._examine([suspect])
+
+    def _examine(self, suspects: Sequence[Suspect]) -> None:
+        """All are shrunk first, because that uses the running cluster."""
+        assert self._examiner is not None
+        for suspect in suspects:
+            self._examiner.shrink(suspect, self._player.tries)
+        self._player.tries.close()
+        for suspect in suspects:
+            abandonment.check()
+            if (record := self._examiner.confirm(suspect)) is None:
+                self._refute(suspect)
+            else:
+                self._keep(suspect, record)
+
+    def _refute(self, suspect: Suspect) -> None:
+        """The same symptom in other tries is just as doubtful, so their phases try all of them again."""
+        for other in [other for other in self.suspects if other.cause == suspect.cause]:
+            self.suspects.remove(other)
+            other.on_refuted()
+
+    def _keep(self, suspect: Suspect, record: R) -> None:
+        self.suspects.remove(suspect)
+        alike = [other for other in self.suspects if other.is_like(suspect) and other.rank >= suspect.rank]
+        self.suspects = [other for other in self.suspects if other not in alike]
+        self.findings.append(Finding(suspect, record, alike))
+        self.findings.sort(key=lambda finding: finding.suspect.rank)
+        if not suspect.can_wait:
+            for phase in self._phases:
+                phase.passed_over += (str(suspect.cause),)
+            suspect.on_accepted()
