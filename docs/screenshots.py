@@ -81,7 +81,7 @@ def run_of(folder: Path, bug: str, file: str, options: str = "") -> Path:
     """Runs a test of the shop, with more arguments for its `chaos_run`, and returns the run that it keeps."""
     shop = shutil.copytree(SHOP, folder / bug, ignore=shutil.ignore_patterns("runs"))
     (shop / file).write_text((SHOP / file).read_text().removesuffix(")\n") + f"{options})\n")
-    command = [sys.executable, "-m", "pytest", file, "--chaos", "--chaos-sim"]
+    command = [sys.executable, "-m", "pytest", file, "--chaos", "--chaos-sim", "-x"]
     subprocess.run(
         command, cwd=shop, env=os.environ | {"SHOP_BUG": bug}, check=False, stdout=subprocess.DEVNULL
     )

@@ -19,11 +19,13 @@ from typing import Final
 import msgspec
 
 from stormcellar.harness.assembly.definition import Definition
+from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.records.atomic_write import write_atomically
 from stormcellar.harness.simulator.programs.inputs import OF_THE_SESSION
 from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.running_database import command_lines
+from stormcellar.harness.systems.node import Node
+from stormcellar.harness.systems.running_database import RunningDatabase, command_lines
 
 FORMAT: Final = 2
 """Format 1 had no fingerprint."""
@@ -74,6 +76,7 @@ def fingerprint_of(plan: Plan, definition: Definition, runs: Path, since_ns: int
 
 
 def _words(plan: Plan, definition: Definition) -> list[str]:
+    """The words of the nodes' commands, and their variables."""
     system = definition.create_system(plan.system, plan.set)
     if not isinstance(system, Database):
         return []
@@ -81,6 +84,11 @@ def _words(plan: Plan, definition: Definition) -> list[str]:
     words: list[str] = []
     for command in command_lines(system, plan.nodes):
         words += command.split() if isinstance(command, str) else command
+    nodes = [Node(name, "127.0.0.1", system.port, f"/{name}", "127.0.0.1") for name in plan.nodes]
+    describe = RunningDatabase(system, nodes).describe
+    with suppress(ClusterError):  # which a run reports
+        for node in nodes:
+            words += [f"{name}={value}" for name, value in describe(system.environment, node).items()]
     return words
 
 

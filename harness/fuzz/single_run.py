@@ -7,7 +7,6 @@ from typing import Any
 
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.fuzz.draw import drawn
-from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import Trial, play
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.old_names import keep_attributes

@@ -28,10 +28,9 @@ from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import Trial, play, summarized
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.shrink import time_passes
-
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget, Suspect
+from stormcellar.harness.shrink import time_passes
 from stormcellar.harness.shrink.edits import Case
 from stormcellar.harness.shrink.smallest import Reason, counterexample_of, fails_by_chance
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts

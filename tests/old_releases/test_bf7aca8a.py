@@ -90,7 +90,7 @@ def test_service_run_is_replayed(project, name):
 @SERVERS
 @pytest.mark.parametrize("name", FINDINGS)
 def test_kept_failure_is_tried_first(project, name):
-    done = run_pytest(project, "--chaos-sim", f"sales.py::test_{name}")
+    done = run_pytest(project, "--chaos-sim", "-x", f"sales.py::test_{name}")
     assert done.returncode == 1
     assert "earlier search, which was tried first" in done.stdout, done.stdout
 

@@ -39,7 +39,9 @@ def follow(guide, folder, options, *, is_broken):
 
 @on_each
 def test_search_finds_planted_bug(guide, tmp_path):
-    page, done = follow(guide, tmp_path, "seed=1, runs=30, jobs=1, shrink=False", is_broken=True)
+    page, done = follow(
+        guide, tmp_path, "seed=1, runs=30, jobs=1, keep_going=False, shrink=False", is_broken=True
+    )
     (rule,) = re.findall(r"^```text\n(\w+) ", page, re.M)
     assert done.returncode == 1, done.stdout + done.stderr
     assert re.search(rf"^{rule} (failed|did not come true)", done.stdout, re.M), done.stdout

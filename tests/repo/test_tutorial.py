@@ -18,7 +18,7 @@ ROOT = Path(__file__).parents[2]
 OURS = r"(?:SHOP_BUG=\w+ )?(?:pytest|harness) |mkdir |cp runs/"
 FAILURES = "Lost update: |but the result is wrong: missing row in payments|each_order_is_paid_once"
 LONG = r"--chaos-time|--chaos-runs"
-SEEDED = "--chaos-seed=1 --chaos-runs={} --chaos-jobs=1"
+SEEDED = "--chaos-seed=1 --chaos-runs={} --chaos-jobs=1 -x"
 """Each search of the tutorial has a random seed, and a test must not depend on luck."""
 
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from stormcellar import Refused, Scenario, invariant, operation, run
 from stormcellar.harness.aim.attempts import PARTS
-from stormcellar.harness.api.search import OwnRun
+from stormcellar.harness.api.search import OwnRun, RecordedSearch
 from stormcellar.harness.fuzz.search import RandomRuns
 from tests.support.box_office import MARKS, Sales, SalesAndSeats, box_office, post, report
 
@@ -30,6 +30,7 @@ def no_random_runs(monkeypatch):
 
     monkeypatch.setattr(RandomRuns, "propose", lambda self: None)
     monkeypatch.setattr(OwnRun, "_play", short_run)
+    monkeypatch.setattr(RecordedSearch, "_of_random_runs", lambda self, random: self._own_run.result)
 
 
 def only(*parts):

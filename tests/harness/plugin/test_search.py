@@ -44,7 +44,7 @@ def test_failure_to_fix(project):
     replayed = harness(project, *command.split())
     assert replayed.ret == 1
     replayed.stdout.fnmatch_lines(["* order * begins", "same history as *"])
-    again = project.runpytest_subprocess(*OURS, "--chaos", "--chaos-sim")
+    again = project.runpytest_subprocess(*OURS, "--chaos", "--chaos-sim", "-x")
     again.stdout.fnmatch_lines(["this is the failure of an earlier search*"])
     (project.path / "bug").write_text("")
     assert harness(project, *command.split()).ret != 1

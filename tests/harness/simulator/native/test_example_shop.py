@@ -38,7 +38,7 @@ def searched(monkeypatch, bug, **options):
     ],
 )
 def test_search_finds_planted_bug(monkeypatch, bug, rule):
-    result = searched(monkeypatch, bug, runs=30, jobs=1)
+    result = searched(monkeypatch, bug, runs=30, jobs=1, keep_going=False)
     assert (result.status, result.cause.kinds) == ("invalid", (rule,))
 
 

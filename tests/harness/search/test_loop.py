@@ -1,0 +1,151 @@
+"""The loop, with phases and players that follow a script."""
+
+import random
+import signal
+from concurrent.futures import Future
+
+import pytest
+
+from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.runner.signals import StopRequest, abandonment
+from stormcellar.harness.search import loop
+from stormcellar.harness.search.loop import Search
+from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.harness.search.player import Played, Player
+from tests.support.scripted_tries import ScriptedExaminer, ScriptedTries, trial
+from tests.support.seeds import seeds
+
+
+class Listed(Phase):
+    """Each item is the result of a job, or a function that gives it."""
+
+    def __init__(self, *items, workers=0, **limits):
+        super().__init__(Budget(**limits))
+        self.items, self.seen, self.workers = list(items), [], workers
+
+    def propose(self):
+        if not self.items:
+            return None
+        item = self.items.pop(0)
+        return Job(lambda tries: item() if callable(item) else item, self.workers)
+
+    def observe(self, result):
+        self.seen.append(result)
+        return result if isinstance(result, Suspect) else None
+
+    def progress(self):
+        return ""
+
+
+class Costly(Player):
+    """Each job takes a second."""
+
+    now_s = 0
+
+    def submit(self, job):
+        self.now_s += 1
+        future = Future()
+        future.set_result(Played(job.play(self.tries), 1.0, 1.0))
+        return future
+
+
+def suspect(name, status="invalid", **fields):
+    return Suspect(trial(status, name), Plan(), **fields)
+
+
+def waiting(name, origin, rank):
+    return suspect(name, origin=origin, rank=(rank,), can_wait=True)
+
+
+def searched(*phases, examiner=None, most=10):
+    player = Costly(ScriptedTries())
+    search = Search(phases, player, examiner or ScriptedExaminer(), most, lambda: player.now_s)
+    list(search.play())
+    return search
+
+
+def names(search):
+    return [finding.record for finding in search.findings]
+
+
+@pytest.mark.parametrize(("limit", "of_second"), [("runs", 3), ("processor_s", 3), ("seconds", 0)])
+def test_budget_ends_a_phase(limit, of_second):
+    first, second = Listed(*range(9), **{limit: 3}), Listed(*range(9), **{limit: 3})
+    searched(first, second)
+    assert (len(first.seen), len(second.seen)) == (3, of_second)
+
+
+def test_owed_runs_outlast_processor_time():
+    phase = Listed(*range(9), processor_s=1)
+    phase.owes_runs = lambda: len(phase.seen) < 4
+    searched(phase)
+    assert len(phase.seen) == 4
+
+
+@pytest.mark.parametrize(("status", "most"), [("invalid", 1), ("failed", 10)])
+def test_finding_ends_the_search(status, most):
+    first, second = Listed(suspect("a", status), 2), Listed(3)
+    assert names(searched(first, second, most=most)) == ["a"]
+    assert (first.items, second.items) == ([2], [3])
+
+
+def test_later_phases_pass_over_findings():
+    examiner, later = ScriptedExaminer(), Listed(suspect("a"), suspect("b"))
+    assert names(searched(Listed(suspect("a")), later, examiner=examiner)) == ["a", "b"]
+    assert later.passed_over == ("rules: a", "rules: b")
+    assert examiner.repeated == ["a", "b"]
+
+
+@pytest.mark.parametrize("seed", seeds(20))
+def test_worst_of_each_cause_is_examined(seed):
+    suspects = [waiting(f"{origin}{rank}", origin, rank) for rank, origin in enumerate("abaabb")]
+    random.Random(seed).shuffle(suspects)
+    examiner = ScriptedExaminer()
+    search = searched(Listed(*suspects), examiner=examiner)
+    assert names(search) == examiner.shrunk == examiner.repeated == ["a0", "b1"]
+    assert [len(finding.alike) for finding in search.findings] == [2, 2]
+    assert len(examiner.announced) == 2
+
+
+def test_limit_leaves_out_the_harmless():
+    search = searched(Listed(*[waiting(str(rank), rank, rank) for rank in (3, 2, 1)]), most=2)
+    assert (names(search), [left.origin for left in search.suspects]) == (["1", "2"], [3])
+
+
+def test_refuted_suspect_hides_nothing():
+    phase = Listed(false := waiting("false", "a", 0), waiting("true", "a", 1))
+    false.on_refuted = lambda: phase.items.append("again")
+    assert names(searched(phase, examiner=ScriptedExaminer(lambda asked: asked is not false))) == ["true"]
+    assert phase.seen[-1] == "again"
+
+
+@pytest.mark.parametrize("seed", seeds(10))
+def test_results_keep_their_order(seed, monkeypatch):
+    results, at_once, chance = {}, [], random.Random(seed)
+
+    class Workers(Player):
+        def submit(self, job):
+            results[future := Future()] = Played(job.play(self.tries))
+            return future
+
+    def finish_one(running, *_):
+        at_once.append(len(running))
+        future = chance.choice(running)
+        future.set_result(results[future])
+
+    monkeypatch.setattr(loop, "wait", finish_one)
+    assert list(Search([Listed(*range(20), workers=3)], Workers(ScriptedTries())).play()) == list(range(20))
+    assert max(at_once) == 3
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_signal_abandons_the_job(number):
+    def run():
+        with StopRequest(), abandonment:
+            signal.raise_signal(number)
+        pytest.fail("the run continued")
+
+    phase = Listed(found := waiting("a", "a", 0), run, 3)
+    search = searched(phase)
+    assert (search.was_interrupted, search.suspects, phase.items) == (True, [found], [3])
+    assert not abandonment.is_requested
