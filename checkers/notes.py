@@ -63,6 +63,15 @@ class DataElsewhere(Note, frozen=True):
     name: str
 
 
+class PatternTested(Note, frozen=True):
+    """The run was played again without the pattern of this `name`, such as `lost update`, in this `table`.
+    The pattern `is_cause` if the failure then disappeared."""
+
+    name: str
+    table: str
+    is_cause: bool
+
+
 class Remark(Note, frozen=True):
     """An observation that code only needs to know by its `subject`, such as `overload`."""
 
@@ -74,5 +83,5 @@ class Remark(Note, frozen=True):
         return Remark, self.subject
 
 
-RunNote: TypeAlias = Accepted | DataElsewhere | LeftScript | NodeExited | Remark
+RunNote: TypeAlias = Accepted | DataElsewhere | LeftScript | NodeExited | PatternTested | Remark
 """The notes that a verdict or a run can carry."""

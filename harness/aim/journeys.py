@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import combinations
 from typing import Final, Self
 
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.aim import holds
@@ -33,6 +33,7 @@ from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.planning.plan import SIMULATED, Plan
+from stormcellar.harness.report.explanation.causes import race_cause
 
 LEAD_NS: Final = {True: 2_500_000_000, False: 1_200_000_000}
 """The time for which idle workers are watched, in the simulator and on real processes."""
@@ -117,6 +118,9 @@ class JourneyPlanner(Planner):
                 rank = Rank.SECOND_LOOK if may_write else Rank.LONG_HOLD
                 self._add_pair(first, [], first, second, rank)
 
+    def requests(self) -> list[str]:
+        return [f"{request.title} ({request.status})" for request in self._survey.requests]
+
     def notes(self) -> list[str]:
         survey, notes = self._survey, []
         if unrepeated := [each.title for each in survey.requests if not each.repeats]:
@@ -160,6 +164,9 @@ class JourneyPlanner(Planner):
         turn = next((turn for turn in failed.case.turns if turn.step), None)
         if found is None or turn is None:
             return super().origin(failed)
+        has_faults = any(op.process == NEMESIS for op in failed.case.operations)
+        if not has_faults and (cause := race_cause(failed.recording.steps, found.tables)):
+            return cause
         kind = found.name.partition(":")[0]
         held = None if kind == "crash" and turn.operation is not None else turn.step
         own = {op.index for op in failed.case.operations if op.f == "request"}

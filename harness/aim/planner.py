@@ -96,6 +96,11 @@ class Planner(ABC):
         """What the user should know about the reach of the plan."""
         return []
 
+    def requests(self) -> list[str]:
+        """The recorded requests that the tries send, if there are any. Such a search has one page that lists
+        them with all findings."""
+        return []
+
     def gaps(self) -> list[str]:
         """The reasons why a search without a failure is vacuous, given what is `covered`."""
         return []

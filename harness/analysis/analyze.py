@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.availability import Availability
 from stormcellar.checkers.compose import check_all
 from stormcellar.checkers.history import Op, PairedHistory
-from stormcellar.checkers.notes import DataElsewhere, NodeExited, Remark, first_of
+from stormcellar.checkers.notes import DataElsewhere, NodeExited, PatternTested, Remark, first_of
 from stormcellar.checkers.read_back import ReadBack
 from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.stats import Stats
@@ -117,8 +117,13 @@ def analyze(
         checkers = observer.watched(checkers)
     verdict = check_all(checkers, history, "run")
     verdict = replace(verdict, parts=tuple(map(_with_remarks, verdict.parts)))
+    if workload.bookkeeping:
+        outline = {"bookkeeping": list(workload.bookkeeping), "steps_end_ns": workload.steps_end_ns(history)}
+        verdict = replace(verdict, details=outline)
     notes = [*_demo_note(plan), *notes]
-    notes += [in_words(note) for note in recorded.typed_notes if not isinstance(note, NodeExited)]
+    notes += [
+        in_words(note) for note in recorded.typed_notes if not isinstance(note, NodeExited | PatternTested)
+    ]
     notes += [*recorded.notes, *errors.notes, *describe_stalls(recorded.stalls)]
     notes += accepted_in(verdict)
     notes += [*in_logs.notes, *map(in_words, remarks), *filter(None, [unused])]

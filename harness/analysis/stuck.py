@@ -67,9 +67,10 @@ def with_quiet_phase(
     if not quiet or recovery.status is not Status.VALID:
         return recovery
     if (broken := workload.broken_after(recorded.history, quiet)) is not None:
-        return replace(
-            broken, checker=recovery.checker, summary=f"in the final quiet phase, {broken.summary}"
-        )
+        when, told = "in the final quiet phase", dict(broken.details)
+        if "claim" in told:
+            told["claim"] = f"{when}, {told['claim']}"
+        return replace(broken, checker=recovery.checker, summary=f"{when}, {broken.summary}", details=told)
     is_served = served_by(plan, workload)
     owed = owed_after(recorded.history, is_served, requested)
     settled: dict[Owed, int] = {}

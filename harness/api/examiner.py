@@ -6,10 +6,11 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
+from stormcellar.checkers.notes import PatternTested
 from stormcellar.checkers.verdict import Cause
 from stormcellar.errors import Failed
 from stormcellar.harness.api.caller import Caller
-from stormcellar.harness.api.result import Result, with_notes
+from stormcellar.harness.api.result import Result, with_notes, with_tested_explanation
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.one_run.case import is_without_chance
@@ -19,6 +20,7 @@ from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.runner.signals import abandonment
 from stormcellar.harness.search.phase import Suspect
+from stormcellar.harness.shrink.serializing import has_patterns, tested_patterns
 from stormcellar.harness.shrink.smallest import Reason, Shrinking, has_crashed, record_case, smallest_script
 
 Record = Callable[[Plan, bool], Result]
@@ -36,6 +38,7 @@ class RecordingExaminer:
     shrink_s: float | None
     name_of: Callable[[Cause], str] = str
     recorded: dict[Suspect, Result] = field(default_factory=dict)
+    _tested: dict[Suspect, list[PatternTested] | None] = field(default_factory=dict)
 
     def announce(self, suspect: Suspect) -> None:
         if not suspect.is_known:
@@ -45,6 +48,13 @@ class RecordingExaminer:
             )
 
     def shrink(self, suspect: Suspect, tries: Tries) -> None:
+        """Also tests the explanation, which is cheap while the cluster is running."""
+        self._shrink(suspect, tries)
+        if suspect.tried is not None and suspect.tried.case.turns and has_patterns(suspect.tried):
+            case = suspect.smallest or suspect.tried.case
+            self._tested[suspect] = tested_patterns(case, suspect.cause, tries)
+
+    def _shrink(self, suspect: Suspect, tries: Tries) -> None:
         trial = suspect.trial
         if suspect.tried is None or self.shrink_s is None:
             return
@@ -66,7 +76,7 @@ class RecordingExaminer:
             result = shrunk(self.recorded[suspect], self.shrink_s)
         else:
             result = self.repeat_run(suspect.plan, suspect.trial)
-            result = result if suspect.is_minimal else shrunk(result, self.shrink_s)
+            result = shrunk(result, None if suspect.is_minimal else self.shrink_s)
         return with_notes(result, suspect.source) if result is not None and suspect.source else result
 
     def repeat_run(self, plan: Plan, trial: Trial) -> Result:
@@ -91,7 +101,7 @@ class RecordingExaminer:
         reason = Reason.of(tried.trial)._replace(family=suspect.family)
         whole = None if tried.case == suspect.smallest else tried.case
         for case in filter(None, (suspect.smallest, whole, suspect.with_past)):
-            summary = record_case(case, reason, self._how)
+            summary = record_case(case, reason, self._how, self._tested.pop(suspect, None))
             abandonment.check()
             if summary is None:
                 continue
@@ -110,10 +120,11 @@ def shrunk(result: Result, limit_s: float | None) -> Result:
     """Adds the smallest run to a violation or to the crash of a node, unless `limit_s` is None."""
     is_crash = has_crashed(result.typed_notes) and bool(result.history)
     if limit_s is None or not (result.status == "invalid" or is_crash):
-        return result
+        return with_tested_explanation(result)
     began_s = processor_time_s()
     try:
         return replace(result, smallest=replace(result.shrink(limit_s), _is_smallest=True))
     except Failed:
         took_s = min(limit_s, processor_time_s() - began_s)
+        result = with_tested_explanation(result)
         return with_notes(result, f"no smaller run failed within {max(1, took_s):.0f} s")

@@ -30,6 +30,7 @@ from stormcellar.harness.report.explanation.text import as_text
 from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.fault_table import ledger_table
 from stormcellar.harness.report.notes import in_words
+from stormcellar.harness.shrink.serializing import with_tested_patterns
 from stormcellar.harness.shrink.smallest import Shrinking, shrink
 from stormcellar.terminal import Console
 
@@ -70,6 +71,8 @@ class Result:
     _evidence: Evidence = field(default_factory=Evidence)
     _explanation: Explanation | None = None
     """None unless the run is invalid, and has recorded the steps of its programs."""
+    _untested: RunSummary | None = None
+    """The run, while its explanation is still to be tested. That is needless if it gets shrunk."""
     _is_smallest: bool = False
     _of_call: tuple[str, ...] = ()
     """Those of the notes that concern the whole call of `run`, so that they are shown with the shrunk run."""
@@ -224,6 +227,14 @@ def with_notes(result: Result, *notes: Note | str) -> Result:
         typed_notes=(*result.typed_notes, *typed),
         _of_call=(*result._of_call, *sentences),
     )
+
+
+def with_tested_explanation(result: Result) -> Result:
+    if result._untested is None or result._explanation is None:
+        return result
+    run = with_tested_patterns(result._untested, result._definition)
+    typed_notes = (*result.typed_notes, *run.typed_notes[len(result._untested.typed_notes) :])
+    return replace(result, typed_notes=typed_notes, _explanation=explanation_of(run), _untested=None)
 
 
 def reason_of(result: Result) -> str:

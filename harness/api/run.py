@@ -124,7 +124,8 @@ def _record(definition: Definition, caller: Caller, plan: Plan, is_usual: bool) 
     plan = msgspec.structs.replace(plan, argv=argv, schedule=schedule)
     run_dir.write_plan(plan)
     summary = run_plan(plan, pieces, run_dir)
-    return replace(Result.of(summary, definition, caller), _evidence=evidence_of(summary, pieces.workload))
+    result = Result.of(summary, definition, caller)
+    return replace(result, _evidence=evidence_of(summary, pieces.workload), _untested=summary)
 
 
 def _compared(result: Result, again: Result) -> Result:

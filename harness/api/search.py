@@ -29,6 +29,7 @@ from stormcellar.harness.api.examiner import RecordingExaminer
 from stormcellar.harness.api.memory import Memory, append_lines
 from stormcellar.harness.api.request import Request
 from stormcellar.harness.api.result import Result, with_notes
+from stormcellar.harness.api.search_page import with_search_page
 from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.search import LongerRuns, RandomRuns
 from stormcellar.harness.interfaces import progress
@@ -142,7 +143,10 @@ class RecordedSearch:
         is_planned_out = self._aimed is None or (self._aimed.is_finished and not self._aimed.unjudged)
         is_judged = result.status in ("valid", "invalid") and not self._search.has_enough
         self._remember(is_whole=is_planned_out and is_judged and not self._request.only_earlier)
-        return with_notes(result, *self._earlier(), *self._memory.notes, *self._on_accepting())
+        result = with_notes(result, *self._earlier(), *self._memory.notes, *self._on_accepting())
+        if self._planner is not None and (requests := self._planner.requests()):
+            return with_search_page(result, requests, self._name_of)
+        return result
 
     # What the phases need ----------------------------------------------------------------------------
 
@@ -333,4 +337,4 @@ def _joined(of_search: Verdict, of_run: Verdict) -> Verdict:
     if of_search.status is Status.VALID:
         return msgspec.structs.replace(of_run, parts=(*of_run.parts, of_search))
     status, summary = worst([of_search.status, of_run.status]), f"{of_search.checker}: {of_search.summary}"
-    return Verdict(of_run.checker, status, summary, parts=(*of_run.parts, of_search))
+    return Verdict(of_run.checker, status, summary, of_run.details, parts=(*of_run.parts, of_search))

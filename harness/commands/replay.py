@@ -35,6 +35,7 @@ from stormcellar.harness.report.explanation.text import WIDTH, as_text
 from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.messages import Window, account, messages
 from stormcellar.harness.runner.observer import Observer
+from stormcellar.harness.shrink.serializing import with_tested_patterns
 from stormcellar.harness.steps.recording import read_recording
 
 EXAMPLES: Final = """examples:
@@ -91,7 +92,7 @@ def _replay(args: argparse.Namespace, before: RunDir, definition: Definition) ->
     observer = _debugger(args.until, before.read_verdict()) if args.pdb else Observer()
     pieces = catalog.assemble(plan, definition)
     run_dir, notes = start_run_dir(plan, "replay")
-    summary = run_plan(plan, pieces, run_dir, observer, notes)
+    summary = with_tested_patterns(run_plan(plan, pieces, run_dir, observer, notes), definition)
     explanation = explanation_of(summary)
     print_line(_account(args, summary, explanation, pieces.workload.keys))
     difference = first_difference(before.history, run_dir.history)

@@ -79,6 +79,9 @@ class Workload(ABC):
     """Whether `is_read_only` recognizes every read, or a user may have forgotten to declare one."""
     declared_operations: tuple[str, ...] = ()
     """The operations that a test must have carried out to count as complete, if the user has listed them."""
+    bookkeeping: tuple[str, ...] = ()
+    """The operations with which it prepares and judges the user's requests, if it only replays those. Reports
+    leave them out, and call each other operation by the HTTP request that it has sent."""
     how_to_read: str = ""
     """The advice for a run in which nothing was read after a crash."""
 

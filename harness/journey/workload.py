@@ -44,6 +44,7 @@ class JourneyWorkload(ScenarioWorkload):
     result_bytes_max = 1_000_000
     how_to_read = ""
     compares_contents = True
+    bookkeeping = tuple(f for f in OWN if f != "request")
 
     def __init__(self, journey: Journey, concurrency: int, nodes: Sequence[str]) -> None:
         super().__init__(journey, concurrency, nodes)

@@ -54,6 +54,8 @@ class Tries:
         self.is_simulated = is_simulated
         self.starts = 0
         """The number of fresh starts."""
+        self.last_run: RunSummary | None = None
+        """The analysis of the latest try, whose files may be gone."""
         self.definition = definition
         self._open = ExitStack()
         self._kept: Cluster | None = None
@@ -98,8 +100,10 @@ class Tries:
             nonlocal recorded
             recorded = execute(plan, pieces, self._run_dir)
             with abandonment:
-                return analyze(plan, pieces.workload, pieces.requested, recorded, self._run_dir)
+                self.last_run = analyze(plan, pieces.workload, pieces.requested, recorded, self._run_dir)
+            return self.last_run
 
+        self.last_run = None
         trial = trial_of(plan, pieces.workload, summarized)
         gate, before = recorded.gate, tuple(self._played[-BEFORE_MAX:])
         self._played.append(case)

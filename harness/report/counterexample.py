@@ -44,6 +44,7 @@ class Step(OperationRecord, frozen=True):
     """An operation of a counterexample. `text` is its label, if the checker has written one."""
 
     text: str = ""
+    has_assertion: bool = False
 
     @property
     def server(self) -> str | None:
@@ -53,7 +54,7 @@ class Step(OperationRecord, frozen=True):
     @property
     def label(self) -> str:
         """`write 3`, `cas 3 -> 4`, `read = 3`; with `(failed)` or `(unknown)` unless it is `ok`."""
-        if self.text.endswith(" failed"):  # an assertion, which says more than the outcome
+        if self.has_assertion:  # its failure says more than the outcome
             return self.text
         if self.text:
             text = self.text
@@ -81,7 +82,7 @@ class Counterexample(NamedTuple):
 
     @property
     def needs_steps(self) -> bool:
-        """Whether it is that of a scenario's rule or of a journey, whose operations alone explain nothing."""
+        """Whether it is about a broken rule or a finding, whose operations alone explain nothing."""
         return not self.verdict.details.keys().isdisjoint(("rule", "finding"))
 
     def is_blocked(self, step: Step) -> bool:
@@ -146,7 +147,7 @@ def panels(
 ) -> list[RenderableType]:
     """At most `panels_max` panels of `width` columns, and a reference to the place of the others. The first
     panel leaves out its opening sentences if they are in `said`, the text that stands right above it. An
-    explanation takes the place of the panel of a rule or a journey."""
+    explanation takes the place of the panel of a rule or a finding."""
     found = [each for each in counterexamples(verdict) if not (is_explained and each.needs_steps)]
     shown: list[RenderableType] = [
         _panel(example, width, glyphs, "" if place else said)

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from functools import singledispatch
 
-from stormcellar.checkers.notes import Accepted, DataElsewhere, LeftScript, NodeExited, Note, Remark
+from stormcellar.checkers.notes import (
+    Accepted,
+    DataElsewhere,
+    LeftScript,
+    NodeExited,
+    Note,
+    PatternTested,
+    Remark,
+)
 from stormcellar.escape import brief
 
 
@@ -37,6 +45,12 @@ def _left_script(note: LeftScript) -> str:
 @in_words.register
 def _node_exited(note: NodeExited) -> str:
     return note.account
+
+
+@in_words.register
+def _pattern_tested(note: PatternTested) -> str:
+    outcome = "disappears" if note.is_cause else "stays"
+    return f"without the {note.name} in {note.table}, the failure {outcome}"
 
 
 @in_words.register

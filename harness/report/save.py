@@ -8,7 +8,7 @@ from stormcellar.harness.records.atomic_write import write_atomically
 from stormcellar.harness.records.run_dir import ArtifactsError, RunDir, read_lines
 from stormcellar.harness.report import statements
 from stormcellar.harness.report.counterexample import counterexamples
-from stormcellar.harness.report.explanation.of_run import explanation_of, is_users
+from stormcellar.harness.report.explanation.of_run import bookkeeping_of, explanation_of, is_users
 from stormcellar.harness.report.explanation.text import STATEMENTS_FILE
 from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.html import page
@@ -32,7 +32,8 @@ def save(summary: RunSummary, recording: Recording | None = None) -> str | None:
         traces = read_traces(run_dir.traces, involved or range(10))
         explanation = _explained(summary, run_dir, recording)
         write_atomically(run_dir.report, page(summary, status_samples, traces, explanation).encode())
-        for name, drawn in plots(summary, status_samples).items():
+        pictures = {} if bookkeeping_of(summary.verdict) else plots(summary, status_samples)
+        for name, drawn in pictures.items():
             write_atomically(run_dir.path / name, drawn.encode())
     except ArtifactsError as error:
         return str(error)

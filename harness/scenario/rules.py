@@ -37,6 +37,8 @@ class Violation(NamedTuple):
     what: str
     kind: str
     advice: str = ""
+    claim: str = ""
+    """`what` without its time, for a headline that goes on to name the circumstances."""
 
 
 @dataclass(frozen=True)
@@ -77,15 +79,19 @@ class Rules:
         for each in operations:
             if each.assertion and self.declared[each.f].kind != "eventually":
                 yield Violation(
-                    each, each.assertion, f"{each.f} failed at {each.invoke.time / 1e9:.3f} s", each.f
+                    each,
+                    each.assertion,
+                    f"{each.f} failed at {each.invoke.time / 1e9:.3f} s",
+                    each.f,
+                    claim=f"{each.f} failed",
                 )
         for (name, _), tries in _final(operations).items():
             within_s = self.declared[tries[0].f].within_s
             decided = [each for each in tries if each.assertion or each.outcome == "ok"]
             has_waited = _span_ns(tries) >= round(within_s * 1e9)
             if within_s and has_waited and decided and (failed := decided[-1].assertion):
-                what = f"{name} did not come true within {within_s:g} s after the faults"
-                yield Violation(decided[-1], failed, what, name)
+                claim = f"{name} did not come true within {within_s:g} s"
+                yield Violation(decided[-1], failed, f"{claim} after the faults", name, claim=claim)
 
     def _raising(self, operations: Sequence[OpPair]) -> Iterator[Violation]:
         """The rules and final reads whose last tries all raised an exception or timed out."""
@@ -150,6 +156,9 @@ class Rules:
         explanation += [found.advice] * bool(found.advice)
         details = {
             "rule": failed.f,
+            "claim": found.claim or what,
+            "message": f"{brief(said)}{place}",
+            "advice": found.advice,
             "assertion": list(incident.lines),
             "explanation": explanation,
             "operations": [_details(each, faults) for each in (*shown, failed)],
@@ -234,4 +243,9 @@ def _details(operation: OpPair, faults: FaultTimeline) -> dict[str, Any]:
     elif operation.error:
         label += f": {shortened(without_url(str(operation.error)), TEXT_CHARS)}"
     situation = faults.situation(operation.node, operation)
-    return operation_details(operation) | {"value": None, "text": label, "situation": situation}
+    return operation_details(operation) | {
+        "value": None,
+        "text": label,
+        "situation": situation,
+        "has_assertion": bool(operation.assertion),
+    }

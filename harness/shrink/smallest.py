@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.checkers.notes import NodeExited, Note, first_of
+from stormcellar.checkers.notes import NodeExited, Note, PatternTested, first_of
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
@@ -40,6 +40,7 @@ from stormcellar.harness.shrink.edits import Case
 from stormcellar.harness.shrink.pinning import pinned, related
 from stormcellar.harness.shrink.predicates import FailsByChance, FailsByScript
 from stormcellar.harness.shrink.pytest_file import pytest_file
+from stormcellar.harness.shrink.serializing import with_tested_patterns
 from stormcellar.harness.shrink.shrinker import first_failing, shrink_case
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 from stormcellar.harness.steps.recording import read_recording
@@ -277,9 +278,11 @@ def size_of(case: Case) -> str:
     return f"{operations} of {clients}, {steps}, {counted(len(case.plan.nodes), 'node')}"
 
 
-def record_case(case: Case, reason: Reason, how: Shrinking) -> RunSummary | None:
+def record_case(
+    case: Case, reason: Reason, how: Shrinking, tested: Sequence[PatternTested] | None = None
+) -> RunSummary | None:
     """Repeats the run with traces. If it fails, its directory gets the page, and a test if the plan alone can
-    repeat it."""
+    repeat it. Its explanation is tested, unless that has been done."""
     run_dir = how.new_directory(case.plan)
     path, schedule = run_dir.path, schedule_text(case.operations, case.turns)
     write_atomically(path / SCHEDULE, schedule)
@@ -292,6 +295,7 @@ def record_case(case: Case, reason: Reason, how: Shrinking) -> RunSummary | None
     if not reason.is_of(cause_of(summary), summary.typed_notes):
         shutil.rmtree(path, ignore_errors=True)
         return None
+    summary = with_tested_patterns(summary, how.definition, tested)
     write_atomically(path / PAGE_FILE, f"{reproduction(summary, pieces.workload.keys)}\n".encode())
     if not plan.is_test:
         repeats = 1 if plan.cluster in SIMULATED else how.tries

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Final, NamedTuple
 
@@ -12,10 +11,10 @@ from stormcellar.harness.analysis.node_errors import short_path
 from stormcellar.harness.report.explanation import wording
 from stormcellar.harness.report.explanation.jobs import jobs_in
 from stormcellar.harness.report.explanation.lanes import Lanes
-from stormcellar.harness.report.explanation.patterns import find_pattern
+from stormcellar.harness.report.explanation.patterns import Pattern, find_patterns
 from stormcellar.harness.report.explanation.scene import Request, Scene, is_blocking, time_of
 from stormcellar.harness.report.explanation.source import source
-from stormcellar.harness.report.explanation.value import Diagnosis, Excerpt, Explanation, Mark, Row
+from stormcellar.harness.report.explanation.value import Diagnosis, Excerpt, Explanation, Mark, Row, Suspect
 from stormcellar.harness.report.explanation.weights import Weight, is_idle, mentions, weigh
 from stormcellar.harness.steps.footprints import footprint
 from stormcellar.harness.steps.recording import Recording, ThreadStop
@@ -62,13 +61,17 @@ def explain(
     faults: Sequence[Fault] = (),
     values: Collection[str] = (),
     spoiled: Collection[str] = (),
+    tested: Mapping[Suspect, bool] | None = None,
 ) -> Explanation:
     """Without `requests`, each operation is named after the first step that the clients sent for it. Steps
     that have one of the `values`, such as the words of an assertion, are less likely to be folded.
     `spoiled` has the tables whose contents are known to be wrong, the worst first. If requests have competed
-    for one of them, races for other tables, such as sessions and counters, are not blamed."""
+    for one of them, races for other tables, such as sessions and counters, are not blamed.
+
+    `tested` says which patterns have proved to be a cause (`shrink/serializing.py`), and no other race is
+    named. Without it, the likeliest pattern is named."""
     requests = _requests_of(recording.steps) if requests is None else requests
-    return _Builder(recording, requests, faults, values, spoiled).build(headline)
+    return _Builder(recording, requests, faults, values, spoiled, tested).build(headline)
 
 
 def _requests_of(steps: Sequence[Step]) -> list[Request]:
@@ -93,6 +96,7 @@ class _Builder:
         faults: Sequence[Fault],
         values: Collection[str],
         spoiled: Collection[str],
+        tested: Mapping[Suspect, bool] | None,
     ) -> None:
         known = {None, *(request.operation for request in requests)}
         steps = [
@@ -105,7 +109,8 @@ class _Builder:
         self._stops = [stop for stop in recording.stops if stop.operation in scene.requests]
         self._jobs = {job.take: job for job in jobs_in(scene.steps)}
         focus = _focus(scene, spoiled)
-        self._pattern = find_pattern(scene, list(self._jobs.values()), focus)
+        patterns = find_patterns(scene, list(self._jobs.values()), focus, spoiled)
+        self._pattern, self._suspects = _proven(patterns, tested)
         self._acknowledgements = {
             step: job for job in self._jobs.values() for step in scene.steps if job.is_acknowledged_by(step)
         }
@@ -131,6 +136,14 @@ class _Builder:
         if focus is not None:  # the hold has decided the outcome, so its table is a cause, too
             held = {it.access.name for it in scene.touches if _is_held(it.step)}
             self._contests = [it for it in self._contests if it[0].access.name in (focus, *held)]
+        if faults:  # they may be the whole cause, and the workers of a service compete all the time
+            harmless = {suspect.table for suspect, is_cause in (tested or {}).items() if not is_cause}
+            self._contests = [
+                (first, second)
+                for first, second in self._contests
+                if first.access.name not in harmless
+                and (first.step.operation, second.step.operation) != (None, None)
+            ]
         self._before_crash = {step for fault in faults for step in self._last_steps(fault)}
         self._calls = self._only_calls()
         self._receivers: dict[tuple[str, bool], set[str]] = {}
@@ -152,6 +165,7 @@ class _Builder:
         given |= dict.fromkeys(struck, Weight.ESSENTIAL)
         at_most = Weight.CONTEXT if self._pattern else Weight.CONTESTED  # a pattern needs no more to be told
         self._weights = weigh(scene, given, values, at_most)
+        self._weights |= {step: Weight.NONE for step in _of_starts(scene) if step not in given}
         shown = [step for step, weight in self._weights.items() if weight]
         self._lanes = Lanes(scene, requests, shown)
 
@@ -194,8 +208,6 @@ class _Builder:
         shown = _unfolded(events, rows)
         self._lanes.put_first({rows[at].lane for at in shown})
         rows = [self._row(event) for event in events]
-        pattern = self._pattern
-        diagnosis = pattern and Diagnosis(pattern.name, pattern.account(self._lanes.letter), pattern.remedy)
         subjects = [event.subject for position, event in enumerate(events) if position in shown]
         return Explanation(
             headline,
@@ -203,9 +215,18 @@ class _Builder:
             lanes=tuple(self._lanes.all),
             rows=tuple([row._replace(is_folded=at not in shown) for at, row in enumerate(rows)]),
             contested=self._contested(),
-            diagnosis=diagnosis,
+            diagnosis=self._diagnosis(),
             excerpts=tuple(self._excerpts(subjects)),
+            suspects=self._suspects,
         )
+
+    def _diagnosis(self) -> Diagnosis | None:
+        if (pattern := self._pattern) is None:
+            return None
+        origins = [step.origin for step in pattern.steps if step.origin and footprint(step).writes]
+        place = f"{short_path(origins[-1].file)}:{origins[-1].line}" if origins else ""
+        account = pattern.account(self._lanes.letter)
+        return Diagnosis(pattern.name, account, pattern.remedy, pattern.table, place, pattern.is_whole_row)
 
     # Rows --------------------------------------------------------------------------------------------
 
@@ -363,13 +384,17 @@ class _Builder:
         """For example, `a lost update of items (name = 'book') by order 1 and order 2`."""
         checks = {self._lanes.of_request(it) for it in self._scene.requests.values() if it.is_check}
         marked = {self._lanes.of_step(step) for step in self._marks} - {None}
-        others = set(range(len(self._lanes.all))) - checks
+        of_requests = {self._lanes.of_request(request) for request in self._scene.requests.values()}
+        of_threads = {
+            self._lanes.of_step(step) for step in self._scene.steps if self._scene.is_of_thread(step)
+        }
+        active = {self._lanes.of_step(step) for step in self._scene.steps if self._has_effect(step)}
+        others = (of_requests | marked | active) - checks - {None}
         is_narrowed = self._pattern or self._contests or (marked and len(others) > NAMED_MAX)
         named = marked if is_narrowed else others
         work = "a job" if self._jobs else "the background work"
-        of_requests = {self._lanes.of_request(request) for request in self._scene.requests.values()}
         lanes = [
-            lane.title if position in of_requests else f"{work} of {lane.title}"
+            lane.title if position in of_requests | of_threads else f"{work} of {lane.title}"
             for position, lane in enumerate(self._lanes.all)
             if position in named
         ]
@@ -387,6 +412,10 @@ class _Builder:
             elif isinstance(each, ThreadStop) and not causes and not self._marks:
                 causes = [f"a thread stopped at {wording.short_place(each.file, each.line)}"]
         return ", with ".join(filter(None, [parties, wording.enumerated(causes)]))
+
+    def _has_effect(self, step: Step) -> bool:
+        """False for the checks with which a program starts, which have no part in a failure."""
+        return self._is_of_interest(step) and bool(footprint(step).writes) and not step.is_empty
 
     def _excerpts(self, shown: Sequence[object]) -> Iterator[Excerpt]:
         """After a crash or a loss, the following lines show what was left undone, or how it was handled."""
@@ -411,6 +440,32 @@ class _Builder:
                 yield Excerpt(f"{short_path(file)}:{line}{function}", lines)
 
 
+def _proven(
+    patterns: Iterator[Pattern], tested: Mapping[Suspect, bool] | None
+) -> tuple[Pattern | None, tuple[Suspect, ...]]:
+    """The first pattern that may be named, and the likelier ones that are still to be tested."""
+    untested: dict[Suspect, None] = {}
+    for pattern in patterns:
+        if tested is None or pattern.is_repetition or tested.get(pattern.suspect):
+            return pattern, tuple(untested)
+        if pattern.suspect not in tested:
+            untested[pattern.suspect] = None
+    return None, tuple(untested)
+
+
+def _of_starts(scene: Scene) -> list[Step]:
+    """The transactions that programs had finished before the first request, and those which fail in the same
+    way when a program starts again."""
+    first_ns = min([request.start_ns for request in scene.requests.values()], default=0)
+    own = [step for step in scene.steps if step.operation is None]
+    early = [
+        step for step in own if (scene.transactions.get(step, [step])[-1].answered_ns or first_ns) < first_ns
+    ]
+    errors = {(step.text, step.error) for step in early if step.has_failed}
+    repeated = [step for step in own if (step.text, step.error) in errors]
+    return early + [step for failed in repeated for step in scene.transactions.get(failed, [failed])]
+
+
 def _focus(scene: Scene, spoiled: Collection[str]) -> str | None:
     """The first spoiled table for which requests have competed. If both only added rows to it, as for two
     payments, that is a consequence of the race, and not its cause."""
@@ -424,13 +479,11 @@ def _focus(scene: Scene, spoiled: Collection[str]) -> str | None:
 
 def _harm(step: Step) -> str:
     """What a fault did to a step. A hold is none, because it only chooses an order that may occur anyway."""
-    if step.mishap is not None:
-        return step.mishap.phrase
-    return "" if _is_held(step) else step.interference
+    return "" if step.mishap is None else step.mishap.phrase
 
 
 def _is_held(step: Step) -> bool:
-    return bool(re.search(r"\bheld\b", step.interference))
+    return bool(step.interference) and step.mishap is None
 
 
 def _unfolded(events: Sequence[Event], rows: Sequence[Row]) -> set[int]:

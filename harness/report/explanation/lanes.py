@@ -12,10 +12,10 @@ from stormcellar.harness.steps.step import Step
 
 
 class Lanes:
-    """The lanes of these requests and steps, in the order of their first events. A node that uses several
-    SQL connections in turns gets a lane for each of them."""
+    """The lanes of these requests and steps, in the order of their first events. Each thread gets a lane
+    of its own, and so does each SQL connection of a node that uses several of them in turns."""
 
-    def __init__(self, scene: Scene, requests: Iterable[Request], steps: Iterable[Step]) -> None:
+    def __init__(self, scene: Scene, requests: Iterable[Request], steps: Collection[Step]) -> None:
         self._scene = scene
         jobs = [step for step in steps if step.operation is None]
         uses: dict[tuple[str, int], list[int]] = {}
@@ -28,7 +28,8 @@ class Lanes:
             if node == other_node and min(one) < max(other) and min(other) < max(one)
         }
         events = [(request.start_ns, request.lane, request.name or request.title) for request in requests]
-        events += [(time_of(step), self._key(step), step.sender) for step in jobs]
+        apart = [step for step in steps if step.operation is None or scene.is_of_thread(step)]
+        events += [(time_of(step), self._key(step), self._title(step)) for step in apart]
         self._positions: dict[Hashable, int] = {}
         self.all: list[Lane] = []
         for _, key, title in sorted(events, key=lambda event: event[0]):
@@ -51,7 +52,15 @@ class Lanes:
         """The letter of a step's lane, or else the name of its sender."""
         return step.sender if (lane := self.of_step(step)) is None else self.all[lane].letter
 
+    def _title(self, step: Step) -> str:
+        if not self._scene.is_of_thread(step):
+            return step.sender
+        request = None if step.operation is None else self._scene.requests.get(step.operation)
+        return f"a thread of {step.sender if request is None else request.name or request.title}"
+
     def _key(self, step: Step) -> Hashable:
+        if self._scene.is_of_thread(step):
+            return "thread", step.operation, step.connection
         if step.operation is not None:
             request = self._scene.requests.get(step.operation)
             return request and request.lane

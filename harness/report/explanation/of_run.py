@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.linear.draw.text import sentence
+from stormcellar.checkers.notes import PatternTested
 from stormcellar.checkers.op_errors import without_url
 from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.escape import brief
@@ -20,7 +21,7 @@ from stormcellar.harness.report.counterexample import Counterexample, counterexa
 from stormcellar.harness.report.explanation.build import Fault, explain
 from stormcellar.harness.report.explanation.patterns import DEADLOCK
 from stormcellar.harness.report.explanation.scene import Request, time_of
-from stormcellar.harness.report.explanation.value import Explanation
+from stormcellar.harness.report.explanation.value import Explanation, Suspect
 from stormcellar.harness.report.explanation.weights import mentions, words_of
 from stormcellar.harness.report.explanation.wording import enumerated
 from stormcellar.harness.report.fault_table import describe
@@ -32,8 +33,6 @@ OPERATIONS_MAX: Final = 8
 """Up to this many operations are all shown. Of more, only those that the failure points to."""
 FAULTS_MAX: Final = 4
 JOB_STEPS_MAX: Final = 400
-_ON_OPERATIONS: Final = re.compile(r"during |history.jsonl has |the \S+ names no operation")
-"""The sentences of a rule's counterexample that the lanes replace. The others are advice."""
 NAMES: Final = {
     "kill": "the kill of",
     "pause": "the pause of",
@@ -43,8 +42,6 @@ NAMES: Final = {
     "reset": "connection resets at",
     "slow": "delays at",
 }
-BOOKKEEPING: Final = ("survey", "restore", "settle", "recover", "compare")
-"""The operations with which a journey prepares and judges its requests."""
 CRASHES: Final = ("kill", "power")
 
 
@@ -59,25 +56,27 @@ def explanation_of(run: RunSummary, recording: Recording | None = None) -> Expla
     if not _says_more(recording, verdict):
         return Explanation(run.reason)
     attempts = [each for each in pair(run.history) if is_users(each.invoke, run.verdict)]
-    is_journey = _is_journey(run.verdict)
+    only_replays = bool(bookkeeping_of(run.verdict))
     check = next((each for each in attempts if found and each.start == found.steps[-1].start), None)
     check = check if "rule" in verdict.details else None
     values = _values(check)
-    is_scenario = is_journey or any(part.checker == "rules" for part in run.verdict.parts)
+    is_scenario = only_replays or any(part.checker == "rules" for part in run.verdict.parts)
     chosen, hidden = _chosen(attempts, check, found, recording.steps, values, is_scenario)
     if not chosen:
         return Explanation(run.reason)
     requests = [_request(each, recording.start_ns, each is check, is_scenario) for each in chosen]
     first_ns = min(request.start_ns for request in requests) if hidden else recording.start_ns
-    ends = [op for op in run.history if is_journey and op.f == "compare"] or run.history[-1:]
-    last_ns = recording.start_ns + (check.completion if check and check.completion else ends[0]).time
-    if is_journey:
-        requests = [_of_journey(request, recording.steps) for request in requests]
+    end_ns = run.verdict.details.get("steps_end_ns") or run.history[-1].time
+    last_ns = recording.start_ns + (check.completion.time if check and check.completion else end_ns)
+    if only_replays:
+        requests = [_named_by_path(request, recording.steps) for request in requests]
     steps = _steps(recording.steps, requests, first_ns, last_ns, values, 0 if hidden else JOB_STEPS_MAX)
     is_real = run.plan.cluster not in SIMULATED
     faults = _faults(run.entries, requests, recording.start_ns, first_ns, last_ns, is_real)
     spoiled = verdict.details.get("finding", {}).get("tables", ())
-    made = explain("", replace(recording, steps=steps), requests, faults, values, spoiled)
+    tests = [note for note in run.typed_notes if isinstance(note, PatternTested)]
+    tested = {Suspect(test.name, test.table): test.is_cause for test in tests}
+    made = explain("", replace(recording, steps=steps), requests, faults, values, spoiled, tested)
     return replace(
         made,
         headline=_headline(run, verdict, made.circumstances),
@@ -87,18 +86,19 @@ def explanation_of(run: RunSummary, recording: Recording | None = None) -> Expla
 
 
 def is_users(op: Op, verdict: Verdict) -> bool:
-    """Whether an event is of one of the user's operations, and not of a fault or a journey's bookkeeping."""
-    return op.process != NEMESIS and not (op.f in BOOKKEEPING and _is_journey(verdict))
+    """Whether an event is of one of the user's operations, and not of a fault or of bookkeeping."""
+    return op.process != NEMESIS and op.f not in bookkeeping_of(verdict)
 
 
-def _is_journey(verdict: Verdict) -> bool:
-    return any(part.checker == "journey" for part in verdict.parts)
+def bookkeeping_of(verdict: Verdict) -> list[str]:
+    """`Workload.bookkeeping`, which the verdict on a whole run has among its details."""
+    return list(verdict.details.get("bookkeeping", ()))
 
 
-def _of_journey(request: Request, steps: Sequence[Step]) -> Request:
+def _named_by_path(request: Request, steps: Sequence[Step]) -> Request:
     """Names it by its method and path. Its title keeps the number, to which the finding's lines refer."""
     asked = next((it for it in steps if (it.operation, it.sender) == (request.operation, CLIENTS)), None)
-    if asked is None or not request.title.startswith("request "):
+    if asked is None or request.is_check:
         return request
     outcome = "got no response" if asked.delivered_ns is None else "ended"
     return request._replace(name=" ".join(asked.text.split()[:2]).partition("?")[0], outcome=outcome)
@@ -109,7 +109,8 @@ def _evidence(verdict: Verdict, found: Counterexample | None) -> list[str]:
         return list(finding["lines"])
     if found is None or "rule" not in verdict.details:
         return []
-    return [*found.assertion, *(sentence(it) for it in found.explanation[1:] if not _ON_OPERATIONS.match(it))]
+    advice = verdict.details.get("advice")
+    return [*found.assertion, sentence(advice)] if advice else found.assertion
 
 
 def _says_more(recording: Recording, verdict: Verdict) -> bool:
@@ -120,12 +121,10 @@ def _says_more(recording: Recording, verdict: Verdict) -> bool:
 
 def _headline(run: RunSummary, verdict: Verdict, circumstances: str) -> str:
     after = f", after {circumstances}" if circumstances else ""
-    if "rule" not in verdict.details:
-        return (
-            f"{verdict.details['finding']['sentence'] if 'finding' in verdict.details else run.reason}{after}"
-        )
-    what, _, message = verdict.summary.partition(": ")
-    return f"{re.sub(r' at [0-9.]+ s$| after the faults$', '', what)}{after}: {message}"
+    details = verdict.details
+    if "claim" in details:
+        return f"{details['claim']}{after}: {details['message']}"
+    return f"{details['finding']['sentence'] if 'finding' in details else run.reason}{after}"
 
 
 def _values(check: OpPair | None) -> set[str]:

@@ -8,13 +8,18 @@ The anomalies are those of Berenson et al., "A Critique of ANSI SQL Isolation Le
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
-from itertools import combinations, permutations
+from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import partial
+from itertools import combinations, islice, permutations
 from typing import NamedTuple
 
 from stormcellar.harness.datastores.base import Role
+from stormcellar.harness.report.explanation import remedies
 from stormcellar.harness.report.explanation.jobs import Job
+from stormcellar.harness.report.explanation.remedies import in_users_words
+from stormcellar.harness.report.explanation.rows import assigned, changed_columns
 from stormcellar.harness.report.explanation.scene import Scene, Touch, time_of
+from stormcellar.harness.report.explanation.value import Suspect
 from stormcellar.harness.steps.accesses import EVERYTHING, may_meet
 from stormcellar.harness.steps.footprints import footprint
 from stormcellar.harness.steps.step import Step
@@ -28,9 +33,17 @@ Namer = Callable[[Step], str]
 """Returns the letter of a step's lane."""
 
 
+class Order(NamedTuple):
+    """A pattern cannot occur if the step `then` only arrives once `first` has been answered."""
+
+    first: Step
+    then: Step
+
+
 class Pattern(NamedTuple):
     """`steps` show it, and `subject` is the row or key. `phrase` is its name within a sentence, and `account`
-    writes the sentence that tells how it came about."""
+    writes the sentence that tells how it came about. It is tested by playing its steps in another `order`,
+    unless it `is_repetition`, whose steps do not overlap."""
 
     name: str
     phrase: str
@@ -38,26 +51,63 @@ class Pattern(NamedTuple):
     steps: Sequence[Step]
     account: Callable[[Namer], str]
     remedy: str
+    table: str
+    order: Order | None = None
+    is_repetition: bool = False
+    is_whole_row: bool = False
+
+    @property
+    def suspect(self) -> Suspect:
+        return Suspect(self.name, self.table)
 
 
-def find_pattern(scene: Scene, jobs: Sequence[Job], only: str | None = None) -> Pattern | None:
-    """The first pattern that has certainly occurred. If the failed check has read a database, the pattern
-    must concern something that it has read, because a race elsewhere may be harmless. For the same reason,
-    `only` may name the one table that it must concern."""
+def find_patterns(
+    scene: Scene, jobs: Sequence[Job], only: str | None = None, spoiled: Collection[str] = ()
+) -> Iterator[Pattern]:
+    """The patterns that have certainly occurred, the likeliest cause first. If the failed check has read a
+    database, they must concern something that it has read, because a race elsewhere may be harmless. For the
+    same reason, `only` may name the one table that they must concern.
+
+    A repeated change cannot be tested, so its table must be one that the check has read, or be `spoiled`."""
+    has_check = any(request.is_check for request in scene.requests.values())
+    checked = _checked_names(scene)
+    tables = {
+        (server, name): touches
+        for (server, name), touches in scene.by_name.items()
+        if only in (None, name) and (not checked or name in checked)
+    }
+    yield from _deadlocks(scene)
+    for find in (_lost_updates, _checks_then_inserts, partial(_early_tasks, jobs=jobs), _write_skews):
+        for touches in tables.values():
+            yield from islice(find(scene, touches), 1)
+    yield from _repeated_calls(scene, jobs)
+    for (server, name), touches in tables.items():
+        is_wrong = name in checked or name in spoiled or f"{server}:{name}" in spoiled
+        if is_wrong or not (has_check or spoiled):
+            yield from _repeated_changes(scene, touches, jobs)
+
+
+def _checked_names(scene: Scene) -> set[str]:
+    """The tables and keys that the failed check has read. Of a statement that we cannot parse, all words."""
     checks = {request.operation for request in scene.requests.values() if request.is_check}
-    seen = {(it.step.receiver, it.access.name) for it in scene.touches if it.step.operation in checks}
-    tables = [touches for name, touches in scene.by_name.items() if not seen or name in seen]
-    tables = [touches for touches in tables if only in (None, touches[0].access.name)]
-    found = (
-        _deadlocks(scene),
-        *[_lost_updates(scene, touches) for touches in tables],
-        *[_checks_then_inserts(scene, touches) for touches in tables],
-        *[_early_tasks(scene, touches, jobs) for touches in tables],
-        *[_write_skews(scene, touches) for touches in tables],
-        _repeated_calls(scene, jobs),
-        *[_repeated_changes(scene, touches, jobs) for touches in tables],
-    )
-    return next((pattern for patterns in found for pattern in patterns), None)
+    names: set[str] = set()
+    for step in scene.steps:
+        if step.operation in checks and step.store is not None:
+            own = {access.name for access in footprint(step).accesses}
+            names |= own - {EVERYTHING}
+            if EVERYTHING in own and step.uses_tables:
+                names.update(re.findall(r"\w+", step.shape))
+    return names
+
+
+def _after_commit(scene: Scene, write: Step, read: Step) -> Order | None:
+    """The order in which the read sees the write. A transaction with a snapshot takes it at its first
+    statement, so that one has to wait."""
+    transaction = scene.transactions.get(read, [read])
+    if any("REPEATABLE READ" in step.shape.upper() for step in transaction):
+        read = next(step for step in transaction if footprint(step).accesses)
+    commit = scene.commit(write)
+    return None if commit is None else Order(commit, read)
 
 
 def _reads_before_writes(scene: Scene, touches: Sequence[Touch]) -> list[tuple[Touch, Touch]]:
@@ -87,7 +137,7 @@ def _lost_updates(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pattern]:
                 if scene.precedes(it.step, write.step) and not scene.misses(it.step, other.step)
             )
             if not is_read_again:
-                yield _lost_update(read, other, write)
+                yield _lost_update(scene, read, other, write)
 
 
 def _is_answered_first(first: Step, second: Step) -> bool:
@@ -101,12 +151,30 @@ def _overwrites(read: Touch, other: Touch, write: Touch) -> bool:
         return Role.GETS in read.step.roles and Role.SETS in write.step.roles
     columns = write.access.overwritten & other.access.columns
     was_read = EVERYTHING in read.access.columns or columns & read.access.columns
-    is_one_row = all(re.fullmatch(r"1 row|\((?!.*\), \().*\)", it.step.result) for it in (read, other, write))
+    is_one_row = all(re.fullmatch(r"1 row|\((?!.*\), \().*\)", it.step.result) for it in (other, write))
     return bool(columns and was_read and is_one_row and other.access.use == "update")
 
 
-def _lost_update(read: Touch, other: Touch, write: Touch) -> Pattern:
+def _read_before(scene: Scene, write: Touch) -> Touch:
+    """Its actor's last read of that table, or else the write itself."""
+    pairs = _reads_before_writes(scene, scene.by_name[write.step.receiver, write.access.name])
+    return next((read for read, later in reversed(pairs) if later is write), write)
+
+
+def _only_writes_back(read: Touch, other: Touch, write: Touch) -> bool:
+    """Whether the two meant to change different columns, so that only saving the whole row did harm."""
+    own = changed_columns(read.step, write.step)
+    if not own:
+        return False
+    computed = other.access.columns - assigned(other.step).keys()
+    of_other = computed | (changed_columns(read.step, other.step) or other.access.columns)
+    return own.isdisjoint(of_other)
+
+
+def _lost_update(scene: Scene, read: Touch, other: Touch, write: Touch) -> Pattern:
     subject, is_sql = read.describe(write), read.step.uses_tables
+    is_whole_row = is_sql and _only_writes_back(read, other, write)
+    remedy = remedies.SAVE_CHANGES if is_whole_row else remedies.LOCK_ROW
     return Pattern(
         "lost update",
         "a lost update of",
@@ -116,9 +184,12 @@ def _lost_update(read: Touch, other: Touch, write: Touch) -> Pattern:
             f"{name(read.step)} read {subject}, {name(other.step)} changed it, and {name(write.step)} then "
             "overwrote that change without having seen it."
         ),
-        "Read the row with SELECT ... FOR UPDATE, or compute the new value in the UPDATE itself."
+        in_users_words(remedy, (read.step, write.step))
         if is_sql
         else "Use one atomic command such as INCR, a Lua script, or WATCH and MULTI.",
+        write.access.name,
+        _winner_first(scene, read, write, _read_before(scene, other), other),
+        is_whole_row=is_whole_row,
     )
 
 
@@ -135,7 +206,7 @@ def _checks_then_inserts(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pat
         is_done = is_unhandled or (other_write.changes and scene.commit(other_write.step))
         are_blind = scene.misses(other_read.step, write.step) and scene.misses(read.step, other_write.step)
         if is_race and is_done and are_blind and write.changes and scene.commit(write.step):
-            yield _check_then_insert(read, write, other_read, other_write)
+            yield _check_then_insert(scene, read, write, other_read, other_write)
 
 
 def _is_handled(scene: Scene, failed: Step) -> bool:
@@ -147,7 +218,9 @@ def _is_handled(scene: Scene, failed: Step) -> bool:
     )
 
 
-def _check_then_insert(read: Touch, write: Touch, other_read: Touch, other_write: Touch) -> Pattern:
+def _check_then_insert(
+    scene: Scene, read: Touch, write: Touch, other_read: Touch, other_write: Touch
+) -> Pattern:
     subject, was_refused = read.describe(other_read), other_write.step.has_failed
     return Pattern(
         "check then insert",
@@ -158,10 +231,26 @@ def _check_then_insert(read: Touch, write: Touch, other_read: Touch, other_write
             f"{_both(name, read.step, other_read.step)} each found no row in {subject}, and then each "
             f"of them {'tried to insert' if was_refused else 'inserted'} one."
         ),
-        "Handle the violation of the unique index, for example with INSERT ... ON CONFLICT."
-        if was_refused
-        else "Add a unique index, and handle its violation, for example with INSERT ... ON CONFLICT.",
+        in_users_words(remedies.HANDLE_DUPLICATE if was_refused else remedies.ADD_INDEX, (other_read.step,)),
+        write.access.name,
+        _winner_first(scene, read, write, other_read, other_write),
     )
+
+
+def _winner_first(
+    scene: Scene, read: Touch, write: Touch, other_read: Touch, other_write: Touch
+) -> Order | None:
+    """Of two that have each missed the other's write, the one that committed later has to wait.
+
+    The steps of jobs are named by their count since the start, which a hold changes for all that follow. So
+    there, the later read waits."""
+    orders = (
+        _after_commit(scene, write.step, other_read.step),
+        _after_commit(scene, other_write.step, read.step),
+    )
+    if read.step.operation is None and other_read.step.operation is None:
+        return max(filter(None, orders), key=lambda order: order.then.sent_ns, default=None)
+    return min(filter(None, orders), key=lambda order: time_of(order.first), default=None)
 
 
 def _write_skews(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pattern]:
@@ -174,7 +263,7 @@ def _write_skews(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pattern]:
         )
         crossed = ((read, other_write), (other_read, write))
         if are_apart and all(_affects(it, seen) and scene.misses(seen.step, it.step) for seen, it in crossed):
-            yield _write_skew(read, write, other_read, other_write)
+            yield _write_skew(scene, read, write, other_read, other_write)
 
 
 def _affects(write: Touch, read: Touch) -> bool:
@@ -195,7 +284,7 @@ def _affects(write: Touch, read: Touch) -> bool:
     return matters and (was_returned or (meets_conditions and may_meet(read.access, write.access)))
 
 
-def _write_skew(read: Touch, write: Touch, other_read: Touch, other_write: Touch) -> Pattern:
+def _write_skew(scene: Scene, read: Touch, write: Touch, other_read: Touch, other_write: Touch) -> Pattern:
     subject = read.describe(other_read)
     return Pattern(
         "write skew",
@@ -206,7 +295,9 @@ def _write_skew(read: Touch, write: Touch, other_read: Touch, other_write: Touch
             f"{_both(name, read.step, other_read.step)} both read {subject}. Each of them then wrote another "
             "row, which would have changed what the other one had read."
         ),
-        "Lock a row that both share with SELECT ... FOR UPDATE, or use SERIALIZABLE and retry.",
+        in_users_words(remedies.LOCK_SHARED_ROW, (read.step, write.step)),
+        write.access.name,
+        _winner_first(scene, read, write, other_read, other_write),
     )
 
 
@@ -235,7 +326,9 @@ def _early_task(write: Touch, push: Step, read: Touch, commit: Step | None) -> P
             f"{name(push)} queued a job while its transaction was open, so {name(read.step)} looked for "
             f"{subject} before {name(push)}'s change was visible."
         ),
-        "Send the task after the commit, for example with transaction.on_commit, or through an outbox table.",
+        in_users_words(remedies.SEND_AFTER_COMMIT, (write.step, read.step)),
+        write.access.name,
+        None if commit is None else Order(commit, read.step),
     )
 
 
@@ -294,6 +387,8 @@ def _repetition(first: Step, second: Step, phrase: str, subject: str, remedy: st
             "again when the work was retried."
         ),
         remedy,
+        subject,
+        is_repetition=True,
     )
 
 
@@ -306,7 +401,13 @@ def _deadlocks(scene: Scene) -> Iterator[Pattern]:
                 if step.receiver == victim.receiver and footprint(step).writes
                 if time_of(step) < victim.answered_ns <= (step.answered_ns or victim.answered_ns)
             ]
-            yield _deadlock(victim, _cycle(scene, victim, waiting))
+            yield _deadlock(victim, _cycle(scene, victim, waiting), _victim_last(scene, victim, waiting))
+
+
+def _victim_last(scene: Scene, victim: Step, waiting: Sequence[Step]) -> Order | None:
+    locks = [step for step in scene.transactions[victim] if footprint(step).writes]
+    rivals = [step for step in waiting if step.connection != victim.connection]
+    return _after_commit(scene, rivals[0], locks[0]) if locks and rivals else None
 
 
 def _cycle(scene: Scene, victim: Step, waiting: Sequence[Step]) -> list[tuple[Step, Touch]]:
@@ -323,7 +424,7 @@ def _cycle(scene: Scene, victim: Step, waiting: Sequence[Step]) -> list[tuple[St
     return []
 
 
-def _deadlock(victim: Step, cycle: Sequence[tuple[Step, Touch]]) -> Pattern:
+def _deadlock(victim: Step, cycle: Sequence[tuple[Step, Touch]], order: Order | None) -> Pattern:
     def account(name: Namer) -> str:
         parts = [
             f"{name(step)} held {held.describe(held)} and waited for {wanted.describe(wanted)}"
@@ -334,7 +435,9 @@ def _deadlock(victim: Step, cycle: Sequence[tuple[Step, Touch]]) -> Pattern:
     names = ", ".join(dict.fromkeys(held.access.name for _, held in cycle))
     steps = [victim, *(each for step, held in cycle for each in (step, held.step))]
     remedy = "Take the locks in the same order everywhere, or retry the transaction."
-    return Pattern("deadlock", "a deadlock in", names or victim.receiver, steps, account, remedy)
+    return Pattern(
+        "deadlock", "a deadlock in", names or victim.receiver, steps, account, remedy, victim.receiver, order
+    )
 
 
 def _both(name: Namer, first: Step, second: Step) -> str:

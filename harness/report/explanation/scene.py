@@ -9,6 +9,7 @@ from itertools import combinations
 from typing import Final, NamedTuple
 
 from stormcellar.harness.datastores.base import Role
+from stormcellar.harness.report.explanation.rows import returned
 from stormcellar.harness.steps.accesses import EVERYTHING, Access, common_rows, may_meet
 from stormcellar.harness.steps.footprints import footprint
 from stormcellar.harness.steps.step import Step
@@ -50,7 +51,15 @@ class Touch(NamedTuple):
         return self.access.changes and not (self.step.is_empty or self.step.has_failed)
 
     def rows_shared_with(self, other: Touch) -> dict[str, tuple[str, ...]]:
-        return common_rows(self.access, other.access)
+        return common_rows(self.access, other.access) or self._rows_found(other) or other._rows_found(self)
+
+    def _rows_found(self, change: Touch) -> dict[str, tuple[str, ...]]:
+        """The values by which an update or a deletion names rows that this read has returned."""
+        if self.access.changes or change.access.use not in ("update", "delete"):
+            return {}
+        found = {column: returned(self.step, self.access, column) for column in change.access.rows}
+        rows = {column: values for column, values in found.items() if values}
+        return common_rows(change.access, self.access._replace(rows={**rows, **self.access.rows}))
 
     def is_same(self, other: Touch) -> bool:
         """Whether both name the same key, or the same rows."""
@@ -106,9 +115,9 @@ class Scene:
     def is_applications(self, step: Step) -> bool:
         """False for what a framework does by itself, such as a heartbeat. Real processes have no origins, so
         there we can only tell the `CREATE` statements with which a program starts."""
-        if step.operation is not None or step.origin is not None:
+        if step.operation is not None:
             return True
-        return not (self._has_origins or step.shape.upper().startswith("CREATE "))
+        return not step.shape.upper().startswith("CREATE ") and bool(step.origin or not self._has_origins)
 
     def ending(self, step: Step) -> Step | None:
         """The step that ended this step's transaction, if the database has carried it out."""
@@ -140,7 +149,28 @@ class Scene:
 
     def actor(self, step: Step) -> Hashable:
         """Who sent a step: an attempt of an operation, or else one connection of a node."""
-        return (step.sender, step.connection) if step.operation is None else step.operation
+        is_apart = step.operation is None or self.is_of_thread(step)
+        return (step.sender, step.connection) if is_apart else step.operation
+
+    def is_of_thread(self, step: Step) -> bool:
+        """Whether it comes from one of several threads of its operation, or of its node's own work."""
+        return (step.operation, step.connection) in self._threads
+
+    @cached_property
+    def _threads(self) -> set[tuple[int | None, int]]:
+        """One thread waits for each response. So if a statement is sent while another one of the same
+        operation is under way, their two connections belong to different threads."""
+        found = set()
+        latest: dict[Hashable, Step] = {}
+        for step in sorted(self.steps, key=lambda step: step.sent_ns):
+            if step.store is None or step.is_chatter or is_blocking(step) or not self.is_applications(step):
+                continue
+            link = step.operation, step.sender, step.receiver
+            other = latest.setdefault(link, step)
+            if other.connection != step.connection and step.sent_ns < (other.delivered_ns or 0):
+                found |= {(step.operation, step.connection), (step.operation, other.connection)}
+            latest[link] = max(step, other, key=lambda each: each.delivered_ns or 0)
+        return found
 
     def span(self, step: Step) -> tuple[int, int]:
         """The time in which the step's request used the databases, or else the time of its transaction."""
@@ -163,7 +193,7 @@ class Scene:
             for step in self.steps
             if step.store is not None and step.answered_ns is not None
             for access in footprint(step).accesses
-            if access.name != EVERYTHING and not access.is_implied
+            if access.name != EVERYTHING and not access.is_implied and not access.is_implied
         ]
 
     @cached_property

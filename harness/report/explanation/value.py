@@ -46,12 +46,25 @@ class Excerpt(NamedTuple):
     lines: tuple[str, ...]
 
 
+class Suspect(NamedTuple):
+    """A pattern, such as `lost update`, that has occurred in a table or key."""
+
+    name: str
+    table: str
+
+
 class Diagnosis(NamedTuple):
-    """A known kind of bug that has certainly occurred. `account` says how, in terms of the lanes."""
+    """A known kind of bug that has caused the failure. `account` says how, in terms of the lanes.
+
+    `place` is the line of its last write. That write `is_whole_row` if it only did harm by saving columns
+    which it had not changed."""
 
     name: str
     account: str
     remedy: str
+    table: str = ""
+    place: str = ""
+    is_whole_row: bool = False
 
     @property
     def page(self) -> str:
@@ -63,7 +76,7 @@ class Explanation:
     """`headline` is one sentence, and `circumstances` is the part of it that names the requests, rows and
     faults. A run that has recorded no steps has only a headline.
 
-    `assertion` has the lines of a failed assertion, or those of a journey's finding. `contested` names the
+    `assertion` has the lines of a failed assertion, or those of a finding. `contested` names the
     contested rows and keys, and `hidden` counts the operations that have no lane."""
 
     headline: str
@@ -75,3 +88,5 @@ class Explanation:
     diagnosis: Diagnosis | None = None
     excerpts: tuple[Excerpt, ...] = ()
     hidden: int = 0
+    suspects: tuple[Suspect, ...] = ()
+    """The patterns that are not named because they have not been tested, the likeliest first."""

@@ -15,25 +15,31 @@ FOLDED_MAX: Final = 300
 
 
 def section(explanation: Explanation) -> str:
+    return (
+        f'<section id="why"><h2>What happened</h2>{story(explanation)}</section>' if explanation.rows else ""
+    )
+
+
+def story(explanation: Explanation, box_id: str = "unfold") -> str:
     """The folded rows are in the page, too, and a check box shows them without a script."""
-    if not explanation.rows:
-        return ""
     assertion = "\n".join(map(for_html, explanation.assertion))
+    if not explanation.rows:
+        return assertion and f"<pre>{assertion}</pre>"
     folded = [row for row in explanation.rows if row.is_folded]
     rows = [row for row in explanation.rows if not row.is_folded or len(folded) <= FOLDED_MAX]
     more = counted(len(folded), "unrelated row")
-    unfold = f'<input type="checkbox" id="unfold"> <label for="unfold">show {more}</label>'
+    unfold = f'<input type="checkbox" class="unfold" id="{box_id}"> <label for="{box_id}">show {more}</label>'
     heads = "".join(
         f'<th scope="col">{lane.letter} <span>{for_html(lane.title)}</span></th>'
         for lane in explanation.lanes
     )
     body = "\n".join(_row(row, len(explanation.lanes)) for row in rows)
-    return f"""<section id="why"><h2>What happened</h2><article class="counterexample">
+    return f"""<article class="counterexample">
 {assertion and f"<pre>{assertion}</pre>"}{_diagnosis(explanation)}{unfold * (0 < len(folded) <= FOLDED_MAX)}
 <div class="wide"><table class="story">
 <thead><tr><th scope="col">time, s</th>{heads}<th scope="col">sent from</th></tr></thead>
 <tbody>{body}</tbody></table></div>
-<p class="faint">{for_html(legend(explanation))}</p>{_excerpts(explanation)}</article></section>"""
+<p class="faint">{for_html(legend(explanation))}</p>{_excerpts(explanation)}</article>"""
 
 
 def _row(row: Row, lanes: int) -> str:

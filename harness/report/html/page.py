@@ -10,7 +10,7 @@ from typing import Final
 from stormcellar.checkers.linear.draw.page import document
 from stormcellar.harness.analysis.performance import operation_stats
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.report.explanation.of_run import explanation_of
+from stormcellar.harness.report.explanation.of_run import bookkeeping_of, explanation_of
 from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.html import parts
 from stormcellar.harness.report.html.data import packed, page_data
@@ -32,22 +32,28 @@ def page(
     explanation = explanation or explanation_of(run)
     found = page_data(run, status_samples)
     found["traces"] = next((spans[0][1].trace_id[:16] for spans in traces.values()), "")
-    drawn = bool(found["ops"]["start"]) and found["span_s"] > 0
+    has_figures = not bookkeeping_of(run.verdict)  # which would mostly be about our own operations
+    drawn = has_figures and bool(found["ops"]["start"]) and found["span_s"] > 0
     plan = run.plan
     level = f", level {plan.level}" * plan.has_levels
     title = f"{run.status}: {plan.system}, {plan.workload}{level}, on {plan.cluster}, seed {plan.seed}"
     data = f'<script type="text/plain" id="data">{packed(found)}</script>' if drawn else ""
+    over_time = parts.truncation(found) + _file("over_time.html") if drawn else parts.untimed()
     body = f"""{parts.header(run, explanation.headline)}
 <main>
 {section(explanation)}{parts.counterexamples(run, traces, bool(explanation.rows))}
-{parts.truncation(found) + _file("over_time.html") if drawn else parts.untimed()}
+{over_time if has_figures else ""}
 {parts.checkers(run)}
-{parts.operations(operation_stats(run.history))}
+{parts.operations(operation_stats(run.history)) if has_figures else ""}
 {parts.faults(run)}
 {parts.replay(run)}
 </main>
 {data}"""
-    return document(title, run.status, _file("page.css"), body, _script() if drawn else "")
+    return document(title, run.status, styles(), body, _script() if drawn else "")
+
+
+def styles() -> str:
+    return _file("page.css")
 
 
 @cache

@@ -27,3 +27,11 @@ def test_helper_gives_way_to_its_caller():
 def test_shared_function_keeps_its_line():
     steps = [sent(f"DELETE FROM {table}", HELPER, view) for table in "xyz" for view in VIEWS]
     assert set(telling_origins([*steps, sent("SELECT 1", None)])) == {HELPER, None}
+
+
+def test_statement_as_argument_shows_a_helper(tmp_path):
+    file = tmp_path / "db.py"
+    file.write_text("def one(sql):\n    db.execute(sql)\ndef stock(name):\n    db.execute(STOCK, name)\n")
+    helper, query = Origin(str(file), 2, "one"), Origin(str(file), 4, "stock")
+    steps = [sent("SELECT a FROM x", origin, VIEWS[0]) for origin in (helper, query)]
+    assert telling_origins(steps) == [VIEWS[0], query]

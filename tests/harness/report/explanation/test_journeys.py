@@ -22,7 +22,11 @@ def test_finding_without_origins():
     history = [Op(at, 10 * at, 0, kind, f, key) for at, (f, key, kind) in enumerate(events)]
     details = {"finding": {"sentence": "a row is missing", "lines": LINES}}
     verdict = Verdict(
-        "run", Status.INVALID, "", parts=(Verdict("journey", Status.INVALID, "a row is missing", details),)
+        "run",
+        Status.INVALID,
+        "",
+        {"bookkeeping": ["restore", "compare"], "steps_end_ns": 40},
+        parts=(Verdict("journey", Status.INVALID, "a row is missing", details),),
     )
 
     def at(time, text, result, **fields):
