@@ -5,7 +5,7 @@ Faults overlap in time, though the nemesis does one thing at a time.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -75,15 +75,16 @@ def make_faults(
     nodes: Sequence[str],
     max_skew_s: float = MAX_SKEW_S,
     fakes: Sequence[str] = (),
+    known: Mapping[str, type[Fault]] = FAULTS,
 ) -> tuple[Fault, ...]:
     """In the order of their healing. Raises ValueError for a fault or a choice that does not exist."""
-    faults: dict[str, dict[FaultSpec, Fault]] = {name: {} for name in FAULTS}
+    faults: dict[str, dict[FaultSpec, Fault]] = {name: {} for name in known}
     for spec in specs:
-        if spec.name not in FAULTS:
-            raise ValueError(f"the fault {spec.name!r} is unknown; there are {', '.join(FAULTS)}")
+        if spec.name not in known:
+            raise ValueError(f"the fault {spec.name!r} is unknown; there are {', '.join(known)}")
         if spec in faults[spec.name]:
             raise ValueError(f"the fault {spec} is asked for twice")
-        kind = FAULTS[spec.name]
+        kind = known[spec.name]
         faults[spec.name][spec] = kind((*nodes, *fakes) if kind.strikes_fakes else nodes, spec)
     for same in faults.values():
         for spec, fault in same.items():

@@ -22,9 +22,18 @@ from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.backlog import DRAIN_MAX_NS, largest_backlog
+from stormcellar.harness.runner.followers import is_for_cluster
 from stormcellar.harness.runner.node_logs import logs_of, name_of_log
 from stormcellar.harness.runner.processors import describe_shortages, united
-from stormcellar.harness.runner.quiet_phase import ANY, Owed, has_own_clients, owed_after, owed_by, served_by
+from stormcellar.harness.runner.quiet_phase import (
+    ANY,
+    CLUSTER,
+    Owed,
+    has_own_clients,
+    owed_after,
+    owed_by,
+    served_by,
+)
 from stormcellar.harness.runner.run import RecordedRun
 from stormcellar.harness.stacks.sitecustomize import PREFIX
 
@@ -51,6 +60,8 @@ class Stuck(NamedTuple):
     def __str__(self) -> str:
         since = "never succeeded" if self.since_s is None else f"has not succeeded since {self.since_s:.1f} s"
         what = f"{self.node} has served nothing" if self.f == ANY else f"{self.f} at {self.node} {since}"
+        if self.node == CLUSTER:
+            what = f"{self.f} {since} at any node"
         return f"{what}{self.after and f', after {self.after}'} ({self.error})"
 
 
@@ -72,7 +83,7 @@ def with_quiet_phase(
             told["claim"] = f"{when}, {told['claim']}"
         return replace(broken, checker=recovery.checker, summary=f"{when}, {broken.summary}", details=told)
     is_served = served_by(plan, workload)
-    owed = owed_after(recorded.history, is_served, requested)
+    owed = owed_after(recorded.history, is_served, requested, is_for_cluster(plan))
     settled: dict[Owed, int] = {}
     for op in filter(is_served, quiet):
         settled |= dict.fromkeys(owed_by(op, owed - settled.keys()), op.time)
@@ -88,6 +99,8 @@ def with_quiet_phase(
     if not stuck:
         within_s = (max(settled.values(), default=start_ns) - start_ns) / 1e9
         worked = f"in the final quiet phase, each kind of operation sent worked within {within_s:.2f} s"
+        if is_for_cluster(plan):
+            worked += " at one node or more"
         if untried:
             kinds = ", ".join(f"{f} at {node}" for f, node in untried[:SHOWN_MAX])
             more = f" and {len(untried) - SHOWN_MAX} more" * (len(untried) > SHOWN_MAX)
@@ -102,6 +115,8 @@ def with_quiet_phase(
         summary = f"{listed}; it was not sent again at the end of the quiet phase, so it may have recovered"
         return Verdict(recovery.checker, Status.UNKNOWN, summary, details)
     summary = f"the system did not work again within {limit_s:g} s without faults: {listed}"
+    if doubt := _doubt(plan, quiet, entries):
+        return Verdict(recovery.checker, Status.UNKNOWN, f"{summary}; but {doubt}", details)
     backlog = largest_backlog(recorded.history, is_served) if has_own_clients(plan) else None
     if backlog and backlog.drain_ns > DRAIN_MAX_NS:
         summary += (
@@ -116,6 +131,17 @@ def with_quiet_phase(
         summary += f"; but {load}, so close other programs, or raise --recovery-limit"
         return Verdict(recovery.checker, Status.UNKNOWN, summary, details, explains_others=True)
     return Verdict(recovery.checker, Status.INVALID, summary, details, kinds=("stuck",))
+
+
+def _doubt(plan: Plan, quiet: Sequence[Op], entries: Sequence[FaultEntry]) -> str:
+    """Why the test itself may have kept the system from serving, if there is such a reason."""
+    own = {fault.name for fault in plan.own_faults if fault.undo}
+    if left := [entry for entry in entries if entry.fault in own and entry.healed_s is None]:
+        return f"{fault_in_words(left[0])} could not be undone"
+    unasked = sorted(set(plan.clients or plan.nodes) - {op.node for op in quiet})
+    if is_for_cluster(plan) and unasked:
+        return f"no client asked {', '.join(unasked)}, where the leader may be, so raise --concurrency"
+    return ""
 
 
 def _stuck(pair: Owed, events: Sequence[Op], served: Sequence[Op], entries: Sequence[FaultEntry]) -> Stuck:

@@ -21,6 +21,7 @@ from stormcellar.harness.scenario.declarations import Scenario, class_of, is_sce
 from stormcellar.harness.service.description import Service
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.function_session import Function
+from stormcellar.harness.systems.own_faults import declared_faults
 from stormcellar.old_names import KEYWORDS, current_keywords
 
 Time = float | str
@@ -165,7 +166,7 @@ def read_arguments(
         checkers=_listed("checkers", rest.pop("checkers", ())),
         generator=rest.pop("generator", None),
         reads=_listed("reads", rest.pop("reads", ())),
-        skip_faults=_skipped(rest.pop("skip_faults", ()), "faults" in rest),
+        skip_faults=_skipped(rest.pop("skip_faults", ()), "faults" in rest, definition.system, workload),
         skip_aims=_among("skip_aims", rest.pop("skip_aims", ()), PARTS),
     )
     recorded = read_plan_file(os.fspath(rest.pop("plan"))) if "plan" in rest else None
@@ -227,10 +228,11 @@ def _model(model: object) -> Model | None:
         raise PlanError(str(error)) from None
 
 
-def _skipped(given: Any, has_faults: bool) -> tuple[str, ...]:
+def _skipped(given: Any, has_faults: bool, *owners: object) -> tuple[str, ...]:
     if given and has_faults:
         raise PlanError("faults already names all faults of the run, so leave out skip_faults")
-    return _among("skip_faults", given, tuple(FAULTS))
+    own = [fault.name for owner in owners for fault in declared_faults(class_of(owner))] if given else []
+    return _among("skip_faults", given, (*FAULTS, *own))
 
 
 def _among(option: str, given: Any, allowed: Sequence[str]) -> tuple[str, ...]:

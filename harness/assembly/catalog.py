@@ -22,7 +22,7 @@ from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
 from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.cluster.local.kept import KeptProcesses
 from stormcellar.harness.generators.recorded import decode_invocations
-from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec, HostNeed, RequestedFault
+from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec, HostNeed, OwnFault, RequestedFault
 from stormcellar.harness.interfaces.store_rules import Replicas, StoreRules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.journey.declaration import Journey
@@ -36,9 +36,11 @@ from stormcellar.harness.simulator.python_programs import is_python
 from stormcellar.harness.simulator.world.conditions import parse_conditions
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.node import Node
+from stormcellar.harness.systems.own_faults import declared_faults
 from stormcellar.harness.systems.traits import Adapts, OpensSessions, Simulated
 from stormcellar.nemesis.base import Fault
 from stormcellar.nemesis.compose import AMOUNTS, FAULTS, Nemesis, make_faults
+from stormcellar.nemesis.own import fault_of
 from stormcellar.nemesis.targets import check_roles
 from stormcellar.workloads import by_name
 from stormcellar.workloads.by_name import WEAK, WORKLOADS, Expected
@@ -135,7 +137,7 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     workload, _ = asked_for(plan, definition)
     _refuse_ignored_marks(system, workload)
     cluster = place.cluster_of(system, plan, definition, workload)
-    nemesis = faults_for(plan.fault_specs, plan.nodes, cluster, plan.max_skew_s)
+    nemesis = faults_for(plan.fault_specs, plan.nodes, cluster, plan.max_skew_s, plan.own_faults, workload)
     if workload.functions is None and Cancellation in abilities(plan.fault_specs):
         raise PlanError(
             "--faults: cancel is for the async methods of a Scenario or of an object inside a node, and for "
@@ -156,10 +158,21 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
             f"--schedule: {plan.schedule} orders single statements, which --cluster {plan.cluster} cannot "
             "do; run it in the simulator"
         )
+    pieces = Pieces(workload, nemesis, cluster, recorded, turns=turns, placement=placement_of(plan))
+    if recorded and _has_only_faults(recorded):
+        if not has_random_runs(definition.workload):
+            raise PlanError(
+                f"--schedule: {plan.schedule} has only faults, and a journey has no random operations"
+            )
+        pieces = pieces._replace(recorded=None, fault_schedule=recorded)
     if not isinstance(system, Service):
-        return Pieces(workload, nemesis, cluster, recorded, turns=turns, placement=placement_of(plan))
+        return pieces
     supervised = [name for name in system.supervised if name in plan.nodes]
-    return Pieces(workload, nemesis, cluster, recorded, supervised, _awaits_work(definition, system), turns)
+    return pieces._replace(supervised=supervised, awaits_work=_awaits_work(definition, system))
+
+
+def _has_only_faults(operations: Sequence[Op]) -> bool:
+    return all(op.process == NEMESIS for op in operations)
 
 
 def _refuse_ignored_marks(system: object, workload: Workload) -> None:
@@ -203,7 +216,7 @@ def _recorded(plan: Plan, nemesis: Nemesis, workload: Workload) -> tuple[list[Op
     except (OSError, ValueError) as error:
         why = getattr(error, "strerror", None) or error
         raise PlanError(f"--schedule: {plan.schedule} cannot be read: {why}") from None
-    if all(op.process == NEMESIS for op in operations):
+    if not operations or (turns and _has_only_faults(operations)):
         raise PlanError(
             f"--schedule: {plan.schedule} has no operations, so it would test nothing; "
             "copy it again from the shrunk run"
@@ -236,7 +249,7 @@ def _place_of(plan: Plan) -> Place:
 def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload, tuple[RequestedFault, ...]]:
     """The parts of the plan that the analysis of its history needs. Raises as `assemble`."""
     plan.validate()
-    nemesis = faults_for(plan.fault_specs, plan.nodes)
+    nemesis = faults_for(plan.fault_specs, plan.nodes, own=plan.own_faults)
     changing = [fault.name for fault in nemesis.faults if fault.changes_members]
     if changing and "members" not in plan.offers:
         raise PlanError(f"--faults: {changing[0]} is for systems whose members the harness can change")
@@ -297,13 +310,16 @@ def faults_for(
     nodes: Sequence[str],
     cluster: Cluster | None = None,
     max_skew_s: float = MAX_SKEW_S,
+    own: Sequence[OwnFault] = (),
+    workload: Workload | None = None,
 ) -> Nemesis:
     """Raises `PlanError` for an unknown fault, or one that the cluster, if given, does not support. A plan
     does not list the fakes, so without a cluster any unknown target may be one."""
     named = [name for spec in specs for name in (spec.target or "").split("+") if name and name not in nodes]
     fakes = named if cluster is None else getattr(cluster, "fakes", ())
     try:
-        nemesis = Nemesis(make_faults(specs, nodes, max_skew_s, fakes))
+        known = FAULTS | {each.name: fault_of(each, workload) for each in own}  # they are undone last
+        nemesis = Nemesis(make_faults(specs, nodes, max_skew_s, fakes, known))
         if cluster is None:
             return nemesis
         for fault in nemesis.faults:
@@ -316,6 +332,30 @@ def faults_for(
     except ValueError as error:
         raise PlanError(f"--faults: {error}") from None
     return nemesis
+
+
+def own_faults(system: object, workload: object) -> tuple[OwnFault, ...]:
+    """The faults that a system and a scenario declare. Raises `PlanError`."""
+    in_nodes = system.classes.values() if isinstance(system, Service) else ()
+    owners = [type(system)] if isinstance(system, Database) else []
+    owners += [class_of(workload)] if is_scenario(workload) else []
+    taken = {name for fault in FAULTS.values() for name in (fault.name, fault.end, *fault.preparations)}
+    taken |= {kind.f for fault in FAULTS.values() for kind in fault.kinds.values()}
+    found = []
+    for kind in map(class_of, (system, workload, getattr(system, "client", None), *in_nodes)):
+        try:
+            declared = declared_faults(kind, is_scenario(kind))
+        except ValueError as error:
+            raise PlanError(str(error)) from None
+        for own in declared:
+            marked = f"{kind.__name__}.{own.method} is marked with @fault"
+            if kind not in owners:
+                raise PlanError(f"{marked}; move it to the Database, or to a Scenario outside of the nodes")
+            if own.name in taken:
+                raise PlanError(f"{marked}, but another fault uses the name {own.name}; rename the method")
+            taken |= {own.name, f"end-{own.name}"}
+            found.append(own)
+    return tuple(found)
 
 
 def host_needs(specs: Iterable[FaultSpec]) -> frozenset[HostNeed]:

@@ -18,6 +18,14 @@ from stormcellar.harness.scenario.workload import ScenarioWorkload
 OPERATIONS_TRIED: Final = 200
 
 
+def workload_class(name: str) -> object:
+    """The class that MODULE:CLASS names. None if there is none, which `own_workload` reports."""
+    try:
+        return user_class(name)
+    except (Exception, SystemExit):
+        return None
+
+
 def own_workload(plan: Plan) -> Workload:
     """Raises `PlanError`."""
     try:

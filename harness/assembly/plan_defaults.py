@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.defined_workload import describe_workload
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.assembly.own_workload import workload_class
 from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.journey.accepted import read_accepted
 from stormcellar.harness.journey.declaration import Journey
@@ -60,13 +61,21 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
     if isinstance(definition.workload, Journey):
         given, own = _of_journey(definition.workload, given), {**own, **OF_JOURNEYS}
     options = Plan(**{**usual, **own, **given})
-    if own and "cluster" not in given and not definition.given and not _can_make_faults(options):
+    if (
+        own
+        and "cluster" not in given
+        and not definition.given
+        and not _can_make_faults(replace(options, own_faults=facts["own_faults"]))
+    ):
         own["cluster"] = "netns"
         options = replace(options, cluster="netns")
     if place := catalog.CLUSTERS.get(options.cluster):
         own |= read_settings(f"the options of {options.cluster}", place.run)
         options = Plan(**{**own, **given})
     nodes = options.nodes if "nodes" in given else _default_nodes(options, own.get("nodes"))
+    declared = [each.name for each in facts["own_faults"] if not each.only_if_asked]
+    if declared and "faults" not in own:
+        own["faults"] = (*usual.get("faults", plans.DEFAULT_FAULTS), *declared)
     if "faults" in own:
         own["faults"] = plans.default_faults(options.cluster, len(nodes), own["faults"])
     plan = replace(
@@ -128,7 +137,15 @@ def _system(given: Mapping[str, Any], definition: Definition) -> tuple[dict[str,
     own = read_settings(f"the options of {name}", lookup.default_options(system))
     has_clients = definition.operations is not None or is_scenario(definition.workload)
     is_service = isinstance(system, CommandLine) or (has_clients and definition.system is not None)
-    return lookup.facts(system), {**OF_SERVICES, **own} if is_service else own
+    facts = lookup.facts(system) | {"own_faults": catalog.own_faults(system, _workload(given, definition))}
+    return facts, {**OF_SERVICES, **own} if is_service else own
+
+
+def _workload(given: Mapping[str, Any], definition: Definition) -> object:
+    """The user's own workload or its class, if there is one."""
+    if definition.workload is None and ":" in given.get("workload", ""):
+        return workload_class(given["workload"])
+    return definition.workload
 
 
 def _can_make_faults(plan: Plan) -> bool:
@@ -138,7 +155,9 @@ def _can_make_faults(plan: Plan) -> bool:
     if any(spec.name == "packets" for spec in plan.fault_specs):
         return False
     try:
-        catalog.faults_for(plan.fault_specs, plan.nodes, catalog.CLUSTERS["local"].make(plan))
+        catalog.faults_for(
+            plan.fault_specs, plan.nodes, catalog.CLUSTERS["local"].make(plan), own=plan.own_faults
+        )
     except PlanError:
         return False
     return True

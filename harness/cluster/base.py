@@ -20,7 +20,7 @@ from msgspec import Struct, field
 
 from stormcellar.errors import Failed
 from stormcellar.harness.interfaces.calls import Caller
-from stormcellar.harness.interfaces.fault import ASKED
+from stormcellar.harness.interfaces.fault import ASKED, OwnFault
 
 Grudge = Mapping[str, frozenset[str]]
 """For each node, the peers whose messages do not reach it; without an entry all do."""
@@ -482,6 +482,12 @@ class Roles(Protocol):
 
     async def roles(self) -> Mapping[str, tuple[str, ...]]:
         """The nodes by their current role; raises `ClusterError` if it is not known."""
+
+
+@runtime_checkable
+class OwnFaults(Protocol):
+    async def own_fault(self, own: OwnFault, nodes: Sequence[str] | None, workload: Any) -> Evidence:
+        """Injects the fault at these nodes, or undoes it everywhere if they are None."""
 
 
 @runtime_checkable

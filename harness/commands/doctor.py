@@ -30,6 +30,7 @@ from stormcellar.harness.ssh.connection import Connection
 from stormcellar.harness.ssh.host import Host
 from stormcellar.harness.ssh.hosts_file import read_hosts
 from stormcellar.harness.systems import lookup
+from stormcellar.harness.systems.own_faults import declared_faults
 from stormcellar.terminal import Console
 
 
@@ -98,6 +99,12 @@ def _system(args: argparse.Namespace) -> lookup.SystemClass | None:
         args.cluster = own.get("cluster") if own.get("cluster") in _places() else "sim"
     if args.faults is None:
         args.faults = own.get("faults")
+    if found and isinstance(found.kind, type) and args.faults:  # own faults need nothing of the machine
+        declared = {fault.name for fault in declared_faults(found.kind)}
+        others = [
+            text for text in plan.parse_faults(args.faults) if FaultSpec.parse(text).name not in declared
+        ]
+        args.faults = ",".join(others) or "none"
     if args.install and not found:
         raise PlanError("--install needs --system NAME, whose programs and libraries it installs")
     return found

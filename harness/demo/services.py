@@ -107,6 +107,7 @@ class Shop(Database):
     """Three services on three nodes, and otherwise a copy of the monolith on each node."""
 
     client = ShopClient
+    every_node_serves = True
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Sequence[str]]:
         program, own = (*node.python, "-m"), (node.address, database_of(node, nodes))

@@ -36,6 +36,7 @@ def space_of(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> S
         given |= {"workload": usual.workload, "level": usual.level, "nodes": usual.nodes}
     cluster = catalog.cluster_for(usual, definition)
     supported = [name for name, fault in catalog.FAULTS.items() if fault.applies(cluster)]
+    supported += [own.name for own in usual.own_faults if not own.only_if_asked]
     system = definition.create_system(usual.system, usual.set)
     kind: type[Space] = system.search_space() if hasattr(system, "search_space") else ProgramSpace
     return kind(usual, given, [name for name in supported if name not in definition.skip_faults], definition)

@@ -176,4 +176,5 @@ def _mix_of(
 
 def _within_max_skew(fault: str) -> str:
     """Drops the amount of a clock fault, which may be a year, so that the plan's `max_skew_s` applies."""
-    return fault.partition("=")[0] if FAULTS[FaultSpec.parse(fault).name].skews_clocks else fault
+    kind = FAULTS.get(FaultSpec.parse(fault).name)
+    return fault.partition("=")[0] if kind and kind.skews_clocks else fault

@@ -128,8 +128,9 @@ def some_faults(supported: Sequence[str], seed: int) -> tuple[str, ...]:
     may have an amount. At most one fault destroys copies: each leaves a good one, two together might not.
     Kinds that make a node forget are left out, because no system promises to survive them."""
     names = shuffled(seed, supported)[: uniform_int(fork(seed, "number"), len(supported) + 1)]
+    faults = [name for name in names if name not in catalog.FAULTS]  # the user's own
+    names = [name for name in names if name in catalog.FAULTS]
     losing = [name for name in names if catalog.FAULTS[name].loses_copies]
-    faults = []
     for name in [name for name in names if name not in losing[1:]]:
         kinds = catalog.FAULTS[name].kinds
         forgetting = catalog.FAULTS[name].forgetting

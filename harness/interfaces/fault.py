@@ -43,6 +43,23 @@ class FaultSpec(NamedTuple):
         return self.name if self.kind is None else f"{self.name}:{self.choice}"
 
 
+class OwnFault(NamedTuple):
+    """A method that is marked with `@fault`. It belongs to the system, unless it is `of_scenario`."""
+
+    method: str
+    undo: str = ""
+    only_if_asked: bool = False
+    of_scenario: bool = False
+
+    @property
+    def name(self) -> str:
+        return self.method.strip("_").replace("_", "-").lower()
+
+    @property
+    def methods(self) -> tuple[str, ...]:
+        return (self.method, self.undo) if self.undo else (self.method,)
+
+
 class HostNeed(Enum):
     """A feature of a host that only some faults need. `harness doctor` checks it, and a cluster prepares
     it."""

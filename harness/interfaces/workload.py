@@ -98,6 +98,10 @@ class Workload(ABC):
     def generator(self, seed: int) -> Generator:
         """The operations of all clients, without an end: the plan limits their duration and rate."""
 
+    def scenario(self) -> object:
+        """The instance of the user's scenario in the process of the clients, if there is one."""
+        return None
+
     def save(self) -> None:  # noqa: B027 -- most workloads have no state
         """Called after the set-up if several tries will share one simulation."""
 

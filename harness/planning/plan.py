@@ -21,7 +21,7 @@ import msgspec
 from stormcellar import levels
 from stormcellar.checkers.model_names import ALLOWED, demand_model
 from stormcellar.checkers.stats import MIN_OK
-from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec
+from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec, OwnFault
 from stormcellar.harness.planning.settings import PlanError as PlanError
 from stormcellar.harness.planning.settings import Setting, demand, flag, number, settings_of, share, whole
 from stormcellar.version import versions as versions
@@ -118,10 +118,11 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     `system` and `workload` may then be mere descriptions. If the program was a test, `test` is its id in
     pytest, and `call` counts its runs from 1.
 
-    The last six describe the system, so that the history can be analyzed without its class. `promises`: the
+    The others describe the system, so that the history can be analyzed without its class. `promises`: the
     model that each of its levels promises, the default level first. `transactions`: the isolation model that
     they promise. `operations`: the methods of its clients. `defaults`: its own defaults of options, as on the
-    command line. `may_lose`: the levels at which it may lose acknowledged changes.
+    command line. `may_lose`: the levels at which it may lose acknowledged changes. `every_node_serves`: see
+    `Database`. `own_faults`: the faults that it or the scenario declares.
 
     `offers`: what only some systems have.
 
@@ -405,6 +406,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     operations: tuple[str, ...] = ()
     defaults: dict[str, str] = {}
     may_lose: tuple[str, ...] = ()
+    every_node_serves: bool = True
+    own_faults: tuple[OwnFault, ...] = ()
     offers: tuple[str, ...] = STORE_OFFERS
 
     @property

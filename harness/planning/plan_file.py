@@ -31,6 +31,8 @@ RECORDED: Final = frozenset(
         "operations",
         "defaults",
         "may_lose",
+        "every_node_serves",
+        "own_faults",
         "offers",
         "objects",
         "test",

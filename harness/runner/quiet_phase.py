@@ -1,7 +1,9 @@
 """The quiet phase at the end of a run, which shows whether the system works again.
 
 All faults are undone by then. Clients continue their operations until each kind that a node has served before
-is served there again. The phase comes after the final reads, because its writes could hide lost data. For the
+is served there again, or at any node if the database does not promise that every node serves.
+
+The phase comes after the final reads, because its writes could hide lost data. For the
 same reason its events are kept apart from the history, in `quiet.jsonl`.
 """
 
@@ -24,9 +26,12 @@ from stormcellar.harness.interfaces.fault_ledger import ledger
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.runner.backlog import was_abandoned
+from stormcellar.harness.runner.followers import is_for_cluster, is_of_follower
 
 ANY: Final = "any operation"
 """What a node owes if it has not served anything yet."""
+CLUSTER: Final = "any node"
+"""Stands for the node if the cluster as a whole owes an operation."""
 PATIENCE: Final = 300
 PATIENCE_NS: Final = 5_000_000_000
 """The number of operations, and the time, after which the phase stops waiting for a kind that is not sent."""
@@ -46,13 +51,16 @@ def served_by(plan: Plan, workload: Workload) -> Callable[[Op], bool]:
     """Returns a function that tells whether a completion is the answer of a working system.
 
     A conflict is such an answer, and so is a refusal such as "sold out" from a user's own client. The clients
-    that we bundle also refuse when the database has no leader, so only their conflicts count."""
+    that we bundle also refuse when the database has no leader, so only their conflicts count. A follower's
+    "not the leader" does not show that its cluster works."""
     is_own = has_own_clients(plan)
 
     def is_served(op: Op) -> bool:
         error = str(op.error)
         if op.type == "ok" or is_bad_request(error) or (op.type == "fail" and ANSWERS.match(error)):
             return True
+        if is_for_cluster(plan) and is_of_follower(op):
+            return False
         is_refusal = is_own and op.type == "fail" and not workload.is_read_only(op)
         return is_refusal and not (_UNSERVED.search(error) or error.startswith(f"{op.node}: "))
 
@@ -60,7 +68,10 @@ def served_by(plan: Plan, workload: Workload) -> Callable[[Op], bool]:
 
 
 def owed_after(
-    history: Sequence[Op], is_served: Callable[[Op], bool], requested: Sequence[RequestedFault]
+    history: Sequence[Op],
+    is_served: Callable[[Op], bool],
+    requested: Sequence[RequestedFault],
+    of_cluster: bool = False,
 ) -> frozenset[Owed]:
     """What must be served again. A node whose files were damaged owes nothing, because it may refuse to
     run."""
@@ -69,13 +80,15 @@ def owed_after(
     excused = {node for entry in entries for node in (entry.value or {}).get("nodes", ())}
     completions = [op for op in history if op.process != NEMESIS and op.type != "invoke" and not op.final]
     served = {(op.f, op.node) for op in completions if op.node and is_served(op)}
+    if of_cluster:
+        return frozenset((f, CLUSTER) for f, node in served if node not in excused)
     silent = {op.node for op in completions if op.node} - {node for _, node in served} if served else set()
     return frozenset(pair for pair in served | {(ANY, node) for node in silent} if pair[1] not in excused)
 
 
 def owed_by(op: Op, owed: Collection[Owed]) -> set[Owed]:
     """The items of `owed` that this operation would settle."""
-    return {pair for pair in ((op.f, op.node or ""), (ANY, op.node or "")) if pair in owed}
+    return {pair for pair in ((op.f, op.node or ""), (ANY, op.node or ""), (op.f, CLUSTER)) if pair in owed}
 
 
 class Bookmark:

@@ -45,6 +45,7 @@ from stormcellar.harness.records.run_dir import RunDir, append_lines
 from stormcellar.harness.runner.backlog import DRAIN_MAX_NS
 from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.runner.crash_loops import STABLE_S, StartWatch, crash_loop, exits_in
+from stormcellar.harness.runner.followers import is_for_cluster
 from stormcellar.harness.runner.interpreter import interpret
 from stormcellar.harness.runner.interpreter_sim import simulate
 from stormcellar.harness.runner.node_logs import note_sizes
@@ -56,7 +57,12 @@ from stormcellar.harness.runner.processors import (
     blame_load,
     own_usage,
 )
-from stormcellar.harness.runner.quiet_phase import has_own_clients, owed_after, owed_by, served_by
+from stormcellar.harness.runner.quiet_phase import (
+    has_own_clients,
+    owed_after,
+    owed_by,
+    served_by,
+)
 from stormcellar.harness.runner.recorder import Recorder, RecorderError
 from stormcellar.harness.runner.schedule import Faults, early_end, replayed, schedule
 from stormcellar.harness.runner.scheduler import Scheduler
@@ -106,6 +112,8 @@ class Pieces(NamedTuple):
     supervised: Sequence[str] = ()
     awaits_work: bool = False
     turns: Sequence[Turn] = ()
+    fault_schedule: Sequence[Op] = ()
+    """Faults to play in place of random ones, beside random operations."""
     placement: Replicas | None = None
     """Where the keys are, if the system offers `replicas`."""
 
@@ -174,7 +182,13 @@ def execute(
     if pieces.recorded is None:
         of_programs = isinstance(pieces.cluster, HasClients)
         generator = schedule(
-            plan, pieces.workload, pieces.nemesis, recorder.history, of_programs, pieces.placement
+            plan,
+            pieces.workload,
+            pieces.nemesis,
+            recorder.history,
+            of_programs,
+            pieces.placement,
+            pieces.fault_schedule,
         )
     else:
         gate = recorded.gate if pieces.turns else None
@@ -448,7 +462,7 @@ class _Run:
         )
         if quiet and isinstance(cluster, ShowsStacks):
             is_served = served_by(self.plan, self.pieces.workload)
-            owed = owed_after(history, is_served, self.pieces.requested)
+            owed = owed_after(history, is_served, self.pieces.requested, is_for_cluster(self.plan))
             tried = {pair for op in quiet for pair in owed_by(op, owed)}
             if tried - {pair for op in quiet if is_served(op) for pair in owed_by(op, owed)}:
                 await cluster.show_stacks()

@@ -12,6 +12,7 @@ from typing import Final, Protocol, runtime_checkable
 from stormcellar.checkers.history import Op
 from stormcellar.harness.cluster.base import Cluster
 from stormcellar.harness.generators import (
+    any_of,
     clients,
     clients_of,
     continued,
@@ -36,6 +37,7 @@ from stormcellar.harness.interfaces.store_rules import Replicas
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.runner.backlog import DRAIN_MAX_NS, largest_backlog, timed, usual_latencies
+from stormcellar.harness.runner.followers import SparingFollowers, is_for_cluster
 from stormcellar.harness.runner.majority import ANSWER_S, SERVE_S, nodes_away, owed_without
 from stormcellar.harness.runner.quiet_phase import (
     Bookmark,
@@ -55,6 +57,8 @@ BURST_PER_CLIENT: Final = 2
 
 WARM_UP_NS: Final = 3_000_000_000
 """The longest that faults wait for the first success of a test's real service."""
+
+AFTER_FAULTS_S: Final = 1.0
 
 QUIET_GRACE_S: Final = 10
 """Ends a quiet phase whose generator waits for something that never comes."""
@@ -98,16 +102,19 @@ def schedule(
     history: Sequence[Op],
     in_bursts: bool = False,
     placement: Replicas | None = None,
+    fault_schedule: Sequence[Op] = (),
 ) -> Generator:
     """`history` is the list to which the run's events are added. `in_bursts` limits the rush before each
-    fault to a few operations."""
+    fault to a few operations. `fault_schedule` replaces the random faults."""
     rate_seed, workload_seed, fault_seed = (fork(plan.seed, name) for name in ("rate", "workload", "nemesis"))
     bookmark = Bookmark(_operations(plan, workload, workload_seed))
     requests = clients(stagger(1 / plan.rate, bookmark.follow(), rate_seed))
     begin_storm = partial(_storm, plan, faults=faults, seed=fault_seed, in_bursts=in_bursts)
-    warms_up = plan.objects and plan.faults and plan.cluster not in SIMULATED
+    if fault_schedule:
+        begin_storm = partial(_beside, plan, fault_schedule)
+    warms_up = plan.objects and plan.faults and plan.cluster not in SIMULATED and not fault_schedule
     storm = WarmUp(requests, begin_storm, WARM_UP_NS) if warms_up else begin_storm(requests)
-    final = clients(Later(lambda: workload.final_generator(history)))
+    final = _final(plan, workload, history)
     end = nemesis(faults.healing()), _drained(plan, workload, history, final)
     quiet = _quiet(plan, workload, faults, history, bookmark)
     if not (away := nodes_away(plan)):
@@ -132,7 +139,7 @@ def replayed(
     played, final = operations, sequence()
     if not workload.repeats_final:
         played = [op for op in operations if not op.final]
-        final = clients(Later(lambda: workload.final_generator(history)))
+        final = _final(plan, workload, history)
     bookmark = Bookmark(_operations(plan, workload, fork(plan.seed, "quiet")))
     quiet = _quiet(plan, workload, faults, history, bookmark)
     return phases(
@@ -141,6 +148,11 @@ def replayed(
         _drained(plan, workload, history, final),
         quiet,
     )
+
+
+def _final(plan: Plan, workload: Workload, history: Sequence[Op]) -> Generator:
+    operations = Later(lambda: workload.final_generator(history))
+    return clients(SparingFollowers(operations, workload) if is_for_cluster(plan) else operations)
 
 
 def _operations(plan: Plan, workload: Workload, seed: int) -> Generator:
@@ -158,7 +170,7 @@ def _quiet(
     def begin() -> Generator:
         is_served = served_by(plan, workload)
         operations = stagger(1 / plan.rate, bookmark.resume(history), fork(plan.seed, "quiet rate"))
-        owed = owed_after(history, is_served, faults.requested)
+        owed = owed_after(history, is_served, faults.requested, is_for_cluster(plan))
         usual_ns = dict(usual_latencies(timed(history))) if has_own_clients(plan) else {}
         limit_ns, timeout_ns = round(plan.recovery_limit_s * 1e9), round(plan.op_timeout_s * 1e9)
         waiting = UntilServed(operations, owed, is_served, limit_ns, timeout_ns, usual_ns)
@@ -186,6 +198,12 @@ def early_end(workload: Workload, faults: Faults, history: Sequence[Op], final: 
         return healing
     operations = Later(lambda: workload.final_generator(history))
     return phases(healing, clients(time_limit(FINAL_S, operations)))
+
+
+def _beside(plan: Plan, faults: Sequence[Op], requests: Generator) -> Generator:
+    """Clients until the time limit, and at least until a moment after the last of these faults."""
+    length_s = max(plan.time_limit_s, max(op.time for op in faults) / 1e9 + AFTER_FAULTS_S)
+    return any_of(time_limit(length_s, requests), nemesis(Recorded(faults)))
 
 
 def _storm(plan: Plan, requests: Generator, faults: Faults, seed: int, in_bursts: bool) -> Generator:

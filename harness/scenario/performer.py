@@ -102,14 +102,14 @@ class Performer:
     namespaces of the clients."""
 
     def __init__(self, scenario: Scenario) -> None:
-        self._scenario = scenario
+        self.scenario = scenario
         self._declared = declarations(scenario)
         self._methods = {name: explaining(getattr(type(scenario), name)) for name in self._declared}
         explain_helpers(type(scenario), self._declared)
         self._clients = defaultdict[int, SimpleNamespace](SimpleNamespace)
 
     def snapshot(self) -> Snapshot:
-        return Snapshot([getattr(self._scenario, "__dict__", {}), self._clients])
+        return Snapshot([getattr(self.scenario, "__dict__", {}), self._clients])
 
     def _namespace(self, request: Request) -> SimpleNamespace:
         other = self._clients[request.client if request.client_of is None else request.client_of]
@@ -138,7 +138,7 @@ class Performer:
             )
         method = self._methods[request.name]
         with _watched(request, context):
-            result = method(self._scenario, **{name: offered[name] for name in parameters})
+            result = method(self.scenario, **{name: offered[name] for name in parameters})
         if inspect.isawaitable(result):
             return _awaited(result, method, request, context)
         return _checked(result, method, request, context)

@@ -271,6 +271,9 @@ class ScenarioWorkload(Workload):
                 )
             return self._own
 
+    def scenario(self) -> object:
+        return self._performer().scenario
+
     def save(self) -> None:
         if self._remote is None:
             self._saved = self._performer().snapshot()

@@ -51,7 +51,7 @@ def with_needed_faults(case: Case) -> Case:
     needed = [
         text
         for text, spec in zip(case.plan.faults, case.plan.fault_specs, strict=True)
-        for fault in catalog.faults_for([spec], case.plan.nodes).requested
+        for fault in catalog.faults_for([spec], case.plan.nodes, own=case.plan.own_faults).requested
         if occurring & fault.operations
     ]
     return case._replace(plan=replace(case.plan, faults=tuple(needed)))

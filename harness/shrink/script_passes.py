@@ -85,7 +85,7 @@ def _without_faults(case: Case, faults: Sequence[Sequence[Op]]) -> Case:
 
 def _faults(case: Case) -> list[list[Op]]:
     """Each injection together with its healing, because a fault that is never healed is no smaller."""
-    requested = catalog.faults_for(case.plan.fault_specs, case.plan.nodes).requested
+    requested = catalog.faults_for(case.plan.fault_specs, case.plan.nodes, own=case.plan.own_faults).requested
     ends = {f: fault.ends for fault in requested for f in fault.begins}
     faults: list[list[Op]] = []
     for op in case.operations:

@@ -76,6 +76,9 @@ class Database:
     may_lose: Collection[str] = ()
     """The levels at which the database may lose acknowledged changes, as a cache does. Losses at these levels
     are counted, but are not violations."""
+    every_node_serves: bool = False
+    """Whether clients can use any node, so that each one must serve again after the faults. Otherwise one
+    node is enough, because followers may refuse."""
     transactions: str = "strict-serializable"
     """The isolation model that `txn` promises at the first level: one of `MODELS` in
     `checkers/transactions/models.py`."""

@@ -10,8 +10,10 @@ from typing import Final
 import trio
 
 from stormcellar.dialing import plain_reason
-from stormcellar.harness.cluster.base import Session
+from stormcellar.harness.cluster.base import Evidence, Session
 from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.fault import OwnFault
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.ssh.host import Dial
 from stormcellar.harness.systems.base import Daemon, Site
 from stormcellar.harness.systems.cancellation import Cancellations
@@ -94,6 +96,11 @@ class HostedDatabase:
 
     async def time(self, site: Site) -> float | None:
         return await self._running.time(self._node(site))
+
+    async def own_fault(
+        self, own: OwnFault, nodes: Sequence[str] | None, workload: Workload | None
+    ) -> Evidence:
+        return await self._running.own_fault(own, nodes, workload)
 
     async def roles(self, sites: Sequence[Site], running: Sequence[str]) -> Mapping[str, tuple[str, ...]]:
         return await self._running.roles(running)

@@ -136,7 +136,7 @@ def facts(system: object) -> dict[str, Any]:
         allowed = f"some of {', '.join(levels)}"
         raise PlanError(f"--system: its may_lose is {system.may_lose!r}; allowed: {allowed}")
     described = {"promises": levels, "operations": operations, "may_lose": may_lose, **isolation}
-    return described | {"offers": tuple(system.traits.offers)}
+    return described | {"offers": tuple(system.traits.offers), "every_node_serves": system.every_node_serves}
 
 
 def default_options(system: Any) -> dict[str, Any]:

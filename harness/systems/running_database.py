@@ -16,8 +16,10 @@ import trio
 
 from stormcellar.dialing import Dial
 from stormcellar.dialing import dial as dial_directly
-from stormcellar.harness.cluster.base import ClusterError, Session, TooSlow, listed
+from stormcellar.harness.cluster.base import ClusterError, Evidence, Session, TooSlow, listed
 from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.fault import OwnFault
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.client_exceptions import recorded
 from stormcellar.harness.systems.cancellation import Cancellations
 from stormcellar.harness.systems.client_session import ClientSession, ClientThread
@@ -26,6 +28,7 @@ from stormcellar.harness.systems.event_loops import EventLoops
 from stormcellar.harness.systems.function_session import FunctionSession
 from stormcellar.harness.systems.late_calls import LateCalls
 from stormcellar.harness.systems.node import Node
+from stormcellar.harness.systems.own_faults import OwnFaultCalls
 from stormcellar.harness.systems.traits import OpensSessions
 
 CONNECT_S: Final = 10.0
@@ -57,6 +60,7 @@ class RunningDatabase:
         self._enter = enter or (lambda: None)
         self._loops = EventLoops()
         self._dial = dial
+        self._own_faults = OwnFaultCalls(self._call, self._fault_values)
         self._late = defaultdict[str, LateCalls](LateCalls)
         self._lacks: dict[str, str] = {}
         """By node: why it does not serve; empty if it does."""
@@ -220,6 +224,23 @@ class RunningDatabase:
             "primary": tuple(node.name for node in self.nodes if node.name in first),
             "replica": tuple(node.name for node in self.nodes if node.name not in first),
         }
+
+    async def own_fault(
+        self,
+        own: OwnFault,
+        nodes: Sequence[str] | None,
+        workload: Workload | None,
+        node_named: Callable[[str], Node] | None = None,
+    ) -> Evidence:
+        """See `OwnFaults`. `node_named` is for a cluster that has further nodes."""
+        node_named = node_named or {node.name: node for node in self.nodes}.__getitem__
+        owner = workload.scenario() if workload and own.of_scenario else self.database
+        if nodes is None:
+            return await self._own_faults.undo(own, owner, node_named)
+        return await self._own_faults.inject(own, owner, [*map(node_named, nodes)])
+
+    def _fault_values(self, node: Node) -> Mapping[str, Any]:
+        return {**self.database.scenario_values(node, self.nodes), "node": node, "nodes": self.nodes}
 
     async def _call(self, limit_s: float, function: Callable[..., Any], *arguments: Any) -> Any:
         thread = ClientThread(self._enter)

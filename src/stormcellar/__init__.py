@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from stormcellar.harness.systems.fakes.description import Fake, FakeSmtp, RunningFake
     from stormcellar.harness.systems.fakes.messages import Email, HttpRequest
     from stormcellar.harness.systems.node import Node
+    from stormcellar.harness.systems.own_faults import fault
     from stormcellar.marks import always, sometimes
 
 __all__ = [
@@ -67,6 +68,7 @@ __all__ = [
     "always",
     "check",
     "eventually",
+    "fault",
     "invariant",
     "journey",
     "numbered",
@@ -105,6 +107,7 @@ _HOMES = {
     "always": "marks",
     "check": "harness.analysis.check",
     "eventually": "harness.scenario.declarations",
+    "fault": "harness.systems.own_faults",
     "invariant": "harness.scenario.declarations",
     "journey": "harness.journey.declaration",
     "numbered": "harness.generators",

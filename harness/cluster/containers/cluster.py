@@ -50,7 +50,8 @@ from stormcellar.harness.cluster.containers.target import Private, Running
 from stormcellar.harness.cluster.deaths import Deaths
 from stormcellar.harness.cluster.real_nodes import Background, RealNodes, late_nodes
 from stormcellar.harness.interfaces.calls import Caller
-from stormcellar.harness.interfaces.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed, OwnFault
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.running_database import RunningDatabase
@@ -71,6 +72,7 @@ class ContainerService(Database):
     """A service in containers, whose clients are functions."""
 
     name = "containers"
+    every_node_serves = True
 
     def __init__(self, port: int) -> None:
         self.port = port
@@ -321,6 +323,11 @@ class ContainerCluster(RealNodes):
     async def open_session(self, node: str) -> Any:
         """A `Caller`. Raises `NotSent`."""
         return await self._running_database.connect(self.node(node))
+
+    async def own_fault(
+        self, own: OwnFault, nodes: Sequence[str] | None, workload: Workload | None
+    ) -> Evidence:
+        return await self._running_database.own_fault(own, nodes, workload, self.node)
 
     async def roles(self) -> Mapping[str, tuple[str, ...]]:
         return await self._running_database.roles(self._nodes.in_state(self.client_nodes, "up"))

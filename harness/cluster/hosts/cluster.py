@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
-from stormcellar.harness.cluster.base import NodeState
+from stormcellar.harness.cluster.base import Evidence, NodeState, OwnFaults
 from stormcellar.harness.cluster.hosts.access import AccessRules
 from stormcellar.harness.cluster.hosts.clocks import ClockFaults
 from stormcellar.harness.cluster.hosts.disks import Disks
@@ -17,8 +17,9 @@ from stormcellar.harness.cluster.hosts.requests import RequestFaults
 from stormcellar.harness.cluster.hosts.stress import StressFaults
 from stormcellar.harness.cluster.membership import StoreMembership
 from stormcellar.harness.doctor.examine import preflight
-from stormcellar.harness.interfaces.fault import HostNeed
+from stormcellar.harness.interfaces.fault import HostNeed, OwnFault
 from stormcellar.harness.interfaces.store_rules import StoreRules
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.systems.base import System
 from stormcellar.harness.systems.database_system import HostedDatabase
@@ -34,6 +35,12 @@ class HostCluster(Lifecycle, AccessRules, ClockFaults, Disks, RequestFaults, Str
     @property
     def role_names(self) -> tuple[str, ...]:
         return self.system.role_names
+
+    async def own_fault(
+        self, own: OwnFault, nodes: Sequence[str] | None, workload: Workload | None
+    ) -> Evidence:
+        assert isinstance(self.system, OwnFaults)  # only a `Database` has such faults
+        return await self.system.own_fault(own, nodes, workload)
 
     async def roles(self) -> Mapping[str, tuple[str, ...]]:
         running = [node for node in self.sites if self.running(node)]

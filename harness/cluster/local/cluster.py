@@ -58,7 +58,9 @@ from stormcellar.harness.cluster.membership import StoreMembership, spare_names
 from stormcellar.harness.cluster.stress import OwnStress
 from stormcellar.harness.cluster.workers import WorkerFaults, needs_runtime_directory, starts_workers
 from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.fault import OwnFault
 from stormcellar.harness.interfaces.store_rules import StoreRules
+from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.records.janitor import Janitor
 from stormcellar.harness.stacks import sitecustomize as stacks
 from stormcellar.harness.systems.database import Database
@@ -274,6 +276,11 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         programs = [program for node in self._processes.values() for program in node.programs]
         for program in programs if sys.platform == "linux" else ():
             await program.show_stacks()
+
+    async def own_fault(
+        self, own: OwnFault, nodes: Sequence[str] | None, workload: Workload | None
+    ) -> Evidence:
+        return await self._running_database.own_fault(own, nodes, workload)
 
     async def roles(self) -> Mapping[str, tuple[str, ...]]:
         return await self._running_database.roles([*filter(self.running, self._places)])

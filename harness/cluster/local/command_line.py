@@ -22,6 +22,7 @@ class CommandLine(Database):
     """Implements `Database`. `argv` and `env` may have placeholders. `argv` may also be a command line for
     each node, by its name."""
 
+    every_node_serves = True
     traits = Traits(keeps_files=True)
     _by_node: Mapping[str, Sequence[str]] = {}
 

@@ -20,6 +20,7 @@ from stormcellar.harness.cluster.base import ClusterError, Evidence, Session
 from stormcellar.harness.datastores.base import Saved
 from stormcellar.harness.datastores.catalog import Catalog
 from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.fault import OwnFault
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.client_threads import ClientThreads
 from stormcellar.harness.simulator.inside.files import set_clients_working
@@ -143,6 +144,9 @@ class Clients:
 
     def not_serving(self, nodes: Sequence[str]) -> str:
         return self._running.not_serving(nodes)
+
+    async def own_fault(self, own: OwnFault, nodes: Sequence[str] | None) -> Evidence:
+        return await self._running.own_fault(own, nodes, self._workload)
 
     async def roles(self, running: Sequence[str]) -> Mapping[str, tuple[str, ...]]:
         return await self._running.roles(running)

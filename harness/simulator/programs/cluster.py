@@ -28,6 +28,7 @@ from stormcellar.harness.cluster.interference import ConnectionFaults, Interfere
 from stormcellar.harness.cluster.workers import starts_workers
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.interfaces.calls import Caller
+from stormcellar.harness.interfaces.fault import OwnFault
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.records.janitor import Janitor
 from stormcellar.harness.script.gate import Gate
@@ -351,6 +352,12 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
     @property
     def role_names(self) -> tuple[str, ...]:
         return RunningDatabase(self.database, ()).role_names
+
+    async def own_fault(
+        self, own: OwnFault, nodes: Sequence[str] | None, workload: Workload | None
+    ) -> Evidence:
+        """The process of the clients has its own copy of the workload."""
+        return cast(Evidence, await self._clients.ask("own_fault", own, nodes, timeout_s=ALL_SET_UP_S))
 
     async def roles(self) -> Mapping[str, tuple[str, ...]]:
         running = [name for name, state in self.states().items() if state == "up"]

@@ -6,6 +6,7 @@ from stormcellar.harness.interfaces.calls import Answer, Refused
 from stormcellar.harness.systems.clients import Client, OptimisticClient, TransactionalClient
 from stormcellar.harness.systems.database import Database, Example, WrongSetting
 from stormcellar.harness.systems.node import Node
+from stormcellar.harness.systems.own_faults import fault
 from stormcellar.trace_context import headers as trace_headers
 
 __all__ = [
@@ -18,5 +19,6 @@ __all__ = [
     "Refused",
     "TransactionalClient",
     "WrongSetting",
+    "fault",
     "trace_headers",
 ]

@@ -7,7 +7,7 @@ from time import sleep
 from typing import Any, Literal
 from urllib.request import Request, urlopen
 
-from stormcellar.systems import Database, Example, Node, OptimisticClient, Refused, trace_headers
+from stormcellar.systems import Database, Example, Node, OptimisticClient, Refused, fault, trace_headers
 
 LEASE_S = 2
 ISOLATED: Any = {"faults": "partition:isolate@primary", "time-limit": 20, "op-timeout": 2}
@@ -66,6 +66,7 @@ class LockingClient(EtcdClient):
 
 class Etcd(Database):
     client = EtcdClient
+    every_node_serves = True
     port, peer_ports = 2379, (2380,)
     packages, programs = ("etcd-server",), ("etcd",)
     levels = {"linearizable": "linearizable", "serializable": "sequential"}
@@ -112,6 +113,24 @@ class Etcd(Database):
     def primaries(self, nodes: Sequence[Node]) -> Iterable[str]:
         found = [(node.name, ask(node, "maintenance/status")) for node in nodes]
         return [name for name, status in found if status.get("leader") == status["header"]["member_id"]]
+
+    @fault(only_if_asked=True)
+    def compact(self, node: Node) -> str:
+        revision = ask(node, "kv/range", key=encoded("any"))["header"]["revision"]
+        ask(node, "kv/compaction", revision=revision, physical=True)
+        return f"compacted up to revision {revision}"
+
+    @fault(undo="remove_member", only_if_asked=True)
+    def add_member(self, node: Node) -> str:
+        """Adds a voter that never starts, so the majority changes. Its address is the node's own port for
+        clients, because no other program must get its messages."""
+        return f"there are {len(ask(node, 'cluster/member/add', peerURLs=[node.url])['members'])} members"
+
+    def remove_member(self, node: Node) -> None:
+        self.healthy(node)  # a linearizable read, after which the node knows all members
+        for member in ask(node, "cluster/member/list")["members"]:
+            if member["peerURLs"] == [node.url]:
+                ask(node, "cluster/member/remove", ID=member["ID"])
 
 
 def ask(node: Node, path: str, **asked: Any) -> Any:

@@ -70,6 +70,7 @@ class GaleraClient(TransactionalClient):
 
 class Galera(Database):
     client, port, peer_ports, user = GaleraClient, 3306, (4567, 4568, 4444), "mysql"
+    every_node_serves = True
     packages, programs = ("mariadb-server", "galera-4", "rsync"), ("mariadbd", "rsync")
     libraries = ("PyMySQL",)
     levels = {"linearizable": "linearizable", "local": "sequential"}

@@ -17,6 +17,7 @@ class Maelstrom(Database):
     nodes of the workload broadcast get. `isolation`: what transactions promise."""
 
     client = Client
+    every_node_serves = True
     traits = Traits(("program",), ("messages of Maelstrom",))
     run = {
         "cluster": "maelstrom",

@@ -101,6 +101,7 @@ class MongoDB(Database):
     """`write` is the write concern (1 or majority), `read` the read concern."""
 
     client, port, peer_ports = MongoDBClient, 27017, (27017,)
+    every_node_serves = True
     programs, libraries = ("mongod",), ("pymongo",)
     run = {"nodes": 3, "faults": "partition:isolate@primary", "fault-interval": 10}
     examples = {

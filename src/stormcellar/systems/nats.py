@@ -67,6 +67,7 @@ class Nats(Database):
     """`sync_interval`: the time between two syncs, or `always`."""
 
     client = NatsClient
+    every_node_serves = True
     port, peer_ports = 4222, (6222,)
     packages = programs = ("nats-server",)
     versions = {"nats-server": "2.10"}  # older ones have no sync_interval

@@ -87,6 +87,7 @@ class PostgresqlClient(TransactionalClient):
 
 class Postgresql(Database):
     client, port, peer_ports, user = PostgresqlClient, 5432, (5432,), "postgres"
+    every_node_serves = True
     packages, programs, libraries = ("postgresql",), ("pg_ctlcluster",), ("psycopg", "psycopg-binary")
     run = {"nodes": 3, "faults": "partition,kill,pause"}
     examples = {

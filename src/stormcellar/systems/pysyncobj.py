@@ -23,6 +23,7 @@ class PySyncObjClient(Client):
 
 class PySyncObj(Database):
     client = PySyncObjClient
+    every_node_serves = True
     port, peer_ports = 5000, (4321,)
     libraries = ("pysyncobj",)
     run = {"nodes": 3, "workload": "set", "faults": "partition,kill,pause"}

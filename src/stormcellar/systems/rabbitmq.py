@@ -77,6 +77,7 @@ class RabbitmqClient(Client):
 
 class Rabbitmq(Database):
     client, port, peer_ports, user = RabbitmqClient, 5672, (4369, 25672), "rabbitmq"
+    every_node_serves = True
     packages, programs = ("rabbitmq-server",), ("/usr/lib/rabbitmq/bin/rabbitmq-server",)
     libraries = ("pika",)
     run = {"cluster": "netns", "nodes": 3, "workload": "queue", "faults": "partition", "rate": 50}

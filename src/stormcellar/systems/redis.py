@@ -64,6 +64,7 @@ class RedisClient(OptimisticClient):
 
 class Redis(Database):
     client = RedisClient
+    every_node_serves = True
     port, peer_ports, libraries = 6379, (6379, 26379), ("redis",)
     packages = programs = ("redis-server", "redis-sentinel")
     run = {"nodes": 3, "workload": "set", "faults": "partition,kill,pause"}

@@ -70,6 +70,7 @@ class S3(Database):
     environment, or in STORMCELLAR_SECRET."""
 
     client, port = S3Client, 9000
+    every_node_serves = True
     libraries = ("boto3",)
     run = {"workload": "set", "rate": 40, "op-timeout": 5}
 

@@ -45,6 +45,7 @@ class Store(Database):
     """Its levels are the store's own, such as `quorum` or `r=2,w=2`. On loopback the nodes have no secret."""
 
     client, port = Client, 7000
+    every_node_serves = True
     levels: Mapping[str, str] = {}
     run: Mapping[str, str] = {"cluster": "sim"}
     traits = Traits(

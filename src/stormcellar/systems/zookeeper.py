@@ -71,6 +71,7 @@ class ZooKeeperClient(Client):
 
 class ZooKeeper(Database):
     client = ZooKeeperClient
+    every_node_serves = True
     port, peer_ports = 2181, (2888, 3888)
     packages, programs, libraries = ("zookeeper",), ("java",), ("kazoo",)
     levels = {"plain": "sequential", "sync": "sequential", "quorum": "linearizable"}

@@ -146,6 +146,7 @@ def test_facts_and_default_options() -> None:
         "promises": {"snapshot": "snapshot", "any": "eventual"},
         "operations": ("add", "read"),
         "may_lose": (),
+        "every_node_serves": False,
         "offers": (),
     }
     assert default_options(shop) == {
