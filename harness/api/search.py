@@ -144,9 +144,13 @@ class RecordedSearch:
         is_judged = result.status in ("valid", "invalid") and not self._search.has_enough
         self._remember(is_whole=is_planned_out and is_judged and not self._request.only_earlier)
         result = with_notes(result, *self._earlier(), *self._memory.notes, *self._on_accepting())
-        if self._planner is not None and (requests := self._planner.requests()):
-            return with_search_page(result, requests, self._name_of)
-        return result
+        if self._aimed is None or not (requests := self._aimed.planner.requests()):
+            return result
+        sources = {finding.suspect.source for finding in self._search.findings}
+        notes = dict.fromkeys([*_sentences(self._aimed.notes()), *result.notes])
+        return with_search_page(
+            result, requests, [note for note in notes if note not in sources], self._name_of
+        )
 
     # What the phases need ----------------------------------------------------------------------------
 

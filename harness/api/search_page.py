@@ -11,13 +11,15 @@ from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.report.html.findings import Listed, findings_page
 
 
-def with_search_page(result: Result, requests: Sequence[str], name_of: Callable[[Cause], str]) -> Result:
+def with_search_page(
+    result: Result, requests: Sequence[str], notes: Sequence[str], name_of: Callable[[Cause], str]
+) -> Result:
     """The other findings keep the reports of their own runs."""
     failed = [each.smallest or each for each in (result, *result.others) if each.cause or each.failures]
     findings = [_listed(each, name_of) for each in failed]
     title = result.plan.workload.rpartition(":")[2]
     reason = result.summary if result.valid else result.verdict.summary
-    page = findings_page(title, result.status, findings, requests, result.notes, reason)
+    page = findings_page(title, result.status, findings, requests, notes, reason)
     try:
         for report in {result.report, (result.smallest or result).report}:
             write_atomically(report, page.encode())

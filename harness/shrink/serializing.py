@@ -30,8 +30,7 @@ from stormcellar.harness.report.explanation.scene import Scene
 from stormcellar.harness.report.explanation.value import Suspect
 from stormcellar.harness.report.save import save
 from stormcellar.harness.runner.virtual import FollowsScripts
-from stormcellar.harness.script.naming import Named
-from stormcellar.harness.script.turns import WAIT_NS, Key, Turn
+from stormcellar.harness.script.turns import WAIT_NS, Key, StepName, Turn
 from stormcellar.harness.shrink.pinning import KILLING, pinned
 from stormcellar.harness.shrink.script_passes import struck_turns
 from stormcellar.harness.steps.recording import read_recording
@@ -136,10 +135,10 @@ def serialized(tried: Tried, order: Order) -> Case | None:
     faults = {op.index for op in tried.case.operations if op.process == NEMESIS}
     others: list[Turn] = []
     deferred: list[Turn] = []
-    is_deferred = False
+    held_up, is_deferred = _held_up_by(order, tried), False
     for turn in turns[begin:end]:
         if turn.operation not in faults:  # a fault stays with the turn before it
-            is_deferred = _is_of_sender(turn, then)
+            is_deferred = (turn.operation, turn.step) in held_up
         (deferred if is_deferred else others).append(turn)
     before, between, after = (
         [turn for turn in part if turn.key not in replaced]
@@ -148,10 +147,17 @@ def serialized(tried: Tried, order: Order) -> Case | None:
     return tried.case._replace(turns=[*before, reached, *between, *switch, *after])
 
 
-def _is_of_sender(turn: Turn, step: Named) -> bool:
-    if step.operation is not None:
-        return turn.operation == step.operation
-    return turn.operation is None and turn.step is not None and turn.step.sender == step.name.sender
+def _held_up_by(order: Order, tried: Tried) -> set[tuple[int | None, StepName | None]]:
+    """The operation and the steps that cannot go on while `order.then` is held. Those on the rival's
+    connection can, because the rival may be another thread of the same node."""
+    first, then = order
+    operation = tried.names.of_requests[then].operation
+    found: set[tuple[int | None, StepName | None]] = set() if operation is None else {(operation, None)}
+    for step, named in (*tried.names.of_requests.items(), *tried.names.of_finds.items()):
+        is_own = step.operation == then.operation and (operation is not None or step.sender == then.sender)
+        if is_own and (step.operation, step.connection) != (first.operation, first.connection):
+            found.add(named)
+    return found
 
 
 def _times(tried: Tried) -> dict[Key, int | None]:

@@ -47,12 +47,18 @@ def race_cause(
 
     If a table is spoiled without a stale read of its own, we cannot tell which of the others has mattered, so
     they all belong to the cause. Two bugs then stay apart although both also race for their session."""
-    stale = list(stale_reads(Scene(steps, ())))
+    scene = Scene(steps, ())
+    stale = list(stale_reads(scene))
+    spoiled = spoiled or {touch.access.name for touch in scene.touches if touch.step.has_failed}
     if is_bookkeeping:
         return frozenset(RaceCause(each.read.access.name) for each in stale) or None
     telling = [each for each in stale if each.read.access.name in spoiled]
     if telling and {each.read.access.name for each in telling} == set(spoiled):
         stale = telling
+    elif not telling and any(
+        first.access.name in spoiled and first.access.use != "insert" for first, _ in scene.contests()
+    ):
+        return None  # they have competed for the wrong data in another way, as in a deadlock
     return frozenset(each.cause for each in stale) or None
 
 

@@ -45,7 +45,7 @@ def findings_page(
 <main>
 <div class="beside">
 {sent and f'<section id="requests"><h2>Requests</h2><ol>{sent}</ol></section>'}
-{notes and f'<section id="covered"><h2>What was covered</h2><ul>{notes}</ul></section>'}
+{notes and f'<section id="covered"><h2>Coverage and notes</h2><ul>{notes}</ul></section>'}
 </div>
 {"".join(_finding(number, finding) for number, finding in enumerate(findings, 1))}
 </main>"""

@@ -6,7 +6,7 @@ from stormcellar.harness.report.explanation.build import Fault, explain
 from stormcellar.harness.report.explanation.causes import race_cause
 from stormcellar.harness.report.explanation.value import Suspect
 from stormcellar.harness.steps.recording import Recording
-from tests.harness.report.explanation.test_build import LOST_UPDATE, MS, explained, play
+from tests.harness.report.explanation.test_build import DEADLOCK, LOST_UPDATE, MS, explained, play
 
 DJANGO = """SELECT "t"."id", "t"."name", "t"."n" FROM "t" WHERE "t"."name" = 'a, (b)' LIMIT 21"""
 SAVE = """UPDATE "t" SET "name" = '{}', "n" = {} WHERE "t"."id" = 7 => 1 row"""
@@ -102,3 +102,7 @@ def test_shared_session_joins_no_causes():
 def test_serial_requests_have_no_cause():
     request = "{0} SELECT n FROM t WHERE id = 1 => (1)\n{0} UPDATE t SET n = 0 WHERE id = 1 => 1 row\n"
     assert race_cause(play(request.format("A") + request.format("B")), ["t"]) is None
+
+
+def test_session_explains_no_deadlock():
+    assert race_cause(race("sessions.seen", then=DEADLOCK.lstrip())) is None
