@@ -83,5 +83,41 @@ class Remark(Note, frozen=True):
         return Remark, self.subject
 
 
-RunNote: TypeAlias = Accepted | DataElsewhere | LeftScript | NodeExited | PatternTested | Remark
+class LesserDifference(Note, frozen=True):
+    """A journey's finding that only fails a strict test."""
+
+    name: str
+    sentence: str
+
+    @property
+    def topic(self) -> Hashable:
+        return LesserDifference, self.name
+
+
+class NotJudged(Note, frozen=True):
+    """A journey's try could not be compared. Leaving out the tables and columns in `ignore` would settle
+    it."""
+
+    reason: str
+    ignore: tuple[str, ...] = ()
+
+
+class OutdatedName(Note, frozen=True):
+    """The user's `text` has accepted a violation whose `name` is another one now."""
+
+    text: str
+    name: str
+
+
+RunNote: TypeAlias = (
+    LesserDifference
+    | NotJudged
+    | OutdatedName
+    | Accepted
+    | DataElsewhere
+    | LeftScript
+    | NodeExited
+    | PatternTested
+    | Remark
+)
 """The notes that a verdict or a run can carry."""

@@ -16,6 +16,8 @@ from stormcellar.harness.scenario.generators import CLIENT_OF, earlier_of
 
 TIMEOUT_MAX_S: Final = 120.0
 """A request is not held beyond a time to live that is longer than this."""
+HOLD_MAX_NS: Final = 15_000_000_000
+"""A request waits no longer for a job, because servers give up on it after some 30 seconds."""
 REPEATS_MAX: Final = 2
 """A statement in a loop is held in this many of its rounds."""
 
@@ -41,7 +43,7 @@ def races(first: Observation, *others: Observation) -> Iterator[Attempt]:
         _run_beside(draft, first.op, others, held)
         draft.reach("request", held.of(own))
         _finish(draft, own, first.pause_ns)
-        identity = *paths, held.name.shape, held.name.number * (not held.is_job)
+        identity = *paths, held.name.shape, 0 if held.is_job else held.name.number
         yield Attempt(part, rank, identity, draft, subject, is_likely=_doubt(first, held) <= 0)
 
 
@@ -51,25 +53,44 @@ def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:
     give up and send the task again."""
     if not (seen.of_jobs and seen.own):
         return
-    last = next(
-        (
-            it
-            for it in seen.of_jobs
-            if it.meets(seen.own) and it.name.receiver != seen.of_jobs[0].name.receiver
-        ),
-        seen.of_jobs[-1],
-    )
-    queues = {step.name.receiver for step in seen.of_jobs[:1]}
-    queued = next((at for at, it in enumerate(seen.own) if it.changes and it.name.receiver in queues), None)
-    for held in () if queued is None else seen.own[queued + 1 :]:
-        if held.name.number <= REPEATS_MAX and (held.footprint.is_commit or held.meets(seen.of_jobs)):
+    queue = seen.of_jobs[0].name.receiver
+    looks = [step for step in seen.of_jobs if step.meets(seen.own) and step.name.receiver != queue]
+    last = looks[0] if looks else seen.of_jobs[-1]
+    queuing = [at for at, step in enumerate(seen.own) if step.changes and step.name.receiver == queue]
+    if not queuing:
+        return
+    for held in seen.own[queuing[0] + 1 :]:
+        if held.name.number <= REPEATS_MAX and (held.footprint.commits or held.meets(seen.of_jobs)):
             draft = seen.prepared()
             own = draft.start(seen.op)
             draft.reach("sent", held.of(own), held.wait_ns)
-            draft.reach("answered", last.of(own), seen.pause_ns)
+            draft.reach("answered", last.of(own), min(seen.pause_ns, HOLD_MAX_NS))
             draft.reach("request", held.of(own))
             _finish(draft, own, seen.pause_ns)
             yield Attempt("holds", Rank.LIKELY, (seen.signature, held.name), draft, (seen.label, "its job"))
+
+
+def repeated_jobs(seen: Observation) -> Iterator[Attempt]:
+    """Holds a job before each of its changes, for so long that another worker or thread can take it, too."""
+    for held in seen.of_jobs:
+        if held.changes and held.step.store and not held.name.finds and held.name.number == 1:
+            draft = seen.prepared()
+            own = draft.start(seen.op)
+            draft.reach("sent", held.of(own), held.wait_ns)
+            draft.pause(seen.pause_ns)
+            draft.reach("request", held.of(own))
+            _finish(draft, own, seen.pause_ns)
+            yield Attempt("twins", Rank.PAIR, ("repeated", held.name), draft, (seen.label, "its job"))
+
+
+def side_by_side(first: Observation, second: Observation) -> Attempt:
+    """Starts two operations in the same instant. That is all that we can do if they have no two steps between
+    which they could wait."""
+    draft = first.prepared()
+    own, other = draft.start(first.op), draft.start(on_thread(second.op, 1))
+    draft.finish(other, FINISH_NS)
+    _finish(draft, own, first.pause_ns)
+    return Attempt("twins", Rank.PAIR, ("side by side", first.label), draft, (first.label, second.label))
 
 
 def long_holds(first: Observation, other: Observation) -> Iterator[Attempt]:
@@ -80,7 +101,7 @@ def long_holds(first: Observation, other: Observation) -> Iterator[Attempt]:
     for steps in (first.own, first.of_jobs):
         for at, setting in enumerate(steps):
             timeouts_s = [each for each in setting.footprint.timeouts_s if each <= TIMEOUT_MAX_S]
-            held = next((it for it in steps[at + 1 :] if it.changes and it.meets(other.steps)), None)
+            held = next((step for step in steps[at + 1 :] if step.changes and step.meets(other.steps)), None)
             if held is None or not timeouts_s:
                 continue
             expired_ns = round(max(timeouts_s) * 1.05e9) + first.wait_ns
@@ -109,20 +130,21 @@ def _turned_back(other: Observation, first: Observation) -> bool:
 
 def _between(steps: Sequence[Seen], theirs: Sequence[Seen]) -> Iterator[Seen]:
     """The steps before which a hold can make a difference: they conflict with one of `theirs`, or commit what
-    does, and so did an earlier step."""
-    has_met = is_pending = False
+    does, and so did an earlier step. A job's change always counts, because the poll that has read its rows
+    may look like an idle one."""
+    has_met, pending = False, set[int]()
     for step in steps:
         meets = step.meets(theirs)
+        commits = step.footprint.commits and step.step.connection in pending
         is_first_rounds = step.is_job or step.name.number <= REPEATS_MAX
-        if (
-            has_met
-            and is_first_rounds
-            and not step.name.finds
-            and (meets or (step.footprint.is_commit and is_pending))
-        ):
+        follows = has_met or (step.is_job and step.changes)
+        if follows and is_first_rounds and not step.name.finds and (meets or commits):
             yield step
         has_met |= meets
-        is_pending = not step.footprint.is_commit and (is_pending or (meets and step.changes))
+        if step.footprint.commits:
+            pending.discard(step.step.connection)
+        elif meets and step.changes:
+            pending.add(step.step.connection)
 
 
 def _doubt(seen: Observation, held: Seen) -> int:
@@ -137,7 +159,7 @@ def _doubt(seen: Observation, held: Seen) -> int:
         and earlier[-1].name.receiver != held.name.receiver
     ):
         return -1
-    reads = [it for it in earlier if it.footprint.reads and not it.changes]
+    reads = [step for step in earlier if step.footprint.reads and not step.changes]
     return 0 if held.changes and held.meets(reads) else 1
 
 
@@ -146,7 +168,9 @@ def _run_beside(draft: Draft, op: Op, others: Sequence[Observation], held: Seen)
     threads = [thread for thread in range(len(others) + 1) if thread != op.process]
     for thread, other in zip(threads, others, strict=False):
         draft.finish(draft.start(on_thread(other.op, thread)), other.wait_ns)
-        draft.pause(other.pause_ns * held.meets([job for job in other.of_jobs if not job.name.finds]))
+        jobs = [step for step in other.of_jobs if not (step.name.finds and other.own)]
+        if held.meets(jobs):
+            draft.pause(other.pause_ns if held.is_job else min(other.pause_ns, HOLD_MAX_NS))
 
 
 def _finish(draft: Draft, operation: int, pause_ns: int) -> None:

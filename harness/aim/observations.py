@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.history import Op, pair
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried
 from stormcellar.harness.script.naming import Named, Names
-from stormcellar.harness.script.turns import StepName
-from stormcellar.harness.steps.accesses import EVERYTHING
+from stormcellar.harness.script.turns import EITHER, StepName
+from stormcellar.harness.steps.accesses import EVERYTHING, Access
 from stormcellar.harness.steps.footprints import Footprint, footprint
 from stormcellar.harness.steps.step import Step
 
@@ -31,11 +35,12 @@ Kind = tuple[str, str, str]
 class Pace(NamedTuple):
     """`pause_ns` is the time that jobs get after each operation. `cold_ns` is how much longer an operation
     may take after a fresh start, when it has to open connections and load modules. Workers get `lead_ns` to
-    finish their own start."""
+    finish their own start, and may rest for `rest_ns` between two polls."""
 
     pause_ns: int = 0
     cold_ns: int = 0
     lead_ns: int = 0
+    rest_ns: int = 0
 
     def draft(self) -> Draft:
         draft = Draft()
@@ -53,6 +58,8 @@ class Seen(NamedTuple):
     footprint: Footprint
     after_ns: int
     commits_changes: bool = False
+    late_ns: int = 0
+    """How much later it may come in another try, because its worker has only just polled."""
 
     @property
     def kind(self) -> Kind:
@@ -65,7 +72,7 @@ class Seen(NamedTuple):
     @property
     def wait_ns(self) -> int:
         """The time within which it will be sent again."""
-        return 2 * self.after_ns + 20 * SLACK_NS
+        return 2 * self.after_ns + 20 * SLACK_NS + self.late_ns
 
     def of(self, operation: int) -> Named:
         """Its name in a script in which its operation has this index."""
@@ -104,25 +111,39 @@ class Observation:
     @cached_property
     def own(self) -> list[Seen]:
         """The steps that nodes, or the operation itself, sent to databases and other nodes on its behalf."""
-        return [it for it in self.steps if not (it.is_job or self._is_request(it))]
+        return [seen for seen in self.steps if not (seen.is_job or self._is_request(seen))]
 
     @cached_property
     def of_jobs(self) -> list[Seen]:
-        return [it for it in self.steps if it.is_job]
+        return [seen for seen in self.steps if seen.is_job]
 
     @cached_property
     def requests(self) -> list[Seen]:
         """The operation's requests to the service."""
-        return [it for it in self.steps if self._is_request(it)]
+        return [seen for seen in self.steps if self._is_request(seen)]
 
     @cached_property
     def signature(self) -> tuple[object, ...]:
         """Is equal for operations that took the same path through the application."""
-        return self.op.f, self.outcome, *dict.fromkeys((it.kind, it.step.is_empty) for it in self.own)
+        return self.op.f, self.outcome, *dict.fromkeys((seen.kind, seen.step.is_empty) for seen in self.own)
 
     @property
     def wait_ns(self) -> int:
         return 2 * self.took_ns + SLACK_NS + self.pace.cold_ns
+
+    def having_changed(self, tables: Collection[str]) -> Observation:
+        """If the operation has changed a table that none of its statements seems to change, then we have
+        misread one of them. We cannot tell which, so all of them conflict with everything."""
+        accesses = [access for seen in self.own for access in seen.footprint.accesses if access.changes]
+        named = {_last_name(access.name) for access in accesses} | {seen.name.receiver for seen in self.own}
+        if EVERYTHING in named or all(_last_name(table.partition(":")[0]) in named for table in tables):
+            return self
+        steps = []
+        for seen in self.steps:
+            is_doubtful = seen.step.uses_tables and not (seen.is_job or seen.footprint.commits)
+            widened = seen.footprint._replace(accesses=(Access("write", EVERYTHING),))
+            steps.append(seen._replace(footprint=widened) if is_doubtful else seen)
+        return dataclasses.replace(self, steps=with_commits(steps))
 
     def prepared(self) -> Draft:
         """A draft in which the operation can start."""
@@ -168,27 +189,43 @@ class Background:
 def observations_of(tried: Tried, pace: Pace, background: Background) -> Iterator[Observation]:
     """One for each operation of a case that `one_by_one` has made."""
     operations, origin_ns = tried.case.operations, tried.recording.start_ns
-    events = [it for it in pair(tried.history) if it.start in tried.names.operations]
+    events = [event for event in pair(tried.history) if event.start in tried.names.operations]
     for position, (op, event) in enumerate(zip(operations, events, strict=False)):
         if event.completion is None:
             return
         began_ns, ended_ns = origin_ns + event.invoke.time, origin_ns + event.completion.time
         own = [
-            (it.sent_ns, it, name)
-            for it, (index, name) in tried.names.of_requests.items()
+            (step.sent_ns, step, name)
+            for step, (index, name) in tried.names.of_requests.items()
             if index == op.index
         ]
         of_jobs = _of_jobs(tried.names, background, began_ns, ended_ns + pace.pause_ns)
         steps = [
-            Seen(name, step.operation is None, step, footprint(step), at_ns - began_ns)
-            for at_ns, step, name in sorted([*own, *of_jobs], key=lambda it: it[0])
+            Seen(name, step.operation is None, step, footprint(step), at_ns - began_ns, late_ns=pace.rest_ns)
+            for at_ns, step, name in sorted([*own, *of_jobs], key=lambda timed: timed[0])
         ]
         yield Observation(
-            operations[:position], op, event.outcome, ended_ns - began_ns, _with_commits(steps), pace, op.f
+            operations[:position], op, event.outcome, ended_ns - began_ns, with_commits(steps), pace, op.f
         )
 
 
-def _with_commits(steps: Sequence[Seen]) -> list[Seen]:
+def for_any_worker(observations: Sequence[Observation], workers: Sequence[str]) -> Sequence[Observation]:
+    """Renames the steps of jobs, because another worker may get the same job in the next try."""
+    serving = {seen.name.receiver for observation in observations for seen in observation.steps}
+    workers = [name for name in workers if name not in serving]
+    counts = Counter[StepName]()
+
+    def renamed(seen: Seen) -> Seen:
+        if len(workers) < 2 or not seen.is_job or seen.name.sender not in workers:
+            return seen
+        name = replace(seen.name, sender=EITHER.join(workers), number=0)
+        counts[name] += 1
+        return seen._replace(name=replace(name, number=counts[name]))
+
+    return [dataclasses.replace(each, steps=list(map(renamed, each.steps))) for each in observations]
+
+
+def with_commits(steps: Sequence[Seen]) -> list[Seen]:
     """Tells the commits of changes from those of transactions that only read."""
     changed: set[int] = set()
     marked = []
@@ -229,3 +266,7 @@ def _kind(name: StepName) -> Kind:
 
 def _pattern(name: str) -> str:
     return _GENERATED.sub("?", name)
+
+
+def _last_name(table: str) -> str:
+    return table.rpartition(".")[2].lower()

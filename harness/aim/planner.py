@@ -135,10 +135,6 @@ class Planner(ABC):
         one."""
         return []
 
-    def kind_of_remark(self, remark: str) -> str:
-        """Only the first remark of each kind is shown."""
-        return remark[:40]
-
     def add(self, task: Look | Attempt, place: int = 0) -> None:
         """Within a rank, the tasks with the same `place` come together, so that all operations get their
         first attempts before any gets its later ones."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
 from stormcellar.checkers.history import Op
-from stormcellar.checkers.notes import Accepted, Note, first_of
+from stormcellar.checkers.notes import Accepted, Note, OutdatedName, first_of
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.report.notes import in_words
 
@@ -18,6 +18,13 @@ class Itemizing(Protocol):
 
     def violations(self, history: list[Op]) -> Iterable[Verdict]:
         """One verdict for each violation, so that accepting one of them hides no other."""
+
+
+@runtime_checkable
+class Renaming(Protocol):
+    """A checker whose violations had other names in an earlier release."""
+
+    def had_name(self, text: str, violation: Verdict) -> bool: ...
 
 
 @dataclass
@@ -54,10 +61,19 @@ class _Accepting:
             elif not (str(found.cause) in self.texts and found.cause.covers(item.cause)):
                 return item
         notes = (*accepted.values(), *found.notes)
+        if not _matches(text, found):
+            notes += (OutdatedName(text, found.kinds[0]),)
         return Verdict(found.checker, Status.VALID, in_words(accepted[text]), notes=notes)
 
     def _text_for(self, found: Verdict) -> str | None:
-        return next((text for text in self.texts if text in found.summary or text == str(found.cause)), None)
+        texts = [text for text in self.texts if _matches(text, found)]
+        if isinstance(self.checker, Renaming):
+            texts += [text for text in self.texts if self.checker.had_name(text, found)]
+        return next(iter(texts), None)
+
+
+def _matches(text: str, found: Verdict) -> bool:
+    return text in found.summary or text.casefold() == str(found.cause).casefold()
 
 
 def accepting(texts: Sequence[str], checkers: list[Checker]) -> list[Checker]:

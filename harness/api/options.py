@@ -12,12 +12,12 @@ from stormcellar.checkers.verdict import Checker
 from stormcellar.duration import positive_seconds
 from stormcellar.harness.aim.attempts import PARTS
 from stormcellar.harness.assembly.catalog import FAULTS
-from stormcellar.harness.assembly.definition import Definition
+from stormcellar.harness.assembly.definition import Definition, is_own_client
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.planning.plan_file import FIELDS, read_plan_file, read_settings
-from stormcellar.harness.scenario.declarations import Scenario, class_of, is_scenario
+from stormcellar.harness.scenario.declarations import Scenario, class_of
 from stormcellar.harness.service.description import Service
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.function_session import Function
@@ -152,7 +152,7 @@ def read_arguments(
     elif system is not None:
         definition = Definition(_system(system))
     workload = rest.pop("workload") if not isinstance(rest.get("workload", ""), str) else None
-    if is_scenario(operations):
+    if is_own_client(operations):
         if workload is not None or "workload" in rest:
             raise PlanError("a Scenario is the workload, so leave out the argument workload")
         workload, operations = operations, None
@@ -212,7 +212,7 @@ def _system(system: Any) -> Any:
 def _workload(workload: Any) -> Any:
     if isinstance(workload, type) and issubclass(workload, Workload):
         return workload()
-    if not (workload is None or isinstance(workload, Workload) or is_scenario(workload)):
+    if not (workload is None or isinstance(workload, Workload) or is_own_client(workload)):
         raise PlanError(f"workload is {workload!r}; it is a name, a Scenario or a Workload")
     return workload
 

@@ -29,7 +29,7 @@ from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.runner.run import Pieces
 from stormcellar.harness.runner.virtual import FollowsScripts
-from stormcellar.harness.scenario.declarations import class_of, declarations, is_scenario, marked_methods
+from stormcellar.harness.scenario.declarations import class_of, is_scenario, marked_methods
 from stormcellar.harness.script.turns import Turn, split_turns
 from stormcellar.harness.service.description import Service
 from stormcellar.harness.simulator.python_programs import is_python
@@ -194,7 +194,10 @@ def _refuse_ignored_marks(system: object, workload: Workload) -> None:
 
 def _awaits_work(definition: Definition, service: Service) -> bool:
     scenario: Any = definition.workload or service.client_class
-    return is_scenario(scenario) and any(it.kind == "eventually" for it in declarations(scenario).values())
+    if isinstance(scenario, Journey):
+        scenario = scenario.options.rules
+    marks = marked_methods(class_of(scenario)).values() if is_scenario(scenario) else ()
+    return any(mark.kind == "eventually" for mark in marks)
 
 
 def _check_majority(plan: Plan, nemesis: Nemesis) -> None:

@@ -18,16 +18,17 @@ from stormcellar.harness.assembly.client_functions import (
     check_functions,
     check_judgeable,
 )
-from stormcellar.harness.assembly.definition import Definition, as_name
+from stormcellar.harness.assembly.definition import Definition, as_name, is_own_client
 from stormcellar.harness.interfaces.calls import ALIASES, named_in
 from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.journey.declaration import Journey, Parts, made
-from stormcellar.harness.journey.workload import JourneyWorkload
+from stormcellar.harness.journey.declaration import Journey
+from stormcellar.harness.journey.workload import JourneyWorkload, Parts
 from stormcellar.harness.planning.plan import Plan, PlanError
 from stormcellar.harness.scenario.declarations import class_of, is_scenario
 from stormcellar.harness.scenario.workload import ScenarioWorkload
 from stormcellar.harness.service import object_calls
 from stormcellar.harness.service.description import Service
+from stormcellar.harness.systems.fakes.description import FakeSmtp
 from stormcellar.harness.systems.function_session import Function
 
 OWN = "functions"
@@ -43,13 +44,13 @@ def describe_workload(
     own, functions = _own_workload(definition), _functions(definition)
     of_operations = [name for name in ("model", "generator", "reads") if name in definition.given]
     if of_operations and (own is not None or named not in (None, OWN)):
-        name = named if own is None else class_of(own).__name__
+        name = named if own is None else _name_of(own)
         raise PlanError(
             f"{of_operations[0]} cannot be used with {name}, which has its own operations and checkers"
         )
-    if is_scenario(own) and definition.operations is not None:
+    if is_own_client(own) and definition.operations is not None:
         raise PlanError("client functions cannot be used with a Scenario, whose methods are the operations")
-    has_client = functions is None and not is_scenario(own)
+    has_client = functions is None and not is_own_client(own)
     default_level = next(iter(facts.get("promises", ())), "linearizable")
     if not has_client and given.get("level") not in (None, default_level, "linearizable"):
         raise PlanError(f"--level is {given['level']!r}, but only the Client of a Database is told the level")
@@ -63,7 +64,7 @@ def describe_workload(
     if functions is not None:
         found["operations"] = tuple(_with_aliases(functions))
     if own is not None:
-        found["workload"] = as_name(class_of(own).__name__)
+        found["workload"] = as_name(_name_of(own))
     elif of_operations or (functions is not None and named in (None, OWN)):
         found["workload"] = OWN
     if not has_client and found.get("workload"):  # nothing is known of what the operations promise
@@ -81,7 +82,7 @@ def defined_workload(plan: Plan, definition: Definition, by_name: Callable[[Plan
             workload: Workload = _of_operations(plan, definition, functions)
         else:
             if isinstance(own, Journey):
-                workload = JourneyWorkload(_placed(own, plan, definition), plan.concurrency, plan.nodes)
+                workload = JourneyWorkload(own, _parts(own, plan, definition), plan.concurrency, plan.nodes)
             elif is_scenario(own):
                 remote = object_calls.perform if definition.workload is None else None
                 workload = ScenarioWorkload(own, plan.concurrency, plan.nodes, remote)
@@ -97,8 +98,8 @@ def defined_workload(plan: Plan, definition: Definition, by_name: Callable[[Plan
     return workload
 
 
-def _placed(journey: Journey, plan: Plan, definition: Definition) -> Journey:
-    """Tells a journey of its service. Raises ValueError if it cannot test that service."""
+def _parts(journey: Journey, plan: Plan, definition: Definition) -> Parts:
+    """Raises ValueError if the journey cannot test the service."""
     service = definition.system
     if not (isinstance(service, Service) and service.queried):
         raise ValueError(
@@ -109,16 +110,25 @@ def _placed(journey: Journey, plan: Plan, definition: Definition) -> Journey:
     if unknown := [name for name in journey.options.compare if name not in service.servers]:
         raise ValueError(f"compare has {unknown[0]!r}; allowed: {', '.join(service.servers)}")
     lasting = [name for name, server in service.servers.items() if not server.is_cache]
-    compared = dict.fromkeys([*(lasting or service.servers), *journey.options.compare, *service.fakes])
-    has_workers = any(name not in (*service.clients, *service.servers) for name in plan.nodes)
-    parts = Parts(service.servers, tuple(service.fakes), tuple(compared), has_workers)
-    return made(journey.function, journey.options, parts)
+    programs = [name for name in plan.nodes if name not in service.servers]
+    return Parts(
+        service.servers,
+        compared=tuple(dict.fromkeys([*(lasting or service.servers), *journey.options.compare])),
+        mails=tuple([name for name, fake in service.fakes.items() if isinstance(fake, FakeSmtp)]),
+        calls=tuple([name for name, fake in service.fakes.items() if not isinstance(fake, FakeSmtp)]),
+        workers=tuple([name for name in programs if name not in service.clients]),
+        programs=tuple(programs),
+    )
+
+
+def _name_of(workload: object) -> str:
+    return workload.name if isinstance(workload, Journey) else class_of(workload).__name__
 
 
 def _node_class(definition: Definition) -> type | None:
     """The class of the objects inside the nodes. Raises `PlanError` if there are other operations, too."""
     kind = definition.system.client_class if isinstance(definition.system, Service) else None
-    if kind is not None and (definition.operations is not None or is_scenario(definition.workload)):
+    if kind is not None and (definition.operations is not None or is_own_client(definition.workload)):
         raise PlanError(
             f"the methods of {kind.__name__} are the operations, so leave out the others; "
             "to give it rules, make it a Scenario"

@@ -14,8 +14,9 @@ from stormcellar.checkers.models import Model
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.planning.settings import PlanError
-from stormcellar.harness.scenario.declarations import Scenario
+from stormcellar.harness.scenario.declarations import Scenario, is_scenario
 from stormcellar.harness.systems import copies, lookup
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.function_session import Function
@@ -28,7 +29,7 @@ class Definition:
 
     system: Database | type[Database] | None = None
     operations: Mapping[str, Function] | None = None
-    workload: Workload | Scenario | type[Scenario] | None = None
+    workload: Workload | Journey | Scenario | type[Scenario] | None = None
     model: Model | None = None
     checkers: Sequence[Checker] = ()
     generator: Generator | None = None
@@ -67,6 +68,11 @@ def _restore(data: bytes) -> Definition:
 
 NAMES_ONLY: Final = Definition()
 """The definition of a run that its plan describes completely."""
+
+
+def is_own_client(workload: object) -> bool:
+    """Whether it sends its requests itself, and so needs neither a `Client` nor client functions."""
+    return is_scenario(workload) or isinstance(workload, Journey)
 
 
 def as_name(text: str) -> str:

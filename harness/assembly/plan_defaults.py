@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.defined_workload import describe_workload
-from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition, is_own_client
 from stormcellar.harness.assembly.own_workload import workload_class
 from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.journey.accepted import read_accepted
@@ -20,7 +20,6 @@ from stormcellar.harness.planning import plan as plans
 from stormcellar.harness.planning.plan import Plan, PlanError
 from stormcellar.harness.planning.plan_file import read_settings
 from stormcellar.harness.planning.settings import flag
-from stormcellar.harness.scenario.declarations import is_scenario
 from stormcellar.harness.systems import lookup
 from stormcellar.harness.systems.running_database import name_of
 
@@ -135,7 +134,7 @@ def _system(given: Mapping[str, Any], definition: Definition) -> tuple[dict[str,
     name = given.get("system", Plan().system)
     system = definition.create_system(name, given.get("set", ()))
     own = read_settings(f"the options of {name}", lookup.default_options(system))
-    has_clients = definition.operations is not None or is_scenario(definition.workload)
+    has_clients = definition.operations is not None or is_own_client(definition.workload)
     is_service = isinstance(system, CommandLine) or (has_clients and definition.system is not None)
     facts = lookup.facts(system) | {"own_faults": catalog.own_faults(system, _workload(given, definition))}
     return facts, {**OF_SERVICES, **own} if is_service else own

@@ -26,6 +26,13 @@ Steps = Procedure[Call, Any, Any]
 """Yields calls, gets the result of each, or a `Refused`, and returns the value of the completed operation."""
 OnClient = Callable[[int, Callable[[Any], Any]], Awaitable[Any]]
 """Like `Target.run`, for the client with this number, and outside of any operation."""
+Steer = Callable[..., Any]
+"""Takes a method of `Traffic` (`harness/script/traffic.py`) and its arguments, and calls it in the cluster.
+It blocks, so it is only for the thread of a client."""
+
+
+def steer_nothing(method: Callable[..., Any], *arguments: Any) -> None:
+    """The `Steer` of a cluster that cannot hold steps."""
 
 
 class Garbled(Exception):
@@ -84,6 +91,10 @@ class Workload(ABC):
     leave them out, and call each other operation by the HTTP request that it has sent."""
     how_to_read: str = ""
     """The advice for a run in which nothing was read after a crash."""
+    set_up_s: float = 120.0
+    """The timeout of the next call that `set_up` makes on a client."""
+    steer: Steer = staticmethod(steer_nothing)
+    """A cluster that can hold steps replaces it before `set_up`."""
 
     def check_names(self, of_service: Collection[str]) -> None:
         """Raises ValueError if it needs a value that is not among the system's `scenario_values`."""

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from stormcellar.checkers.formats.source import opened
 from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.journey.checker import NAME
 from stormcellar.harness.journey.declaration import Journey
-from stormcellar.harness.journey.workload import NAME
 
 
 def read_accepted(path: Path | None) -> tuple[str, ...]:
@@ -34,4 +34,4 @@ def advice_on(workload: object, shown: Sequence[Cause | None], alike: Sequence[C
 
 
 def _names(causes: Sequence[Cause | None]) -> list[str]:
-    return list(dict.fromkeys(it.kinds[0] for it in causes if it is not None and it.checker == NAME))
+    return list(dict.fromkeys(cause.kinds[0] for cause in causes if cause and cause.checker == NAME))

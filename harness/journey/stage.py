@@ -1,111 +1,165 @@
-"""The running service, as a journey's clients see it: they send requests, wait for its jobs, and read and
-restore its databases."""
+"""The running service, as a journey's clients see it: they send requests, let its jobs run, and read and
+restore its data."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Any, Final
 
+from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.facts import NO_RESPONSE, Reply
 from stormcellar.harness.datastores.base import State
-from stormcellar.harness.journey.differences import Play
-from stormcellar.harness.journey.messages import Request
-from stormcellar.harness.journey.rows import Change, Contents, changes
-from stormcellar.harness.journey.transports import SocketTransport
+from stormcellar.harness.interfaces.workload import Steer, steer_nothing
+from stormcellar.harness.journey.messages import Request, Response
+from stormcellar.harness.journey.transports import Transport
 from stormcellar.harness.runner.patience import sleep_patiently
-from stormcellar.harness.systems.node import Node
+from stormcellar.harness.script.traffic import Traffic
+from stormcellar.harness.systems.fakes.effects import as_text
 from stormcellar.trace_context import traceparent
 
-LOOKS_S: Final = (0.02, 0.1, 0.3, 1.2, 2.5)
-"""The times after a request at which `watch` looks for the changes of jobs."""
-WAITS_MAX: Final = 10
-NO_RESPONSE: Final = 0
+FIRST_LOOK_S: Final = 0.02
+LOOK_MAX_S: Final = 4.0
+"""The shortest and the longest time between two looks for the changes of jobs."""
+WAITS_MAX: Final = 20
+OWN_JOB_S: Final = 2.0
+"""A request that takes longer may be waiting for its own job, so the workers are no longer held."""
+
+Contents = Mapping[str, Any]
+"""What each data store and fake holds, by its name."""
 
 
+@dataclass
 class Stage:
-    """`compared` names the nodes whose contents count. `pause_s` is the time that jobs get after a request.
-    The methods raise `NotRestorable`."""
+    """`compared` names the `states` whose contents count. Jobs are over once nothing has changed for
+    `pause_s`, apart from the rows that change `when_idle`, too. The methods raise `NotRestorable`."""
 
-    def __init__(self, node: Node, states: Mapping[str, State[Any]], compared: Sequence[str]) -> None:
-        self.node = node
-        self.transport = SocketTransport(node)
-        self.pause_s = 0.0
-        self._states = states
-        self._compared = compared
+    transport: Transport
+    states: Mapping[str, State[Any]]
+    compared: Sequence[str]
+    is_simulated: bool = False
+    workers: Sequence[str] = ()
+    steer: Steer = steer_nothing
+    pause_s: float = 0.0
+    when_idle: Sequence[Change] = ()
+
+    # Data --------------------------------------------------------------------------------------------
 
     def read(self) -> Contents:
         with for_no_operation():
-            return {name: state.read() for name, state in self._states.items()}
+            return {name: state.read() for name, state in self.states.items()}
 
-    def restore(self, contents: Contents, shifts: bool = False) -> None:
+    def restore(self, contents: Contents, shift_ids: bool | Collection[str] = False) -> None:
         with for_no_operation():
-            for name, state in self._states.items():
-                state.restore(contents[name], shift_ids=shifts)
+            for name, own in contents.items():
+                self.states[name].restore(own, shift_ids=shift_ids)
 
     def changes(self, before: Contents, after: Contents | None = None) -> list[Change]:
-        return changes(before, after or self.read(), {name: self._states[name] for name in self._compared})
+        after = after or self.read()
+        found = []
+        with for_no_operation():
+            for name in self.compared:
+                found += self.states[name].changes(before[name], after[name])
+        return found
 
     def expired(self, before: Contents, after: Contents) -> Contents:
-        return {name: state.expired(before[name], after[name]) for name, state in self._states.items()}
+        return {name: state.expired(before[name], after[name]) for name, state in self.states.items()}
 
-    def columns(self) -> dict[str, Sequence[str]]:
-        with for_no_operation():
-            return {table: own for state in self._states.values() for table, own in state.columns().items()}
+    def close(self) -> None:
+        for state in self.states.values():
+            state.close()
 
-    def send(self, request: Request) -> int:
-        """Returns the status, or `NO_RESPONSE`, once the request's jobs have had their time."""
+    # Requests and jobs -------------------------------------------------------------------------------
+
+    def send(self, request: Request) -> Reply:
+        began_s = time.monotonic()
         try:
             with for_no_operation():
-                status = self.transport.send(request).status
+                return reply_of(self.transport.send(request), began_s)
         except OSError:
-            status = NO_RESPONSE
-        self.wait_for_jobs()
-        return status
+            return reply_of(None, began_s)
+
+    @contextmanager
+    def jobs_deferred(self) -> Iterator[None]:
+        """The jobs of a request within the block wait for `run_jobs`."""
+        if self.workers:
+            self.steer(Traffic.hold_workers, OWN_JOB_S)
+        yield
+        if self.workers:
+            self.steer(Traffic.hold_workers, OWN_JOB_S + WAITS_MAX * self.pause_s)
+
+    def run_jobs(self, are_several: bool = False, is_last_first: bool = False) -> None:
+        """Lets the workers run one after another, each until it has nothing left to do. Several workers or
+        jobs must all have arrived first, because a latecomer would run beside the others."""
+        if are_several or len(self.workers) > 1:
+            self.sleep(self.pause_s)
+        while self.workers and self.steer(Traffic.release_worker, is_last_first):
+            self.settle()
+        self.settle()
+
+    def release_jobs(self) -> None:
+        """Lets all workers continue at once."""
+        while self.workers and self.steer(Traffic.release_worker, False):
+            pass
+
+    def settle(self, pause_s: float | None = None, waits_max: int = WAITS_MAX) -> None:
+        """Waits until no job has changed anything for a pause, and none has a transaction open."""
+        if not (pause_s := pause_s or self.pause_s):
+            return
+        before = self.read()
+        for _ in range(waits_max):
+            self.sleep(pause_s)
+            after = self.read()
+            if not self.work_among(self.changes(before, after)) and not self._is_busy():
+                return
+            before = after
+
+    def watch(self, seconds: float) -> list[tuple[float, list[Change]]]:
+        """Returns what changes in this time, each with the moment by which it had happened."""
+        before, now_s, found = self.read(), 0.0, []
+        while now_s < seconds:
+            step_s = min(max(FIRST_LOOK_S, 2 * now_s), LOOK_MAX_S, seconds - now_s + 1e-6)
+            self.sleep(step_s)
+            now_s, after = now_s + step_s, self.read()
+            if changes := self.changes(before, after):
+                found.append((now_s, changes))
+            before = after
+        return found
+
+    def work_among(self, changes: Sequence[Change]) -> list[Change]:
+        restless = set(map(place_of, self.when_idle))
+        return [change for change in changes if place_of(change) not in restless]
 
     def sleep(self, seconds: float) -> float:
         """Gives jobs this much time. Returns how much longer that took, because the machine was busy."""
-        if self.node.is_simulated:
+        if self.is_simulated:
             time.sleep(seconds)
             return 0.0
         return sleep_patiently(seconds)
 
-    def wait_for_jobs(self) -> None:
-        """Waits until nothing has changed for as long as jobs usually take."""
-        last = self.read() if self.pause_s else None
-        for _ in range(WAITS_MAX if last else 0):
-            self.sleep(self.pause_s)
-            assert last is not None
-            if not self.changes(last, now := self.read()):
-                return
-            last = now
+    def pass_time(self, seconds: float) -> None:
+        """Moves the application's clock on."""
+        time.sleep(seconds)
 
-    def play(
-        self, base: Contents, requests: Sequence[Request], shifts: bool = False
-    ) -> tuple[Play, Contents]:
-        """Sends the requests one at a time, beginning with the contents `base`."""
-        self.restore(base, shifts)
-        began_s = time.time()
-        statuses = [self.send(request) for request in requests]
-        after = self.read()
-        return Play(statuses, self.changes(base, after), began_s, time.time()), after
+    def _is_busy(self) -> bool:
+        with for_no_operation():
+            return bool(self.workers) and any(state.is_busy() for state in self.states.values())
 
-    def watch(self, longest_s: float, until_still: bool = False) -> float:
-        """Returns the time by which the last change had happened, or 0 if there was none. With `until_still`,
-        it returns once 0.1 s or more have passed without one."""
-        last, changed_s, now_s = self.read(), 0.0, 0.0
-        for look_s in [each for each in LOOKS_S if each <= longest_s]:
-            self.sleep(look_s - now_s)
-            now_s, now = look_s, self.read()
-            if self.changes(last, now):
-                last, changed_s = now, look_s
-            elif until_still and look_s - changed_s >= 0.1:
-                break
-        return changed_s
 
-    def close(self) -> None:
-        for state in self._states.values():
-            state.close()
+def place_of(change: Change) -> tuple[str, str]:
+    """Is equal for changes of one old row, and for the new rows of one table."""
+    return change.table, "" if change.kind == "new" else change.key
+
+
+def reply_of(response: Response | None, began_s: float) -> Reply:
+    """The page of a server error is left out, because it is never compared."""
+    took_s = round(time.monotonic() - began_s, 3)
+    if response is None or response.status >= 500:
+        return Reply(response.status if response else NO_RESPONSE, took_s=took_s)
+    location = next((value for name, value in response.headers if name.lower() == "location"), "")
+    return Reply(response.status, as_text(response.content), location, took_s)
 
 
 @contextmanager

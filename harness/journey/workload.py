@@ -1,169 +1,234 @@
-"""A journey as a workload, with the checker that reads its findings from the history."""
+"""A journey as a workload.
+
+Its set-up records the requests of the user's function. A try then consists of these operations:
+
+- `restore` puts back the contents before one request.
+- `request` sends one request. Its key is the request's number, with a letter if the try sends it twice.
+- `jobs` lets the jobs run that an earlier request has deferred.
+- `settle`, or `recover` after a crash, waits for all jobs.
+- `compare` plays the serial orders, and returns the facts, from which the checker judges.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass
-from typing import Any, Final
+import inspect
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final, Protocol
 
 import msgspec
-from msgspec.structs import replace
 
-from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
-from stormcellar.checkers.notes import Remark
-from stormcellar.checkers.operations import operation_details
-from stormcellar.checkers.verdict import Checker, Status, Verdict
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.verdict import Checker
+from stormcellar.harness.datastores.base import State
 from stormcellar.harness.generators import once, phases
 from stormcellar.harness.generators.generator import Generator
+from stormcellar.harness.interfaces.workload import OnClient, Target, Workload
+from stormcellar.harness.journey.checker import OWN, LikeOneAtATime
 from stormcellar.harness.journey.declaration import OWN_PARAMETERS, Journey
-from stormcellar.harness.journey.judge import Finding
-from stormcellar.harness.journey.recording import Survey
+from stormcellar.harness.journey.experiments import NEXT_SECOND_S, Experiments
+from stormcellar.harness.journey.proxy import Proxy
+from stormcellar.harness.journey.recording import Recorder
+from stormcellar.harness.journey.session import Session, Setting
+from stormcellar.harness.journey.stage import Stage
+from stormcellar.harness.journey.survey import WATCH_S, surveyed
+from stormcellar.harness.journey.transports import SocketTransport
+from stormcellar.harness.scenario.set_up import run_function
 from stormcellar.harness.scenario.workload import ScenarioWorkload
+from stormcellar.harness.script.traffic import Traffic
+from stormcellar.harness.systems.database import parameter_name
+from stormcellar.harness.systems.function_session import service_values
+from stormcellar.harness.systems.node import Node
 
-NAME: Final = "journey"
-LESSER: Final = "a lesser difference, which does not fail the test: "
-UNCOMPARED: Final = "not compared, because "
-UNSTEADY: Final = f"{UNCOMPARED}the same requests changed different rows each time: "
-OF_RESTART: Final = (
-    f"{UNCOMPARED}they only changed after a crash, and the request does not write them: rows of "
-)
-OWN: Final = ("survey", "restore", "request", "settle", "recover", "compare")
-"""The operations of `Journey`."""
 SURVEY: Final = Op(process=0, f="survey", key="0")
+DEFERS: Final = "defers"
+"""With this in its value, a request's jobs wait for the operation `jobs`."""
+HORIZON_S: Final = {(True, True): 60.0, (True, False): 5.0, (False, True): 5.0, (False, False): 0.5}
+"""The longest time for which a job is awaited, by whether the service has workers and whether it is
+simulated."""
+SURVEY_S: Final = 36_000.0
 
 
-class _Compared(msgspec.Struct):
-    finding: Finding | None
-    unsteady: list[str]
-    of_restart: list[str] = []
+class HasState(Protocol):
+    def state(self, node: Node) -> State[Any] | None: ...
 
 
-class JourneyWorkload(ScenarioWorkload):
-    """Without a schedule, a run only records the journey. The aimed search makes the schedules."""
+@dataclass(frozen=True)
+class Parts:
+    """What a journey must know of its service. `compared` names the servers whose contents count, and `mails`
+    and `calls` the two kinds of fakes. `workers` are the nodes that no client reaches, and `programs` all
+    nodes that are no servers."""
 
-    result_bytes_max = 1_000_000
-    how_to_read = ""
+    servers: Mapping[str, HasState] = field(default_factory=dict)
+    compared: tuple[str, ...] = ()
+    mails: tuple[str, ...] = ()
+    calls: tuple[str, ...] = ()
+    workers: tuple[str, ...] = ()
+    programs: tuple[str, ...] = ()
+
+
+class JourneyWorkload(Workload):
+    """Without a schedule, a run only records the journey. The planner makes the schedules. All state lives in
+    the process of the clients, so everything that the checker needs is written into the history."""
+
+    functions: Mapping[str, Callable[..., Any]] | None = {}
+    repeats_final = False
+    final_s = 3_600.0
     compares_contents = True
-    bookkeeping = tuple(f for f in OWN if f != "request")
+    bookkeeping = tuple([name for name in OWN if name != "request"])
 
-    def __init__(self, journey: Journey, concurrency: int, nodes: Sequence[str]) -> None:
-        super().__init__(journey, concurrency, nodes)
-        self.journey = journey
+    def __init__(self, journey: Journey, parts: Parts, concurrency: int, nodes: Sequence[str]) -> None:
+        """Raises ValueError."""
+        self.name, self.journey, self.parts = journey.name, journey, parts
+        rules = journey.options.rules
+        self._rules = ScenarioWorkload(rules, concurrency, nodes, only_rules=True) if rules else None
+        self._stage: Stage | None = None
+        self._session: Session | None = None
 
     def check_names(self, of_service: Collection[str]) -> None:
-        super().check_names(of_service)
+        if self._rules:
+            self._rules.check_names(of_service)
         for name in self.journey.of_service:
             if name not in of_service:
                 offered = ", ".join((*OWN_PARAMETERS, *of_service))
                 raise ValueError(f"{self.name} asks for {name!r}; it can ask for {offered}")
 
+    # The recording -----------------------------------------------------------------------------------
+
+    async def set_up(self, on_client: OnClient) -> None:
+        if self._rules:
+            await self._rules.set_up(on_client)
+        run = partial(run_function, f"the journey {self.name}", on_client=partial(on_client, 0))
+        await run(self._prepare)
+        await run(self._walk)
+        self.set_up_s = SURVEY_S
+        await run(self._survey)
+
+    def _prepare(self, node: Node) -> None:
+        parts, values = self.parts, service_values.get()()
+        found = {name: server.state(values[parameter_name(name)]) for name, server in parts.servers.items()}
+        states = {name: state for name, state in found.items() if state is not None}
+        states |= {name: values[parameter_name(name)] for name in (*parts.mails, *parts.calls)}
+        compared = (*parts.compared, *parts.mails, *parts.calls)
+        stage = Stage(SocketTransport(node), states, compared, node.is_simulated, parts.workers, self.steer)
+        self._stage = stage
+        _check_ignored(self.journey.options.ignore, stage)
+        self._recorder = Recorder(stage)
+        self._proxy = Proxy(node, self._recorder.forward)
+        self.steer(Traffic.watch, parts.workers, parts.compared)
+        if parts.workers:  # nothing shows when a worker is ready
+            stage.sleep(WATCH_S[True, node.is_simulated])
+
+    def _walk(self, node: Node) -> Any:
+        function = self.journey.function
+        values = {**service_values.get()(), "node": self._proxy.node, "set_up": self._recorder.setting_up()}
+        asked = [name for name in inspect.signature(function).parameters if name in OWN_PARAMETERS]
+        return function(**{name: values[name] for name in (*asked, *self.journey.of_service)})
+
+    def _survey(self, node: Node) -> None:
+        """Ends with a pause, so that a try's timestamps differ from those of the recording."""
+        self._proxy.close()
+        for error in self._proxy.errors:
+            raise error
+        stage, options, parts = self._stage, self.journey.options, self.parts
+        assert stage is not None
+        horizon_s = self.horizon_s(node.is_simulated)
+        recording = surveyed(stage, self._recorder.stops, horizon_s)
+        experiments = Experiments(stage, recording)
+        horizon_s = max(horizon_s, 2 * stage.pause_s)
+        self._setting = Setting(
+            stage, recording, experiments, horizon_s, options.ignore, parts.mails, parts.calls
+        )
+        stage.pass_time(max(0.0, NEXT_SECOND_S - horizon_s))
+
+    def horizon_s(self, is_simulated: bool) -> float:
+        return self.journey.options.settle_s or HORIZON_S[bool(self.parts.workers), is_simulated]
+
+    def save(self) -> None:
+        if self._rules:
+            self._rules.save()
+
+    def restore(self) -> None:
+        self._session = None
+        if self._rules:
+            self._rules.restore()
+
     def close(self) -> None:
-        self.journey.disconnect()
+        if self._stage is not None:
+            self._stage.close()
+
+    # A try -------------------------------------------------------------------------------------------
 
     def generator(self, seed: int) -> Generator:
         return once(SURVEY)
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """The comparison comes last, because it changes the databases."""
-        wait = Op(
-            f="recover" if any(op.process == NEMESIS for op in history) else "settle", key="0w", final=True
-        )
-        return phases(wait, super().final_generator(history), Op(f="compare", key="0c", final=True))
+        has_crashed = any(op.process == NEMESIS for op in history)
+        wait = Op(f="recover" if has_crashed else "settle", key="0w", final=True)
+        rules = [self._rules.final_generator([])] if self._rules else []
+        return phases(wait, *rules, Op(f="compare", key="0c", final=True))
+
+    async def perform(self, op: Op, node: Target) -> Any:
+        if self._rules and op.key is None:
+            return await self._rules.perform(op, node)
+        result = await node.run(partial(self._perform, op))
+        return None if result is None else {"result": result}
+
+    def _perform(self, op: Op, node: Node) -> Any:
+        stage, session = self._setting.stage, self._session
+        if op.f == "survey":
+            return msgspec.to_builtins(self._setting.recording.survey)
+        if op.f == "restore":
+            self._session = Session(self._setting, self._position(op))
+        elif session is None:  # the run only records the journey, or shrinking has removed the restore
+            return None
+        elif op.f == "request":
+            with stage.jobs_deferred() if DEFERS in (op.value or ()) else nullcontext():
+                return session.send(self._position(op), SocketTransport(node))
+        elif op.f == "jobs":
+            stage.release_jobs()
+        elif op.f == "compare":
+            return {"facts": msgspec.to_builtins(session.facts(), str_keys=True)}
+        else:
+            session.settle(has_crashed=op.f == "recover")
+        return None
+
+    def _position(self, op: Op) -> int:
+        """A restore may also name the journey's end."""
+        last = len(self._setting.recording.stops)
+        if not 1 <= number_of(op) <= (last + 1 if op.f == "restore" else last):
+            raise LookupError(f"the journey no longer has a request {number_of(op)}")
+        return number_of(op) - 1
 
     def completed(self, op: Op) -> Op:
-        """A server error is only a finding if no serial order has it, which the comparison decides."""
-        op = super().completed(op)
-        return replace(op, incidents=()) if op.f in OWN else op
+        return self._rules.completed(op) if self._rules and op.key is None else op
 
     def steps_end_ns(self, history: Sequence[Op]) -> int | None:
         return next((op.time for op in history if op.f == "compare"), None)
 
+    def is_read_only(self, op: Op) -> bool:
+        return op.f not in OWN
+
     def reads_everything(self, op: Op) -> bool:
-        return op.f == "compare" or super().reads_everything(op)
+        return op.f == "compare" or self.is_read_only(op)
 
     def checkers(self) -> list[Checker]:
-        return [LikeOneAtATime(self.journey.options.strict), *super().checkers()]
+        return [LikeOneAtATime(self.journey.options.strict), *(self._rules.checkers() if self._rules else ())]
 
 
-@dataclass(frozen=True)
-class LikeOneAtATime:
-    """A `Checker`. Invalid: the comparison has found wrong data or a new server error, or with `strict` any
-    difference. Vacuous: the journey changes nothing. Unknown: the comparison could not be made."""
-
-    strict: bool
-
-    name = NAME
-
-    def check(self, history: list[Op]) -> Verdict:
-        operations = pair(history)
-        for each in operations:
-            if each.f in OWN and each.f != "request" and each.outcome != "ok":
-                return Verdict(NAME, Status.UNKNOWN, f"the databases could not be compared: {each.error}")
-        if (survey := survey_in(history)) is not None and (gap := _gap(survey)):
-            return Verdict(NAME, Status.VACUOUS, gap, explains_others=True)
-        if (last := next((each for each in operations if each.f == "compare"), None)) is None:
-            return Verdict(NAME, Status.VACUOUS, "the run was stopped before its outcome was compared")
-        compared = msgspec.convert(_result(last), _Compared)
-        found, remarks = compared.finding, [f"{UNSTEADY}{table}" for table in compared.unsteady]
-        remarks += [f"{OF_RESTART}{table}" for table in compared.of_restart]
-        if found is not None and found.kind == "unjudged":
-            return Verdict(
-                NAME, Status.UNKNOWN, found.sentence, notes=_notes([f"{UNCOMPARED}{found.sentence}"])
-            )
-        if found is not None and (found.kind != "other" or self.strict):
-            return self._violation(found, operations)
-        remarks += [f"{LESSER}{found.sentence}"] if found else []
-        return Verdict(
-            NAME, Status.VALID, "the requests did what they do one at a time", notes=_notes(remarks)
-        )
-
-    def _violation(self, found: Finding, operations: Sequence[OpPair]) -> Verdict:
-        requests = [each for each in operations if each.f == "request"]
-        details = {
-            "finding": msgspec.to_builtins(found),
-            "explanation": [found.sentence, *found.lines],
-            "operations": [
-                operation_details(each) | {"value": None, "text": f"request {each.key}"} for each in requests
-            ],
-        }
-        return Verdict(NAME, Status.INVALID, found.sentence, details, kinds=(found.name,))
+def number_of(op: Op) -> int:
+    """The number of the request that an operation names. Requests count from 1."""
+    return int((op.key or "").rstrip("abcdefgh"))
 
 
-def _notes(remarks: Sequence[str]) -> tuple[Remark, ...]:
-    return tuple(Remark(remark, remark) for remark in remarks)
-
-
-def survey_in(history: Sequence[Op]) -> Survey | None:
-    surveys = [each for each in pair(history) if each.f == "survey" and each.outcome == "ok"]
-    return msgspec.convert(_result(surveys[0]), Survey) if surveys else None
-
-
-def finding_in(history: Sequence[Op]) -> Finding | None:
-    compared = [each for each in pair(history) if each.f == "compare" and each.outcome == "ok"]
-    return msgspec.convert(_result(compared[0]), _Compared).finding if compared else None
-
-
-def _result(operation: OpPair) -> Any:
-    assert operation.completion is not None
-    return operation.completion.value["result"]
-
-
-def _gap(survey: Survey) -> str:
-    """Why the journey can show nothing; empty if it can."""
-    requests = survey.requests
-    if not requests:
-        return "the journey sent no request to node.url outside of its set-up"
-    if all(each.status >= 400 for each in requests):
-        first = f"beginning with {requests[0].status} for {requests[0].title}"
-        return f"every request of the journey failed, {first}"
-    if not any(each.writes for each in requests):
-        return (
-            "the journey changed nothing in the databases that are compared; check that the application uses "
-            "the run's database, and not SQLite or a file"
-        )
-    if not any(each.writes and each.repeats for each in requests):
-        return (
-            "the journey's changes got another status when they were sent again after a restore of the "
-            "databases, so the application keeps state elsewhere, such as in its memory"
-        )
-    return ""
+def _check_ignored(ignore: Sequence[str], stage: Stage) -> None:
+    known: set[str] = set()
+    for state in stage.states.values():
+        for table, columns in state.columns().items():
+            known |= {table, *(f"{table}.{column}" for column in columns)}
+    for name in ignore:
+        if name not in known and name.partition(":")[0].partition(".")[0] not in stage.compared:
+            raise ValueError(f"ignore has {name!r}, which is neither a table nor a column as table.column")

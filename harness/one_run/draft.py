@@ -68,11 +68,15 @@ class Draft:
 
     def crash_after(self, step: Named, wait_ns: int = WAIT_NS) -> None:
         """Kills the sender when the step has been carried out, before it learns of that, and restarts it."""
-        sender = step.name.sender
+        senders = step.name.senders
         self.reach("answered", step, wait_ns)
-        self.finish(self._inject("kill", "kill", target="one", nodes=[sender]))
+        self.finish(self._inject("kill", "kill", target="one", nodes=senders))
         self.reach("response", step, 0)
-        self.finish(self._inject("kill", "start", target="one", nodes=[sender]), START_NS)
+        self.finish(self._inject("kill", "start", target="one", nodes=senders), START_NS)
+
+    def restart(self, node: str) -> None:
+        self.finish(self._inject("kill", "kill", target="one", nodes=[node]))
+        self.finish(self._inject("kill", "start", target="one", nodes=[node]), START_NS)
 
     def _strike(self, fault: str, step: Named, side: Side, wait_ns: int, **more: int) -> None:
         self.reach(ARRIVAL[side], step, wait_ns)

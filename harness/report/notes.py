@@ -8,8 +8,11 @@ from stormcellar.checkers.notes import (
     Accepted,
     DataElsewhere,
     LeftScript,
+    LesserDifference,
     NodeExited,
     Note,
+    NotJudged,
+    OutdatedName,
     PatternTested,
     Remark,
 )
@@ -32,6 +35,24 @@ def _data_elsewhere(note: DataElsewhere) -> str:
         f"the application keeps data in {note.name}, a database that is neither compared nor restored; give "
         f"it a Postgres() instead, or add Service(outside=[{note.name!r}]) if those data do not matter"
     )
+
+
+@in_words.register
+def _outdated_name(note: OutdatedName) -> str:
+    return f"{note.text!r} is an old name; replace it with the line: {note.name}"
+
+
+@in_words.register
+def _lesser_difference(note: LesserDifference) -> str:
+    return f"a lesser difference, which does not fail the test: {note.sentence}"
+
+
+@in_words.register
+def _not_judged(note: NotJudged) -> str:
+    if not note.ignore:
+        return f"not compared, because {note.reason}"
+    names = ", ".join(f'"{name}"' for name in note.ignore)
+    return f"not compared, because {note.reason}; if that does not matter, use @journey(ignore=[{names}])"
 
 
 @in_words.register

@@ -13,7 +13,7 @@ from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.runner.connection import ClientConnection
 from stormcellar.harness.runner.operation import perform
 
-SET_UP_S: Final = 120.0
+SET_UP_S: Final = Workload.set_up_s
 """The timeout of each set-up step."""
 
 
@@ -29,7 +29,7 @@ class ClientThreads:
         """Runs the workload's set-up steps in the threads of its clients. Raises `ClusterError`."""
 
         async def on_client(thread: int, work: Callable[[Any], Any]) -> Any:
-            return await self._connection(thread).run(None, work, SET_UP_S)
+            return await self._connection(thread).run(None, work, self._workload.set_up_s)
 
         try:
             await self._workload.set_up(on_client)

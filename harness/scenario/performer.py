@@ -7,6 +7,7 @@ import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from random import Random
 from types import SimpleNamespace
 from typing import Any, Final, Literal, NamedTuple
@@ -16,7 +17,7 @@ from stormcellar.checkers.op_errors import MISTAKE_PREFIX
 from stormcellar.harness.interfaces.calls import Undecided
 from stormcellar.harness.runner.client_exceptions import Place, code_of, message, place_in
 from stormcellar.harness.scenario.assertions import Explained, explain_helpers, explaining
-from stormcellar.harness.scenario.declarations import Scenario, declarations
+from stormcellar.harness.scenario.declarations import Scenario, marked_methods
 from stormcellar.harness.scenario.history import History, Operation
 from stormcellar.harness.scenario.http_statuses import SERVER_ERROR, on_server_error, watch_clients
 from stormcellar.harness.scenario.snapshots import Snapshot, is_http_client
@@ -103,7 +104,7 @@ class Performer:
 
     def __init__(self, scenario: Scenario) -> None:
         self.scenario = scenario
-        self._declared = declarations(scenario)
+        self._declared = marked_methods(type(scenario))
         self._methods = {name: explaining(getattr(type(scenario), name)) for name in self._declared}
         explain_helpers(type(scenario), self._declared)
         self._clients = defaultdict[int, SimpleNamespace](SimpleNamespace)
@@ -119,8 +120,6 @@ class Performer:
     def call(self, request: Request, node: Node, context: Context) -> Any:
         """Returns the method's result, or an awaitable of it for an `async` method. Raises its exceptions,
         and `Undecided` for a failed assertion or a mistake in the test."""
-        if not __debug__:
-            raise Undecided(WITHOUT_ASSERTIONS)
         names = [name for name, declared in self._declared.items() if declared.kind == "operation"]
         offered = {
             "node": node,
@@ -137,11 +136,20 @@ class Performer:
                 "random", _RecordingRandom(f"{request.name} {request.id}", context.chosen, request.choices)
             )
         method = self._methods[request.name]
-        with _watched(request, context):
-            result = method(self.scenario, **{name: offered[name] for name in parameters})
-        if inspect.isawaitable(result):
-            return _awaited(result, method, request, context)
-        return _checked(result, method, request, context)
+        call = partial(method, self.scenario, **{name: offered[name] for name in parameters})
+        return watched_call(call, request, context)
+
+
+def watched_call(call: partial[Any], request: Request, context: Context) -> Any:
+    """Calls the user's code, and notes its incidents. The result and the exceptions are as for
+    `Performer.call`."""
+    if not __debug__:
+        raise Undecided(WITHOUT_ASSERTIONS)
+    with _watched(request, context):
+        result = call()
+    if inspect.isawaitable(result):
+        return _awaited(result, call.func, request, context)
+    return _checked(result, call.func, request, context)
 
 
 async def _awaited(

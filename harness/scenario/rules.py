@@ -85,7 +85,7 @@ class Rules:
                     each.f,
                     claim=f"{each.f} failed",
                 )
-        for (name, _), tries in _final(operations).items():
+        for (name, _), tries in _final(operations, self.declared).items():
             within_s = self.declared[tries[0].f].within_s
             decided = [each for each in tries if each.assertion or each.outcome == "ok"]
             has_waited = _span_ns(tries) >= round(within_s * 1e9)
@@ -95,7 +95,7 @@ class Rules:
 
     def _raising(self, operations: Sequence[OpPair]) -> Iterator[Violation]:
         """The rules and final reads whose last tries all raised an exception or timed out."""
-        for (name, node), tries in _final(operations).items():
+        for (name, node), tries in _final(operations, self.declared).items():
             last, declared = tries[-1], self.declared[tries[0].f]
             if last.completion is None or not declared.reads or _is_decided(last):
                 continue
@@ -116,7 +116,7 @@ class Rules:
 
     def _gaps(self, rules: Sequence[str], operations: Sequence[OpPair]) -> Iterator[str]:
         """Sentences on what was left unchecked at the end."""
-        final = _final(operations)
+        final = _final(operations, self.declared)
         for name in rules:
             if not any(tries[0].f == name for tries in final.values()):
                 yield f"{name} was not evaluated at the end, because the run was stopped"
@@ -207,11 +207,13 @@ def _has_responded(last: OpPair, first: OpPair, operations: Sequence[OpPair]) ->
     return got_500 or not all(map(is_unanswered, ends))
 
 
-def _final(operations: Sequence[OpPair]) -> dict[tuple[str, str | None], list[OpPair]]:
+def _final(
+    operations: Sequence[OpPair], declared: Mapping[str, Declared]
+) -> dict[tuple[str, str | None], list[OpPair]]:
     """The operations after the faults, by their name with the id, and by node."""
     found: dict[tuple[str, str | None], list[OpPair]] = {}
     for each in operations:
-        if each.invoke.final and each.invoke.final != QUIET:
+        if each.f in declared and each.invoke.final and each.invoke.final != QUIET:
             found.setdefault((f"{each.f} {each.key or ''}".strip(), each.node), []).append(each)
     return found
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 from stormcellar.checkers.history import Incident
@@ -13,9 +14,19 @@ from stormcellar.harness.cluster.base import ClusterError, Lost
 from stormcellar.harness.interfaces.calls import Undecided
 from stormcellar.harness.runner.client_exceptions import recorded
 from stormcellar.harness.runner.client_threads import SET_UP_S
-from stormcellar.harness.scenario.performer import Context
+from stormcellar.harness.scenario.performer import Context, Request, watched_call
 from stormcellar.harness.systems.event_loops import OtherLoop, needs_other_loop
 from stormcellar.harness.systems.node import Node
+
+
+async def run_function(
+    title: str, function: Callable[[Node], Any], on_client: Callable[[Callable[[Node], Any]], Awaitable[Any]]
+) -> None:
+    """Like `run_step`, for a function that belongs to no scenario."""
+    request = Request(title, title, 0, {}, is_final=True)
+    await run_step(
+        title, lambda node, context: watched_call(partial(function, node), request, context), on_client
+    )
 
 
 async def run_step(

@@ -29,6 +29,7 @@ from stormcellar.harness.scenario.declarations import (
     check_parameters,
     class_of,
     declarations,
+    marked_methods,
 )
 from stormcellar.harness.scenario.generators import (
     CHOICES_OF,
@@ -60,7 +61,8 @@ class ScenarioWorkload(Workload):
     """Unlike other workloads it has state: the scenario's instance and the journal. Both live in the process
     of the clients, so everything that the checker needs is written into the history.
 
-    `remote` carries out the methods if they run inside the nodes."""
+    `remote` carries out the methods if they run inside the nodes. With `only_rules`, another workload has the
+    operations."""
 
     functions: Mapping[str, Callable[..., Any]] | None = {}
     repeats_final = False
@@ -73,11 +75,16 @@ class ScenarioWorkload(Workload):
         concurrency: int,
         nodes: Sequence[str],
         remote: Perform | None = None,
+        only_rules: bool = False,
     ) -> None:
         """Raises ValueError."""
         self.name = class_of(scenario).__name__
         self._scenario = scenario
-        self._methods = declarations(scenario)
+        if only_rules:
+            marked = marked_methods(class_of(scenario))
+            self._methods = {name: each for name, each in marked.items() if each.kind != "operation"}
+        else:
+            self._methods = declarations(scenario)
         self._declared = {name: each for name, each in self._methods.items() if each.kind not in STEPS}
         """The operations and the rules."""
         if remote is not None and (of_clients := self._steps("set_up_client")):

@@ -36,7 +36,7 @@ class Gate:
     history, with the stops of its threads."""
 
     def __init__(self, turns: Sequence[Turn] = ()) -> None:
-        self.names = Names()
+        self.names = Names(turn.step for turn in turns if turn.step)
         self.on_cue: Callable[[], None] = lambda: None
         self.on_start: Callable[[int, Sequence[Turn]], None] = lambda position, stops: None
         self.stops = [turn for turn in turns if turn.turn == "stop"]

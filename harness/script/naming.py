@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from stormcellar.harness.datastores.base import Role
@@ -23,9 +24,10 @@ class Names:
     """Must be told of all steps of a run, in order.
 
     `operations` has the index in the schedule for each invocation, by its position in the history. The steps
-    of other invocations, such as the final reads, get no name."""
+    of other invocations, such as the final reads, get no name. `awaited` are the names in the script."""
 
-    def __init__(self) -> None:
+    def __init__(self, awaited: Iterable[StepName] = ()) -> None:
+        self._groups = {sender: name.sender for name in awaited for sender in name.senders}
         self.operations: dict[int, int] = {}
         self.of_requests: dict[Step, Named] = {}
         self.of_finds: dict[Step, Named] = {}
@@ -63,9 +65,10 @@ class Names:
 
     def _counted(self, step: Step, shape: str, finds: bool) -> Named:
         operation = None if step.operation is None else self.operations[step.operation]
-        alike = operation, step.sender, step.receiver, shape, finds
+        sender = self._groups.get(step.sender, step.sender)
+        alike = operation, sender, step.receiver, shape, finds
         self._counts[alike] += 1
-        return Named(operation, StepName(step.sender, step.receiver, shape, self._counts[alike], finds))
+        return Named(operation, StepName(sender, step.receiver, shape, self._counts[alike], finds))
 
 
 def _is_frame(step: Step) -> bool:

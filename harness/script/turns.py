@@ -13,6 +13,7 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import LeftScript
 
 WAIT_NS: Final = 2_000_000_000
+EITHER: Final = " or "
 
 Moment = Literal["start", "end", "sent", "request", "answered", "response", "pause", "stop"]
 """The `start` and the `end` of an operation or a fault, or one of the four moments of a step. Its request is
@@ -25,13 +26,19 @@ class StepName(msgspec.Struct, frozen=True, omit_defaults=True):
     """A step, as one of those that an operation causes, or that a node sends for no operation. `number`
     counts the steps with the same sender, receiver and shape.
 
-    A worker polls any number of times, so with `finds`, only the steps that returned something count."""
+    A worker polls any number of times, so with `finds`, only the steps that returned something count. Any
+    worker may get a job, so `sender` can list several, as in `worker1 or worker2`, whose steps count
+    together."""
 
     sender: str
     receiver: str
     shape: str
     number: int = 1
     finds: bool = False
+
+    @property
+    def senders(self) -> list[str]:
+        return self.sender.split(EITHER)
 
 
 class Place(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -85,6 +85,7 @@ class AttributedClients(ClientThreads):
 
     def __init__(self, cluster: ScriptedCluster, workload: Workload, tap: Tap) -> None:
         super().__init__(cluster, workload)
+        workload.steer = tap.steering()
         self._tap = tap
 
     async def perform(self, thread: int, op: Op, timeout_s: float) -> Op:

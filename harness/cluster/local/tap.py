@@ -10,7 +10,9 @@ import trio
 
 from stormcellar.harness.cluster.base import Side
 from stormcellar.harness.cluster.local.attribution import Attribution
+from stormcellar.harness.interfaces.workload import Steer
 from stormcellar.harness.script.gate import Gate
+from stormcellar.harness.script.traffic import Traffic
 from stormcellar.harness.steps.step import Dialogue, Step, Steps
 from stormcellar.harness.traces.recorder import CLIENTS, operation_id
 from stormcellar.trace_context import TraceContext
@@ -27,6 +29,7 @@ class Tap:
         self.steps = Steps(cwd)
         self.attribution = Attribution()
         self.gate: Gate | None = None
+        self.traffic = Traffic(self)
         self.senders: set[str] = set()
         """The nodes that have sent a step since their last start, apart from logins."""
         self.worked_ns = 0
@@ -48,6 +51,10 @@ class Tap:
 
         self._alarms.append(trio.CancelScope())
         trio.lowlevel.spawn_system_task(ring, self._alarms[-1])
+
+    def steering(self) -> Steer:
+        token = trio.lowlevel.current_trio_token()
+        return lambda method, *rest: trio.from_thread.run_sync(method, self.traffic, *rest, trio_token=token)
 
     def begin_run(self) -> None:
         """Forgets the last run, except for the polls of workers that still wait for their responses."""
@@ -89,6 +96,8 @@ class Tap:
         if line.sender not in self.senders and not all(step.is_chatter for step in steps):
             self.senders.add(line.sender)
         self._wake()
+        if self.traffic.holds(steps, (released := trio.Event()).set):
+            await released.wait()
         await self._pass_gate("request", steps)
         for step in steps:
             self.attribution.arrived(step, self.now)

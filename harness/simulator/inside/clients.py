@@ -8,7 +8,7 @@ from __future__ import annotations
 import pickle
 import ssl
 import traceback
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
@@ -36,6 +36,8 @@ PORT: Final = 1
 FIRST_FAKE_PORT: Final = 2
 """The fakes listen at consecutive ports of this process."""
 HEAD_BYTES: Final = 4
+STEERING: Final = 0
+"""The number of a message that is no response, but a workload's call of a method of `Traffic`."""
 
 
 class _InOrder:
@@ -73,12 +75,12 @@ def complete(buffer: bytearray) -> Iterator[bytes]:
 async def _serve() -> None:
     [listener] = await trio.open_tcp_listeners(PORT)
     stream = await listener.accept()
-    clients, buffer = Clients(), bytearray()
+    clients, buffer = Clients(stream), bytearray()
     async with trio.open_nursery() as nursery:
         async for data in stream:
             buffer += data
             for request in complete(buffer):
-                nursery.start_soon(clients.answer, stream, request)
+                nursery.start_soon(clients.answer, request)
         nursery.cancel_scope.cancel()
 
 
@@ -88,8 +90,11 @@ class Clients:
     nodes: tuple[str, ...]
     name = "sim"
 
-    def __init__(self) -> None:
+    def __init__(self, stream: trio.SocketStream) -> None:
+        self._stream = stream
         self._sending = trio.Lock()
+        self._steering = trio.Lock()
+        self._results, self._awaited_results = trio.open_memory_channel[Any](1)
 
     def begin(self, database: Database, nodes: Sequence[Node], client_nodes: tuple[str, ...]) -> None:
         declare(besides=inherited)
@@ -108,6 +113,8 @@ class Clients:
         """Returns when all set-up steps have finished. Raises `ClusterError`."""
         self._threads = ClientThreads(self, workload)  # type: ignore[arg-type]
         self._workload = workload
+        token = trio.lowlevel.current_trio_token()
+        workload.steer = lambda *call: trio.from_thread.run(self._steer, *call, trio_token=token)
         await self._threads.set_up()
 
     async def save(self) -> Mapping[str, Catalog]:
@@ -151,15 +158,26 @@ class Clients:
     async def roles(self, running: Sequence[str]) -> Mapping[str, tuple[str, ...]]:
         return await self._running.roles(running)
 
-    async def answer(self, stream: trio.SocketStream, request: bytes) -> None:
+    async def _steer(self, method: Callable[..., Any], *arguments: Any) -> Any:
+        async with self._steering:
+            await self._send(STEERING, (method, arguments))
+            return await self._awaited_results.receive()
+
+    def steered(self, result: Any) -> None:
+        self._results.send_nowait(result)
+
+    async def answer(self, request: bytes) -> None:
         number, method, arguments = pickle.loads(request)
         try:
             result = getattr(self, method)(*_unpickled(arguments))
             answer: Any = await result if hasattr(result, "__await__") else result
         except Exception as error:
             answer = error
+        await self._send(number, answer)
+
+    async def _send(self, number: int, value: Any) -> None:
         async with self._sending:
-            await stream.send_all(framed(pickle.dumps((number, answer))))
+            await self._stream.send_all(framed(pickle.dumps((number, value))))
 
 
 def _unpickled(arguments: bytes) -> Any:

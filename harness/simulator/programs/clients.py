@@ -9,8 +9,9 @@ from typing import Any, Final
 import cloudpickle
 
 from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.script.traffic import Traffic
 from stormcellar.harness.simulator import WAY_OUT
-from stormcellar.harness.simulator.inside.clients import PORT, complete, framed
+from stormcellar.harness.simulator.inside.clients import PORT, STEERING, complete, framed
 from stormcellar.harness.simulator.inside.endpoints import CREDIT_BYTES
 from stormcellar.harness.simulator.programs.host import Program, ProgramHost, last_line
 from stormcellar.harness.simulator.programs.process import Process
@@ -19,6 +20,8 @@ from stormcellar.harness.simulator.world.world import SECOND, Future, World
 from stormcellar.harness.systems import copies
 
 CONNECTION: Final = -1
+UNAWAITED: Final = -1
+"""The number of a request whose response does not matter."""
 READY_S: Final = 60.0
 """The time within which all nodes must serve."""
 
@@ -29,6 +32,7 @@ class NoAnswer(Exception):
 
 class ClientsHost(ProgramHost):
     _world: World
+    traffic: Traffic
 
     def open(self, program: Program) -> None:
         self._clients = self.begin(program)
@@ -77,7 +81,12 @@ class ClientsHost(ProgramHost):
         the version of Python."""
         answers = [cloudpickle.loads(answer) for answer in complete(self._received)]
         for number, answer in sorted(answers, key=lambda pair: pair[0]):
-            if future := self._waiting.get(number):
+            if number == STEERING:
+                method, arguments = answer
+                result = cloudpickle.dumps((method(self.traffic, *arguments),))
+                request = framed(cloudpickle.dumps((UNAWAITED, "steered", result)))
+                self._clients.post(events.Data(CONNECTION, request, ""))
+            elif future := self._waiting.get(number):
                 future.fail(answer) if isinstance(answer, Exception) else future.resolve(answer)
 
     def ended(self, process: Process, status: int) -> None:

@@ -242,6 +242,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             if self.is_calm:
                 self._hosts[node.name].calm_down()
         self._clients = ClientsHost(*common, stations[CLIENTS], lambda: (), os.getcwd())
+        self._clients.traffic = wires.traffic
 
     async def connect(self, node: str) -> Caller | Session:
         raise NotImplementedError("operations are performed in the process of the clients")

@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple, TypeVarTuple
 from stormcellar.harness.cluster.base import Side
 from stormcellar.harness.cluster.interference import CLIENTS, Conversation, Interference
 from stormcellar.harness.script.gate import Gate
+from stormcellar.harness.script.traffic import Traffic
 from stormcellar.harness.simulator.inside.endpoints import TIME_WAIT_NS
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.protocol import actions, events
@@ -149,6 +150,7 @@ class Wires:
         """`stations` are the hosts by their address."""
         self.steps = steps or Steps()
         self.gate: Gate | None = None
+        self.traffic = Traffic(world)
         self._traces = traces
         self._world = world
         self._network = network
@@ -182,7 +184,7 @@ class Wires:
         """Sends data from a process. The last arguments are those of `actions.Send`."""
         if (end := self._ends.get((process, number))) is None:
             return
-        write = partial(self._offer, end, data, cause, self._record(end, at, data, cause, origins))
+        write = partial(self._admit, end, data, cause, self._record(end, at, data, cause, origins))
         self._in_order(end, at, write)
 
     def _in_order(self, end: End, at: int, act: Callable[[int], None]) -> None:
@@ -190,6 +192,13 @@ class Wires:
             act(at)
         else:
             end.held.append(act)
+
+    def _admit(self, end: End, data: bytes, cause: str, steps: Sequence[Step], at: int) -> None:
+        """Offers a write to the script, unless the workload holds it."""
+        if not end.is_server and self.traffic.holds(steps, partial(self._release, end, at)):
+            end.held = [partial(self._offer, end, data, cause, steps)]
+        else:
+            self._offer(end, data, cause, steps, at)
 
     def _offer(self, end: End, data: bytes, cause: str, steps: Sequence[Step], at: int) -> None:
         """Lets a write pass, unless the script holds it. A response of HTTP is held from its first piece on,

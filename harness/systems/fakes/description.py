@@ -12,7 +12,7 @@ from types import ModuleType
 from typing import Any, ClassVar, Final, Literal
 
 from stormcellar.checkers.serial.changes import Change
-from stormcellar.harness.systems.fakes.messages import Email, HttpRequest
+from stormcellar.harness.systems.fakes.effects import effects
 
 Interface = Literal["function", "wsgi", "asgi"]
 
@@ -102,7 +102,7 @@ class RunningFake:
         self.messages[:] = contents
 
     def changes(self, before: Sequence[Any], after: Sequence[Any]) -> list[Change]:
-        return [_of_message(self.name, message) for message in after[len(before) :] if not _is_read(message)]
+        return effects(self.name, after, since=len(before))
 
     def columns(self) -> dict[str, Sequence[str]]:
         return {}
@@ -165,17 +165,3 @@ def _variable_of(value: object) -> _Variable | None:
                 if held is value:
                     return _Variable(module, name)
     return None
-
-
-def _is_read(message: HttpRequest | Email) -> bool:
-    """Asking an outside service twice, or not at all, leaves no wrong data."""
-    return isinstance(message, HttpRequest) and message.method in ("GET", "HEAD", "OPTIONS")
-
-
-def _of_message(fake: str, message: HttpRequest | Email) -> Change:
-    if isinstance(message, Email):
-        return Change(
-            fake, "new", "", {"recipients": ", ".join(message.recipients), "subject": message.subject}
-        )
-    body = message.body.decode(errors="replace")
-    return Change(fake, "new", "", {"method": message.method, "target": message.target, "body": body})

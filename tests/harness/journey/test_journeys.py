@@ -48,7 +48,7 @@ def test_correct_service_is_quiet():
     notes = "\n".join(result.notes)
     assert "conflicting pairs" in notes
     assert "no job was tested" not in notes
-    assert "even a refused request writes them: visits" in notes
+    assert "not compared" not in notes
 
 
 @simulated
@@ -79,7 +79,7 @@ def beside_a_closed_show(node, set_up):
 def test_work_of_a_start_is_no_finding():
     result = run(box_office("start"), beside_a_closed_show, **SEARCH, skip_aims=["twins", "holds"])
     assert result.valid, result.text
-    assert [note for note in result.notes if note.endswith("rows of shows")]
+    assert [note for note in result.notes if note.endswith("writes when it starts: shows.free")]
 
 
 @journey
@@ -106,18 +106,17 @@ def close_and_reopen(node, set_up):
 @simulated
 def test_rows_in_memory_are_no_finding():
     result = run(box_office(), close_and_reopen, **SEARCH)
-    assert result.valid, result.text
+    assert result.status == "unknown", result.text
     notes = "\n".join(result.notes)
     assert "POST /close/hamlet changed less after a restore" in notes
     assert "no job was tested" in notes
 
 
 @simulated
-def test_waiting_job_is_no_bookkeeping():
-    result = run(box_office("late"), sell_out, **SEARCH, skip_aims=["twins", "holds", "steps"])
-    assert [note for note in result.notes if note.endswith("a refused request writes them: visits")], (
-        result.text
-    )
+def test_waiting_job_is_no_finding():
+    result = run(box_office("late"), sell_out, **SEARCH, skip_aims=["holds", "steps"])
+    assert result.valid, result.text
+    assert "no job was tested" not in result.text
 
 
 @journey

@@ -1,0 +1,145 @@
+"""The differences that a failed request or a crash explains by itself.
+
+Each excuse covers single rows or values, for a reason that the facts show. None covers a whole table.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.facts import Crash, Facts, Outcome, Reply
+from stormcellar.checkers.serial.model import Difference, Row, has_written
+from stormcellar.checkers.serial.times import NUMBER, TIME
+from stormcellar.checkers.serial.values import Mismatch
+
+SESSIONS: Final = "django_session"
+"""Django saves a session after the view's transaction, so even an atomic view can lose a flash message."""
+_ATTEMPTS: Final = re.compile(
+    r"attempt|retr[yi]|(?<![a-z])tr(y|ies)|deliver(y_?count|ies)|receive_?count|read_ct"
+)
+
+
+def beyond_failures(
+    differences: Sequence[Difference], failed: Sequence[Reply], facts: Facts, usual: Sequence[Change]
+) -> list[Difference]:
+    """Leaves out what the `failed` requests have written about themselves, although the serial order does not
+    have them. `usual` are the changes of the orders with all requests."""
+    if not failed:
+        return list(differences)
+    habits, left = facts.habits, []
+    logged = Counter(change.table for change in habits.of_any_request if change.kind == "new")
+    excused = Counter[str]()
+    for difference in differences:
+        table = difference.table
+        is_message = table in (*facts.mails, *facts.calls)
+        if difference.is_extra_new_row and excused[table] < max(1, logged[table]) * len(failed):
+            of_success = [change for change in usual if change.table == table]
+            is_answered = all(reply.status for reply in failed)
+            is_own_log = is_answered and not of_success
+            if logged[table] or is_own_log or (not is_message and _is_refusal(difference, facts, of_success)):
+                excused[table] += 1
+                continue
+        traces = [*habits.of_any_request, *habits.of_refusals]
+        left += _without(difference, partial(_is_counted_refusal, difference, traces, len(failed)))
+    return left
+
+
+def _is_refusal(difference: Difference, facts: Facts, of_success: Sequence[Change]) -> bool:
+    """Whether a new row is the record of a refusal. Either a refused request of the journey wrote the same,
+    or the row shares a value with such a record that no successful request writes. So an order in the state
+    `rejected` is excused, and one in the state `placed` is not."""
+    for refusal in facts.habits.of_refusals:
+        if (refusal.table, refusal.kind) != (difference.table, "new"):
+            continue
+        shared = [name for name in _telling(refusal) if difference.got.get(name) == refusal.values[name]]
+        if shared == _telling(refusal):
+            return True
+        for name in shared:
+            if all(change.values.get(name) != refusal.values[name] for change in of_success):
+                return True
+    return False
+
+
+def _telling(change: Change) -> list[str]:
+    """The columns that are neither a row's id nor a time."""
+    return [name for name, value in change.values.items() if name != "id" and not TIME.fullmatch(value or "")]
+
+
+def _is_counted_refusal(
+    difference: Difference, traces: Sequence[Change], count: int, mismatch: Mismatch
+) -> bool:
+    """Whether up to `count` refusals change this very value in this way."""
+    column = mismatch.path[1]
+    for trace in traces:
+        if (trace.table, trace.key, trace.kind) != (difference.table, difference.key, "changed"):
+            continue
+        if not has_written(trace, column):
+            continue
+        after = trace.values[column] or ""
+        step, growth = _growth(trace.before[column] or "", after), _growth(mismatch.expected, mismatch.got)
+        if step and growth in [step * times for times in range(1, count + 1)]:
+            return True
+        if not step and (mismatch.got == after or TIME.fullmatch(mismatch.got)):
+            return True
+    return False
+
+
+def of_restart(
+    differences: Sequence[Difference], crash: Crash, usual: Sequence[Change], is_in_job: bool
+) -> list[Difference]:
+    """Many applications write when they start, and no serial order has a restart. These are the rows that
+    only changed after the crash, and that the requests never write. A job that runs again may choose other
+    rows, so with `is_in_job`, its tables count as written."""
+    own = (*crash.when_answered, *usual)
+    written = {(change.table, "" if change.kind == "new" else change.key) for change in own}
+    tables = {change.table for change in usual} if is_in_job else set()
+    return [
+        each for each in differences if (each.table, each.key) not in written and each.table not in tables
+    ]
+
+
+def destroys(difference: Difference, crash: Crash) -> bool:
+    """Whether it takes away a row or a value for which a client of the journey has got its response."""
+    for change in crash.acknowledged:
+        if (change.table, change.key) == (difference.table, difference.key):
+            lost = [each.path[1] for each in difference.mismatches if not TIME.fullmatch(each.got)]
+            return difference.kind == "missing" or any(has_written(change, column) for column in lost)
+    return False
+
+
+def beyond_redelivery(differences: Sequence[Difference], got: Outcome, facts: Facts) -> list[Difference]:
+    """Delivery at least once is correct, so after a crash, a mail may come twice and a job may have needed
+    more attempts."""
+    left = []
+    for difference in differences:
+        if not (difference.table in facts.mails and _is_repeated_mail(difference, got)):
+            left += _without(difference, _counts_attempts)
+    return left
+
+
+def _is_repeated_mail(difference: Difference, got: Outcome) -> bool:
+    def heading(mail: Row) -> tuple[str | None, ...]:
+        return mail.get("recipients"), mail.get("subject")
+
+    headings = [heading(change.values) for change in got.changes if change.table == difference.table]
+    return difference.is_extra_new_row and headings.count(heading(difference.got)) > 1
+
+
+def _counts_attempts(mismatch: Mismatch) -> bool:
+    """Only the name tells such a counter from one that a repeated job has raised twice by mistake."""
+    return bool(_ATTEMPTS.search(mismatch.path[-1].lower()) and _growth(mismatch.expected, mismatch.got))
+
+
+def _growth(before: str, after: str) -> float | None:
+    return float(after) - float(before) if NUMBER.fullmatch(before) and NUMBER.fullmatch(after) else None
+
+
+def _without(difference: Difference, is_excused: Callable[[Mismatch], bool]) -> list[Difference]:
+    """What remains of the difference, if anything."""
+    left = [mismatch for mismatch in difference.mismatches if not is_excused(mismatch)]
+    return [difference._replace(mismatches=left)] if left or difference.kind != "other" else []

@@ -1,0 +1,149 @@
+"""What the judge knows about one try. All of it can be stored as JSON, and judged again later."""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+from msgspec import Struct
+
+from stormcellar.checkers.serial.changes import Change
+
+NO_RESPONSE: Final = 0
+READS: Final = ("GET", "HEAD", "OPTIONS")
+
+Order = tuple[int, ...]
+"""Positions of requests in the journey, which count from 0."""
+
+
+class Reply(Struct, frozen=True, omit_defaults=True):
+    status: int
+    body: str = ""
+    location: str = ""
+    took_s: float = 0.0
+
+    @property
+    def has_failed(self) -> bool:
+        return self.status == NO_RESPONSE or self.status >= 400
+
+    @property
+    def is_error(self) -> bool:
+        """Whether the client cannot know what has become of its request."""
+        return self.status == NO_RESPONSE or self.status >= 500
+
+
+class Outcome(Struct, frozen=True, omit_defaults=True):
+    """The `replies` to some requests, and what these requests and their jobs have changed. The times are
+    seconds since 1970. `reads` has the replies to the journey's reads afterwards, by their positions."""
+
+    replies: tuple[Reply, ...]
+    changes: tuple[Change, ...]
+    began_s: float
+    ended_s: float
+    reads: dict[int, Reply] = {}
+
+    @property
+    def statuses(self) -> tuple[int, ...]:
+        return tuple([reply.status for reply in self.replies])
+
+
+class Experiment(Struct, frozen=True, omit_defaults=True):
+    """Restores the contents before the request `base`, and sends the requests of `order` one at a time. Its
+    changes are those since `base`. `round` tells repetitions apart.
+
+    `jobs` says when workers run: after `each` request, or only after the last two requests, and then in the
+    order of their arrival or in the opposite one.
+
+    The `manner` brings out the values that are generated:
+
+    - `shifted` moves the sequences first, or only those of `table`.
+    - `spaced` lets more than a second pass before each request.
+    - `delayed` makes the statements wait that had to wait in the try.
+    - `latest` is played after the try, and in round 0, it gives jobs as much time as they had there.
+
+    Three more manners use the contents that the try has left. `continued` begins with them, and so does
+    `expired`, but without the new keys that have a time to live. `grafted` puts their rows in place just
+    before the reads, so that only the caches come from the serial order."""
+
+    base: int
+    order: Order
+    jobs: Literal["each", "arrival", "opposite"] = "each"
+    manner: Literal["plain", "shifted", "spaced", "delayed", "latest", "continued", "expired", "grafted"] = (
+        "plain"
+    )
+    round: int = 0
+    table: str = ""
+
+    @property
+    def serves_any_try(self) -> bool:
+        return self.manner in ("plain", "shifted", "spaced")
+
+    @property
+    def has_reads(self) -> bool:
+        return self.manner == "grafted" or (self.serves_any_try and not self.round)
+
+
+class Known(Struct, frozen=True, omit_defaults=True):
+    """A request of the journey. `route` is its method and its path without ids, and `tables` are those that
+    it had changed when it was first answered."""
+
+    title: str
+    route: str
+    tables: tuple[str, ...] = ()
+    has_job: bool = False
+
+    @property
+    def is_read(self) -> bool:
+        return self.route.partition(" ")[0] in READS
+
+
+class Span(Struct, frozen=True, omit_defaults=True):
+    """A request of the try. `began` and `ended` count the try's events. `ended_in_hold` says that the search
+    was still holding a statement when the request ended."""
+
+    position: int
+    began: int
+    ended: int
+    ended_in_hold: bool = False
+
+    def overlaps(self, other: Span) -> bool:
+        return self != other and self.began < other.ended and other.began < self.ended
+
+    def is_within(self, other: Span) -> bool:
+        return other.began < self.began and self.ended < other.ended
+
+
+class Habits(Struct, frozen=True, omit_defaults=True):
+    """What the service was seen to write besides the work of successful requests: for a page that does not
+    exist, for each refused request, and without any request."""
+
+    of_any_request: tuple[Change, ...] = ()
+    of_refusals: tuple[Change, ...] = ()
+    when_idle: tuple[Change, ...] = ()
+
+
+class Crash(Struct, frozen=True, omit_defaults=True):
+    """`when_answered` has the try's changes at the moment when its last request ended. `acknowledged` has
+    those of the journey's earlier requests."""
+
+    when_answered: tuple[Change, ...] = ()
+    acknowledged: tuple[Change, ...] = ()
+
+
+class Facts(Struct, frozen=True, omit_defaults=True):
+    """A try began with the contents before the request `base`. `got` has a reply for each of its `spans`, and
+    `serial` has the experiments that the judge has asked for.
+
+    `ignored` has the user's tables and columns. `mails` and `calls` name the tables that stand for fakes.
+    `jitter_s` is how much longer a request may take without having waited for anything."""
+
+    requests: tuple[Known, ...]
+    base: int
+    spans: tuple[Span, ...]
+    got: Outcome
+    serial: tuple[tuple[Experiment, Outcome], ...] = ()
+    crash: Crash | None = None
+    habits: Habits = Habits()
+    ignored: tuple[str, ...] = ()
+    mails: tuple[str, ...] = ()
+    calls: tuple[str, ...] = ()
+    jitter_s: float = 0.0

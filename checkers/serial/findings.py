@@ -1,0 +1,125 @@
+"""The judge's answers, and the words for a difference."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from enum import IntEnum
+from typing import Final, Literal
+
+from msgspec import Struct
+
+from stormcellar.checkers.serial.facts import Experiment
+from stormcellar.checkers.serial.model import Difference
+from stormcellar.checkers.serial.times import TIME
+from stormcellar.checkers.serial.values import Mismatch
+
+LINES_MAX: Final = 4
+SHOWN_MAX: Final = 3
+VALUE_CHARS: Final = 32
+
+
+class Harm(IntEnum):
+    """The order of findings, the worst first."""
+
+    LASTING_ERROR = 0
+    LOST_CHANGE = 1
+    DUPLICATE = 2
+    HALF_DONE = 3
+    WRONG_RESPONSE = 4
+    BOOKKEEPING = 5
+    """Counters, timestamps and history tables."""
+    SINGLE_ERROR = 6
+    LESSER = 7
+
+
+class Finding(Struct, frozen=True):
+    """`kind` is `data` for lasting wrong data, `response` for a wrong response, `error` for a new server
+    error, and `other` for a lesser difference, which only fails a strict test.
+
+    The `name` consists of the `family`, such as `race`, and of the `columns` or the routes concerned. It has
+    nothing that depends on a run or on a line of the code. `lines` have the details, and `tables` are those
+    with wrong data, beginning with extra and missing rows."""
+
+    kind: Literal["data", "response", "error", "other"]
+    name: str
+    sentence: str
+    lines: list[str] = []
+    tables: list[str] = []
+    family: str = ""
+    columns: list[str] = []
+    harm: Harm = Harm.LESSER
+
+
+class Judged(Struct, frozen=True):
+    """The try equals a serial order, apart from these `findings`, the worst first."""
+
+    findings: tuple[Finding, ...] = ()
+
+
+class Undecided(Struct, frozen=True):
+    """The serial orders are no model of what the application did. `ignore` has the tables and columns whose
+    exclusion would settle that."""
+
+    reason: str
+    ignore: tuple[str, ...] = ()
+
+
+class Needs(Struct, frozen=True):
+    """The judge must be asked again, once the facts have the outcomes of these `experiments`."""
+
+    experiments: tuple[Experiment, ...]
+
+
+def names_of(differences: Iterable[Difference]) -> list[str]:
+    return sorted({name for difference in differences for name in difference.names})
+
+
+def about_rows(
+    family: str, claim: str, differences: Sequence[Difference], lines: list[str], harm: Harm
+) -> Finding:
+    columns = names_of(differences)
+    what = ", ".join(columns)
+    whole_rows_first = sorted(differences, key=lambda difference: difference.kind == "other")
+    tables = list(dict.fromkeys(difference.table for difference in whole_rows_first))
+    if harm is Harm.LESSER:
+        return Finding("other", f"{family}: {what}", f"{claim}: {what}", lines, tables, family, columns)
+    return Finding("data", f"{family}: {what}", f"{claim}: {what}", lines, tables, family, columns, harm)
+
+
+def about_replies(family: str, routes: str, sentence: str, lines: list[str], harm: Harm) -> Finding:
+    kinds: dict[Harm, Literal["error", "other"]] = {Harm.SINGLE_ERROR: "error", Harm.LESSER: "other"}
+    name = f"{family}: {routes}"
+    return Finding(kinds.get(harm, "response"), name, sentence, lines, family=family, harm=harm)
+
+
+def listed(differences: Sequence[Difference], generated: Collection[tuple[str, str]] = ()) -> list[str]:
+    return [f"  {describe(difference, generated)}" for difference in differences[:LINES_MAX]]
+
+
+def describe(found: Difference, generated: Collection[tuple[str, str]] = ()) -> str:
+    """One line, such as `items (name = book): stock is 2 instead of 1`."""
+    if found.kind == "other":
+        return f"{found.table} ({found.key or 'a new row'}): {describe_mismatches(found.mismatches)}"
+    telling = [
+        f"{column} = {_short(value)}"
+        for column, value in (found.got or found.expected).items()
+        if value and (found.table, column) not in generated and not TIME.fullmatch(value)
+    ]
+    text = f"{found.table} has an extra row" if found.kind == "extra" else f"{found.table} lacks a row"
+    which = found.key or ", ".join(telling[:SHOWN_MAX])
+    return f"{text} ({which})" if which else text
+
+
+def describe_mismatches(mismatches: Sequence[Mismatch]) -> str:
+    told = [
+        f"{'.'.join(mismatch.path[1:])} is {_short(mismatch.got)} instead of {_short(mismatch.expected)}"
+        for mismatch in mismatches[:SHOWN_MAX]
+    ]
+    if (more := len(mismatches) - SHOWN_MAX) > 0:
+        told.append("and one more value differs" if more == 1 else f"and {more} more values differ")
+    return ", ".join(told)
+
+
+def _short(value: str) -> str:
+    text = " ".join(value.split()) or "empty"
+    return text if len(text) <= VALUE_CHARS else f"{text[: VALUE_CHARS - 1]}…"

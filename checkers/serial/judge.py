@@ -1,0 +1,67 @@
+"""Judges overlapping or interrupted requests by what the same requests do one at a time.
+
+This is linearizability with the application as its own model (Burckhardt and others, Line-Up, PLDI 2010).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome
+from stormcellar.checkers.serial.findings import Finding, Judged, Needs, Undecided
+from stormcellar.checkers.serial.references import QUICK, Missing, References
+from stormcellar.checkers.serial.replies import Replies
+from stormcellar.checkers.serial.rows import CannotTell, Rows
+
+
+def judge(facts: Facts) -> Judged | Undecided | Needs:
+    """A pure function. It asks for serial experiments instead of carrying them out."""
+    try:
+        return Judged(tuple(sorted(_findings(facts), key=lambda finding: finding.harm)))
+    except Missing as missing:
+        return Needs(missing.experiments)
+    except CannotTell as doubt:
+        return doubt.answer
+
+
+def completed(facts: Facts, play: Callable[[Experiment], Outcome]) -> Facts:
+    """Adds the outcomes that the judge asks for, until it can answer."""
+    while isinstance(answer := judge(facts), Needs):
+        played = [(experiment, play(experiment)) for experiment in answer.experiments]
+        facts = replace(facts, serial=(*facts.serial, *played))
+    return facts
+
+
+def has_serial_data(facts: Facts) -> bool:
+    """Whether the experiments among the facts are enough to explain the try's data."""
+    references = References(facts)
+    rows = Rows(facts, references)
+    for candidate in references.whole + references.partial(references.failed):
+        with suppress(Missing):
+            for depth in range(QUICK + 2):
+                if any(not rows.compare(reference).wrong for reference in references.of(candidate, depth)):
+                    return True
+    return False
+
+
+def _findings(facts: Facts) -> list[Finding]:
+    references = References(facts)
+    rows = Rows(facts, references)
+    replies = Replies(facts, references, rows)
+    if facts.crash is not None:
+        return rows.of_crash(references.nearest(references.allowed, rows.distance))
+    nearest = references.nearest(references.allowed, replies.distance)
+    errors = list(replies.new_errors(nearest))
+    if not rows.compare(nearest).wrong:
+        return [*errors, *replies.differences(nearest), *replies.stale_reads(nearest)]
+    if timed_out := replies.timed_out():
+        if any(finding.kind == "data" for finding in rows.of_crash(nearest)):
+            raise CannotTell(
+                f"{rows.routes(timed_out)} was left half done by a timeout, which only expired because the "
+                "search held a statement; give the application a longer timeout in this test"
+            )
+        return errors
+    return [rows.of_race(nearest), *errors]

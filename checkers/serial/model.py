@@ -1,0 +1,193 @@
+"""What one serial order does, as several plays of it show, and how the rows of a try differ from that."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache, cached_property
+from typing import Final, Literal, NamedTuple
+
+from stormcellar.checkers.serial import pieces
+from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.facts import Experiment, Outcome
+from stormcellar.checkers.serial.renaming import Pairer, Renaming, Slot
+from stormcellar.checkers.serial.times import Period
+from stormcellar.checkers.serial.values import Match, Matcher, Mismatch
+
+Row = Mapping[str, str | None]
+CHOICE: Final = "(which row)"
+
+
+class Sample(NamedTuple):
+    experiment: Experiment
+    outcome: Outcome
+
+    @property
+    def sizes(self) -> Counter[tuple[str, str]]:
+        """How many rows of each table are new, changed and gone."""
+        return Counter((change.table, change.kind) for change in self.outcome.changes)
+
+    def is_like(self, other: Sample) -> bool:
+        return self.outcome.statuses == other.outcome.statuses and self.sizes == other.sizes
+
+
+class Difference(NamedTuple):
+    """A row that only the try or only the serial order has, or that has `mismatches`. `key` is empty for a
+    new row."""
+
+    table: str
+    kind: Literal["extra", "missing", "other"]
+    key: str
+    got: Row
+    expected: Row
+    mismatches: Sequence[Mismatch] = ()
+
+    @property
+    def columns(self) -> list[str]:
+        return list(dict.fromkeys(mismatch.path[1] for mismatch in self.mismatches))
+
+    @property
+    def names(self) -> list[str]:
+        """For example, `items.stock`, or `extra row in orders`."""
+        if self.kind == "other":
+            return [f"{self.table}.{column}" for column in self.columns]
+        return [f"{self.kind} row in {self.table}"]
+
+    @property
+    def is_extra_new_row(self) -> bool:
+        return self.kind == "extra" and not self.key
+
+
+def matcher_of(got: Outcome, samples: Sequence[Sample]) -> Matcher:
+    return Matcher(
+        Period(got.began_s, got.ended_s),
+        [Period(sample.outcome.began_s, sample.outcome.ended_s) for sample in samples],
+        [sample.experiment.manner == "shifted" for sample in samples],
+    )
+
+
+def models_of(samples: Sequence[Sample]) -> list[Model]:
+    """One for each way in which the plays of an order have turned out. A play with moved sequences makes none
+    by itself, because a request that names a new row's id cannot work in it."""
+    groups: list[list[Sample]] = []
+    for sample in sorted(samples, key=lambda sample: sample.experiment.manner == "shifted"):
+        if group := next((group for group in groups if group[0].is_like(sample)), None):
+            group.append(sample)
+        elif sample.experiment.manner != "shifted":
+            groups.append([sample])
+    return [Model(group) for group in groups]
+
+
+class Model:
+    """The `samples` have the same statuses, and have changed equally many rows of each table.
+
+    An old row that all of them have changed is known by its key. Any other row is only known by its values:
+    a new one, or one that the application has chosen at random."""
+
+    def __init__(self, samples: Sequence[Sample]) -> None:
+        self.samples = samples
+        self.first = samples[0].outcome
+        keys = [{_identity(change) for change in sample.outcome.changes} for sample in samples]
+        self._known = {identity for identity in set.intersection(*keys) if identity[1] != "new"}
+
+    def compare(self, got: Outcome, renaming: Renaming | None = None) -> tuple[list[Difference], Renaming]:
+        """Both must have begun with the same contents. The returned renaming extends the given one."""
+        matcher, rows, expected = matcher_of(got, self.samples), got.changes, self._expected
+        groups: dict[tuple[str, ...], list[int]] = {}
+        for number, change in enumerate(rows):
+            groups.setdefault(self._group(change), []).append(number)
+        slots = [Slot(at, groups.get(self._group(own[0]), ())) for at, own in enumerate(expected)]
+        match = cache(lambda slot, row: self._match(matcher, rows[row], expected[slot]))
+        pairing = Pairer(match).pair(slots, renaming or Renaming())
+        found = []
+        for slot, (row, mismatches) in pairing.pairs.items():
+            if mismatches:
+                own, other = rows[row], expected[slot][0]
+                found.append(Difference(own.table, "other", _key(own), own.values, other.values, mismatches))
+        surplus = [change for number, change in enumerate(rows) if number not in pairing.taken]
+        lacking = [own[0] for slot, own in enumerate(expected) if slot not in pairing.pairs]
+        found += _unpaired(surplus, lacking)
+        return sorted(found, key=lambda difference: difference.table), pairing.renaming
+
+    @cached_property
+    def generated(self) -> set[tuple[str, str]]:
+        """The columns that hold a generated value in some row, and so mean little to a reader."""
+        found = set()
+        for first, *others in self._expected:
+            for column, value in first.values.items():
+                if any(other.values.get(column) != value for other in others):
+                    found.add((first.table, column))
+        return found
+
+    @cached_property
+    def _expected(self) -> list[tuple[Change, ...]]:
+        """Each change, with its counterpart in every sample."""
+        groups: dict[tuple[str, ...], list[list[Change]]] = {}
+        for at, sample in enumerate(self.samples):
+            for change in sample.outcome.changes:
+                groups.setdefault(self._group(change), [[] for _ in self.samples])[at].append(change)
+        found: list[tuple[Change, ...]] = []
+        for first, *others in groups.values():
+            aligned = [first]
+            for other in others:
+                if len(other) != len(first):  # equal rows of a table without a key
+                    aligned.append(first)
+                    continue
+                positions = pieces.counterparts([*map(_written, first)], [*map(_written, other)])
+                aligned.append([other[position] for position in positions])
+            found += zip(*aligned, strict=True)
+        return found
+
+    def _group(self, change: Change) -> tuple[str, ...]:
+        return _identity(change) if _identity(change) in self._known else (change.table, change.kind)
+
+    def _match(self, matcher: Matcher, got: Change, samples: Sequence[Change]) -> Match:
+        found = Match()
+        if got.kind != "new" and _identity(got) not in self._known:
+            found.add(matcher.match((got.table, CHOICE), got.key, [sample.key for sample in samples]))
+        for column in dict.fromkeys(name for change in (got, *samples) for name in _written(change)):
+            path, value = (got.table, column), got.values.get(column)
+            values = [sample.values.get(column) for sample in samples]
+            match = matcher.match(path, value, values)
+            lacks_new_value = not has_written(got, column) and all(
+                has_written(own, column) for own in samples
+            )
+            if lacks_new_value and not match.mismatches:
+                match = Match([Mismatch(path, pieces.text_of(value), pieces.text_of(values[0]))])
+            found.add(match)
+        return found
+
+
+def has_written(change: Change, column: str) -> bool:
+    return change.kind == "new" or change.values.get(column) != change.before.get(column)
+
+
+def _written(change: Change) -> dict[str, pieces.Value]:
+    return {column: value for column, value in change.values.items() if has_written(change, column)}
+
+
+def _identity(change: Change) -> tuple[str, str, str]:
+    return change.table, change.kind, change.key
+
+
+def _key(change: Change) -> str:
+    return "" if change.kind == "new" else change.key
+
+
+def _unpaired(surplus: Sequence[Change], lacking: Sequence[Change]) -> Iterator[Difference]:
+    """The changes that only the try, or only the serial order, has made."""
+    gone = {(change.table, change.key) for change in (*surplus, *lacking) if change.kind == "gone"}
+    sides = [(change, change.values, change.before) for change in surplus]
+    sides += [(change, change.before, change.values) for change in lacking]
+    for at, (change, got, expected) in enumerate(sides):
+        if change.kind != "changed":
+            is_extra = (change.kind == "new") == (at < len(surplus))
+            yield Difference(change.table, "extra" if is_extra else "missing", _key(change), got, expected)
+        elif (change.table, change.key) not in gone:
+            mismatches = [
+                Mismatch(
+                    (change.table, name), pieces.text_of(got.get(name)), pieces.text_of(expected.get(name))
+                )
+                for name in _written(change)
+            ]
+            yield Difference(change.table, "other", change.key, got, expected, mismatches)

@@ -1,0 +1,262 @@
+"""Judges what the clients of a try were told, and what the journey's reads show afterwards."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.serial.facts import Facts, Reply, Span
+from stormcellar.checkers.serial.findings import (
+    Finding,
+    Harm,
+    about_replies,
+    about_rows,
+    describe_mismatches,
+    listed,
+)
+from stormcellar.checkers.serial.model import Sample, matcher_of
+from stormcellar.checkers.serial.pieces import Value, opened
+from stormcellar.checkers.serial.references import QUICK, ROUNDS, THOROUGH, Candidate, Reference, References
+from stormcellar.checkers.serial.renaming import Renaming
+from stormcellar.checkers.serial.rows import Rows
+from stormcellar.checkers.serial.values import Match, Mismatch
+
+BUSY: Final = 503
+_DELETION: Final = re.compile(r"^DELETE |(?<![a-z])(delete|remove|destroy)")
+
+
+class Replies:
+    """The methods raise `Missing` and `CannotTell`."""
+
+    def __init__(self, facts: Facts, references: References, rows: Rows) -> None:
+        self._facts = facts
+        self._references = references
+        self._rows = rows
+        self._got = references.replies
+
+    def distance(self, reference: Reference) -> tuple[int, ...]:
+        """Is all zeros if one renaming explains the data and the replies together."""
+        of_rows = self._rows.distance(reference)
+        if any(of_rows):
+            return (*of_rows, 0, 0)
+        return (*of_rows, len(self._other_statuses(reference)), len(self._mismatches(reference)))
+
+    def timed_out(self) -> list[Span]:
+        """The requests that gave up waiting while the search held a statement."""
+        found = []
+        for span, reply in self._got.items():
+            if reply.is_error and span.ended_in_hold:
+                usual_s = max(play.replies_to(span)[0].took_s for play in self._references.first_plays())
+                if reply.took_s > 3 * usual_s + self._facts.jitter_s:
+                    found.append(span)
+        return found
+
+    def new_errors(self, nearest: Reference) -> Iterator[Finding]:
+        """A 503 that leaves no trace is a refusal."""
+        for span, reply in self._got.items():
+            if not reply.is_error or span in self.timed_out():
+                continue
+            if any(play.replies_to(span)[0].is_error for play in self._references.first_plays()):
+                continue
+            if reply.status == BUSY and self._left_no_trace(span):
+                continue
+            self._rows.check_repeatable(nearest)
+            route, got = self._rows.routes([span]), str(reply.status or "no response")
+            sentence = f"{route} got {got}, which it gets in no order of the requests"
+            yield about_replies(got, route, sentence, self._serial_statuses(), Harm.SINGLE_ERROR)
+
+    def differences(self, nearest: Reference) -> list[Finding]:
+        """The data are those of the `nearest` order."""
+        if not any(self.distance(nearest)):
+            return []
+        self._rows.check_repeatable(nearest)
+        if spans := self._other_statuses(nearest):
+            return [self._of_statuses(nearest, spans)]
+        return [self._of_bodies(nearest)]
+
+    def stale_reads(self, nearest: Reference) -> Iterator[Finding]:
+        """A read may differ from those after the serial orders just because two new rows have swapped their
+        ids. So it is only stale if it also differs when the try's own rows meet the caches of each order."""
+        for position, reply in self._references.got.reads.items():
+            if not self._read_mismatches(position, nearest.model.samples):
+                continue
+            deeper = self._references.of(nearest.candidate, QUICK + 1)
+            if any(not self._read_mismatches(position, reference.model.samples) for reference in deeper):
+                continue
+            if not (mismatches := self._against_caches(position, nearest.candidate)):
+                continue
+            if all(self._against_caches(position, own.candidate) for own in self._with_same_data()):
+                self._rows.check_repeatable(nearest)
+                request = self._facts.requests[position]
+                if mismatches[0].path[1] == "status":
+                    what = f"gets {reply.status or 'no response'} instead of {mismatches[0].expected}"
+                else:
+                    what = f"is out of date: {describe_mismatches(mismatches)}"
+                lines = [f"the data are those of {nearest}, so a cache has kept an old value"]
+                harm = Harm.LASTING_ERROR if reply.is_error else Harm.LOST_CHANGE
+                yield about_replies(
+                    "stale", request.route, f"afterwards, {request.title} {what}", lines, harm
+                )
+
+    # Statuses ----------------------------------------------------------------------------------------
+
+    def _other_statuses(self, reference: Reference) -> list[Span]:
+        """Server errors are judged separately, and one refusal is as good as another."""
+        found = []
+        for span, reply in self._got.items():
+            for usual in reference.replies_to(span)[:1]:
+                if not (
+                    reply.status == usual.status or reply.is_error or (reply.has_failed and usual.has_failed)
+                ):
+                    found.append(span)
+        return found
+
+    def _of_statuses(self, nearest: Reference, spans: Sequence[Span]) -> Finding:
+        racing, lines = self._rows.racing, self._serial_statuses()
+        winners = [span for span in spans if self._has_won(span, nearest.replies_to(span)[0])]
+        for span in winners:
+            alone, lost = self._rows.overwritten(span)
+            if lost:
+                claim = f"a request got {self._got[span].status} instead of a refusal, and its change is lost"
+                lines += [f"compared with {alone}:", *listed(lost)]
+                return about_rows("lost", claim, lost, lines, Harm.LOST_CHANGE)
+        routes = self._rows.routes(sorted(racing, key=lambda span: span.position))
+        got = " and ".join(
+            str(self._got[span].status) for span in sorted(racing, key=lambda span: span.position)
+        )
+        if winners and not any(_DELETION.search(self._rows.routes([span])) for span in racing):
+            sentence = f"{routes} got {got} at once, although one at a time, one of the two is refused"
+            return about_replies("status", routes, sentence, lines, Harm.DUPLICATE)
+        for span in spans:
+            if self._got[span].has_failed:
+                sentence = f"{self._rows.routes([span])} got {self._got[span].status}, but has had its effect"
+                return about_replies("status", routes, sentence, lines, Harm.WRONG_RESPONSE)
+        return about_replies(
+            "status", routes, f"{routes} got {got} at once, as in no order", lines, Harm.LESSER
+        )
+
+    def _has_won(self, span: Span, usual: Reply) -> bool:
+        """Whether a change has succeeded instead of being refused. A form that is refused is shown again."""
+        reply, request = self._got[span], self._facts.requests[span.position]
+        is_refusal = usual.has_failed or (usual.status == 200 and 300 <= reply.status < 400)
+        return is_refusal and not reply.has_failed and not (request.is_read and not request.tables)
+
+    def _left_no_trace(self, span: Span) -> bool:
+        others = [other for other in self._facts.spans if other != span]
+        without = self._references.nearest(lambda: self._references.candidates(others), self._rows.distance)
+        return not self._rows.compare(without).wrong
+
+    def _serial_statuses(self) -> list[str]:
+        plays = sorted(self._references.first_plays(), key=lambda play: play.candidate.experiment.order)
+        return list(dict.fromkeys(f"one at a time: {play}" for play in plays))
+
+    # Bodies ------------------------------------------------------------------------------------------
+
+    def _of_bodies(self, nearest: Reference) -> Finding:
+        """A response fails the test if it has a single value that is wrong in every order, such as a number
+        that another client got, too. A mixture of two orders is a lesser difference, and so is the true state
+        of some moment in between."""
+        own = self._mismatches(nearest)
+        wrong = [(span, each) for span, each in own if each.is_single and not self._was_true(span, each)]
+        for candidate in self._references.allowed() if wrong else ():
+            for reference in self._references.of(candidate, THOROUGH):
+                if not self._other_statuses(reference):
+                    paths = {mismatch.path for _, mismatch in self._mismatches(reference)}
+                    wrong = [(span, mismatch) for span, mismatch in wrong if mismatch.path in paths]
+        span = (wrong or own)[0][0]
+        told = describe_mismatches([mismatch for other, mismatch in wrong or own if other == span])
+        lines = [f"compared with {nearest}:", f"  the response to request {span.position + 1}: {told}"]
+        route = self._rows.routes([span])
+        if wrong:
+            sentence = f"the response to {route} has a value that no order of the requests gives"
+            return about_replies("response", route, sentence, lines, Harm.WRONG_RESPONSE)
+        sentence = f"the response to {route} shows data from the middle of another request"
+        return about_replies("glimpse", route, sentence, lines, Harm.LESSER)
+
+    def _was_true(self, span: Span, mismatch: Mismatch) -> bool:
+        """Whether a read came between two commits of another request or of a job, or a change has answered
+        with a row that it has read again. The words of a page have no names by which we could tell."""
+        body = opened(self._got[span].body)
+        is_page = isinstance(body, str) and body.lstrip().startswith("<") and mismatch.path[1] == "body"
+        if is_page and not re.search(r"\d", mismatch.got):
+            return True
+        if self._facts.requests[span.position].is_read:
+            return not any(other.is_within(span) for other in self._facts.spans)
+        names = _names_beside(body, mismatch.path[2:])
+        old_rows = [change for change in self._references.got.changes if change.kind == "changed"]
+        return any(len(names & change.values.keys()) > 1 for change in old_rows)
+
+    def _mismatches(self, reference: Reference) -> list[tuple[Span, Mismatch]]:
+        """Equal new rows allow several renamings, so the replies get the first word."""
+        matches = {
+            span: self._match(reply, reference.replies_to(span), reference.model.samples)
+            for span, reply in self._got.items()
+            if reply.status == reference.status_of(span) and not reply.has_failed
+        }
+        renaming = Renaming()
+        bindings = [binding for match in matches.values() for binding in match.bindings]
+        has_generated = any(binding.is_generated for binding in bindings)
+        if has_generated and (renaming.extend(bindings) or self._rows.compare(reference, renaming).wrong):
+            renaming = self._rows.compare(reference).renaming
+        found: list[tuple[Span, Mismatch]] = []
+        for span, match in matches.items():
+            found += [(span, mismatch) for mismatch in (*match.mismatches, *renaming.extend(match.bindings))]
+        return found
+
+    def _match(self, reply: Reply, usual: Sequence[Reply], samples: Sequence[Sample]) -> Match:
+        """A list may come in any order, because that depends on ids and on where the rows are stored."""
+        ignored = {name.rpartition(".")[2] for name in self._facts.ignored}
+        matcher = matcher_of(self._references.got, samples)
+        matcher = dataclasses.replace(matcher, keeps_order=False, ignored=ignored)
+        found = matcher.match(("", "body"), reply.body, [other.body for other in usual])
+        found.add(matcher.match(("", "Location"), reply.location, [other.location for other in usual]))
+        return found
+
+    # Reads afterwards --------------------------------------------------------------------------------
+
+    def _with_same_data(self) -> Iterator[Reference]:
+        for candidate in self._references.allowed():
+            for reference in self._references.of(candidate, THOROUGH):
+                if not self._rows.compare(reference).wrong:
+                    yield reference
+
+    def _against_caches(self, position: int, candidate: Candidate) -> list[Mismatch]:
+        samples: list[Sample] = []
+        mismatches: list[Mismatch] = []
+        for number in range(ROUNDS + 1):
+            samples += self._references.play(replace(candidate.experiment, manner="grafted", round=number))
+            if not (mismatches := self._read_mismatches(position, samples)):
+                break
+        return mismatches
+
+    def _read_mismatches(self, position: int, samples: Sequence[Sample]) -> list[Mismatch]:
+        """A page that only has its lines in another order has none."""
+        reply, usual = self._references.got.reads[position], samples[0].outcome.reads.get(position)
+        if usual is None:
+            return [Mismatch(("", "status"), str(reply.status), "unknown")]
+        statuses = {
+            own.outcome.reads[position].status for own in samples if own.experiment.manner == "grafted"
+        }
+        if reply.status not in {usual.status, *statuses}:
+            return [Mismatch(("", "status"), str(reply.status), str(usual.status))]
+        if reply.has_failed:
+            return []
+        alike = [own for own in samples if own.outcome.reads.get(position, Reply(0)).status == reply.status]
+        found = self._match(reply, [own.outcome.reads[position] for own in alike], alike).mismatches
+        is_page = isinstance(opened(reply.body), str)
+        if is_page and sorted(each.got for each in found) == sorted(each.expected for each in found):
+            return []
+        return found
+
+
+def _names_beside(body: Value, path: Sequence[str]) -> set[str]:
+    """The names in the objects of a response that lead to the value at `path`."""
+    if isinstance(body, list):
+        return {name for item in body for name in _names_beside(item, path)}
+    if not isinstance(body, dict) or not path:
+        return set()
+    return set(body) | _names_beside(opened(body.get(path[0])), path[1:])

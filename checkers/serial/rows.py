@@ -1,0 +1,285 @@
+"""Judges the data that a try has left: rows, keys, mails and the calls of fakes."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from functools import cached_property, partial
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.serial import excuses
+from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
+from stormcellar.checkers.serial.findings import LINES_MAX, Finding, Harm, Undecided, about_rows, listed
+from stormcellar.checkers.serial.model import Difference, has_written
+from stormcellar.checkers.serial.references import Reference, References
+from stormcellar.checkers.serial.renaming import Renaming
+from stormcellar.checkers.serial.times import TIME
+
+_BOOKKEEPING: Final = re.compile(
+    r"(?<![a-z])(history|historical\w*|audit|logs?|versions?|revisions?|stats|views|hits|count|num)(?![a-z])"
+)
+"""The words of tables and columns that rarely matter much. They only decide the order of findings."""
+
+
+class CannotTell(Exception):
+    def __init__(self, reason: str, ignore: Sequence[str] = ()) -> None:
+        self.answer = Undecided(reason, tuple(ignore))
+
+
+class Compared(NamedTuple):
+    """The differences that count, and the `lesser` ones that a crash explains."""
+
+    wrong: list[Difference]
+    lesser: list[Finding]
+    renaming: Renaming
+
+    @property
+    def size(self) -> int:
+        return sum(len(difference.columns) or 2 for difference in self.wrong)
+
+
+class Rows:
+    """The methods raise `Missing` and `CannotTell`."""
+
+    def __init__(self, facts: Facts, references: References) -> None:
+        self._facts = facts
+        self._references = references
+
+    def compare(self, reference: Reference, renaming: Renaming | None = None) -> Compared:
+        """Compares the try's own outcome."""
+        replies = self._references.replies
+        left_out = [reply for span, reply in replies.items() if span not in reference.candidate.spans]
+        return self._compare(self._references.got, left_out, reference, renaming)
+
+    def distance(self, reference: Reference) -> tuple[int, int, int]:
+        """Of two orders that are equally near, the one with the try's statuses is to blame, and then the one
+        that leaves the old rows as they are now, because that is the order of the commits."""
+        compared = self.compare(reference)
+        if not compared.wrong:
+            return 0, 0, 0
+        replies = self._references.replies
+        statuses = sum(reference.status_of(span) != reply.status for span, reply in replies.items())
+        return compared.size, statuses, sum(bool(difference.key) for difference in compared.wrong)
+
+    def of_race(self, nearest: Reference) -> Finding:
+        if len(self._facts.spans) == 1:
+            return self._finding("race", "no order of the request and its job gives this result", nearest)
+        return self._finding("race", "no order of the requests gives this result", nearest)
+
+    def of_crash(self, nearest: Reference) -> list[Finding]:
+        """A request must have happened once or not at all, and once if its client was told so."""
+        compared = self.compare(nearest)
+        if not compared.wrong:
+            return [*self._repeated_by_retry(), *compared.lesser]
+        crash = self._facts.crash
+        if crash is not None and compared.wrong == self._of_restart(compared.wrong):
+            return [self._finding("restart", "a restart destroys data that were acknowledged", nearest)]
+        whole = self._references.nearest(lambda: self._references.whole, self.distance)
+        if not self._unanswered:
+            claim = "the client was told that it had worked, but the result is wrong"
+            return [self._finding("crash", claim, whole)]
+        once, after_retry = self._after_retry()
+        if not after_retry.wrong:
+            claim, wrong = "a crash leaves a half-done change that a retry repairs", self.compare(whole).wrong
+            return [about_rows("crash", claim, wrong, _lines(whole, wrong), Harm.LESSER), *after_retry.lesser]
+        if any(each.is_extra_new_row and each.table in self._facts.calls for each in after_retry.wrong):
+            claim = "a retry after the crash calls an outside service again, without the same Idempotency-Key"
+            self.check_repeatable(once, after_retry.wrong)
+            lines = _lines(once, after_retry.wrong)
+            return [about_rows("retry", claim, after_retry.wrong, lines, Harm.DUPLICATE)]
+        found = self._finding("crash", "the request is half done, and a retry does not repair that", whole)
+        if new := [each for each in after_retry.wrong if not set(each.names) <= set(found.columns)]:
+            found = replace(
+                found, lines=[*found.lines, "after the retry:", *listed(new, once.model.generated)]
+            )
+        return [found]
+
+    def overwritten(self, winner: Span) -> tuple[Reference, list[Difference]]:
+        """The columns that a request changes by itself, and that now have other values. A row that is gone
+        does not count, because it would have been deleted with the change, too."""
+        spans = [span for span in self._facts.spans if not span.overlaps(winner)]
+        alone = self._references.nearest(lambda: self._references.candidates(spans), self.distance)
+        changes = {(change.table, change.key): change for change in alone.model.first.changes}
+        found = []
+        for difference in alone.model.compare(self._references.got)[0]:
+            if change := changes.get((difference.table, difference.key)):
+                own = [each for each in difference.mismatches if has_written(change, each.path[1])]
+                if own:
+                    found.append(difference._replace(mismatches=own))
+        return alone, found
+
+    def check_repeatable(self, reference: Reference, wrong: Sequence[Difference] = ()) -> None:
+        """A difference proves nothing if the serial order itself does not repeat in that respect."""
+        facts, tables = self._facts, {difference.table for difference in wrong}
+        first, *others = self._references.repetitions(reference.candidate.experiment)
+        if any(other.outcome.statuses != first.outcome.statuses for other in others):
+            raise _keeps_state(self.routes(self.racing), "got other statuses")
+        for span in facts.spans:
+            forgotten = self._forgotten(span.position)
+            if forgotten & tables or (forgotten and not wrong):
+                raise _keeps_state(self.routes([span]), "changed less")
+        unsteady: set[str] = set()
+        for other in others:
+            unsteady.update(table for table, _ in (first.sizes - other.sizes) + (other.sizes - first.sizes))
+        if wrong and tables <= unsteady:
+            names = " and ".join(sorted(tables))
+            raise CannotTell(
+                f"the same requests change more or fewer rows of {names} each time", sorted(tables)
+            )
+        restless = {name for change in facts.habits.when_idle for name in _places(change)}
+        places = {name for each in wrong for name in (each.names if each.kind == "other" else [each.table])}
+        if wrong and places <= restless:
+            names = " and ".join(sorted(places))
+            raise CannotTell(f"the service changes {names} even without a request", sorted(places))
+
+    @cached_property
+    def racing(self) -> list[Span]:
+        """The requests that overlap another one, or else the last one."""
+        spans = self._facts.spans
+        return [span for span in spans if any(map(span.overlaps, spans))] or list(spans[-1:])
+
+    def routes(self, spans: Sequence[Span]) -> str:
+        return " and ".join(dict.fromkeys(self._facts.requests[span.position].route for span in spans))
+
+    def _compare(
+        self, got: Outcome, failed: Sequence[Reply], reference: Reference, renaming: Renaming | None = None
+    ) -> Compared:
+        wrong, renaming = reference.model.compare(got, renaming)
+        if wrong and failed:
+            wrong = excuses.beyond_failures(wrong, failed, self._facts, self._usual)
+        if not wrong or (crash := self._facts.crash) is None:
+            return Compared(wrong, [], renaming)
+        lesser = []
+
+        def keep_only(left: list[Difference], family: str, claim: str) -> list[Difference]:
+            if excused := [difference for difference in wrong if difference not in left]:
+                lesser.append(about_rows(family, claim, excused, _lines(reference, excused), Harm.LESSER))
+            return left
+
+        harmless = [each for each in self._of_restart(wrong) if not excuses.destroys(each, crash)]
+        left = [difference for difference in wrong if difference not in harmless]
+        wrong = keep_only(left, "start", "the application writes when it starts")
+        left = [difference for difference in wrong if difference.table != excuses.SESSIONS]
+        wrong = keep_only(left, "session", "a crash loses a change of the session")
+        left = excuses.beyond_redelivery(wrong, got, self._facts)
+        wrong = keep_only(left, "repeat", "a crash repeats a mail or the attempt of a job")
+        return Compared(wrong, lesser, renaming)
+
+    def _of_restart(self, differences: Sequence[Difference]) -> list[Difference]:
+        assert self._facts.crash is not None
+        return excuses.of_restart(differences, self._facts.crash, self._usual, not self._unanswered)
+
+    @cached_property
+    def _usual(self) -> list[Change]:
+        return [change for play in self._references.first_plays() for change in play.model.first.changes]
+
+    @cached_property
+    def _unanswered(self) -> list[Span]:
+        return [span for span, reply in self._references.replies.items() if reply.is_error]
+
+    def _finding(self, family: str, claim: str, nearest: Reference) -> Finding:
+        wrong = self.compare(nearest).wrong
+        self.check_repeatable(nearest, wrong)
+        later = list(self._consequences(nearest))
+        lines = [
+            f"afterwards, {title} gets {got.status or 'no response'} instead of {usual.status}"
+            for title, got, usual in later[:LINES_MAX]
+        ]
+        if any(got.is_error for _, got, _ in later):
+            harm = Harm.LASTING_ERROR
+        else:
+            harm = min(map(_harm_of, wrong))
+            harm = max(harm, Harm.HALF_DONE) if self._unanswered and self._facts.crash else harm
+        return about_rows(family, claim, wrong, [*_lines(nearest, wrong), *lines], harm)
+
+    def _consequences(self, nearest: Reference) -> Iterator[tuple[str, Reply, Reply]]:
+        """The reads and the racing requests that get another status now than after the nearest order."""
+        got, usual = dict(self._references.got.reads), dict(nearest.model.first.reads)
+        serial = nearest.candidate.experiment
+        for position in [span.position for span in self.racing if span.position not in got]:
+            here, there = self._references.play(
+                Experiment(serial.base, (position,), manner="continued"),
+                Experiment(serial.base, (*serial.order, position), round=1),
+            )
+            got[position], usual[position] = here.outcome.replies[-1], there.outcome.replies[-1]
+        for position, reply in got.items():
+            if reply.status != usual.get(position, reply).status:
+                yield self._facts.requests[position].title, reply, usual[position]
+
+    def _after_retry(self) -> tuple[Reference, Compared]:
+        """How the data differ from those of a single request, once the client has sent it again. If that
+        fails, the crashed request may still hold a lock, so the client tries again when that has expired."""
+        order = tuple([span.position for span in self._unanswered])
+        [retry] = self._references.play(Experiment(self._facts.base, order, manner="continued"))
+        once, compared = self._like_once(retry.outcome)
+        if compared.wrong and any(reply.has_failed for reply in retry.outcome.replies):
+            [retry] = self._references.play(replace(retry.experiment, manner="expired"))
+            return self._like_once(retry.outcome)
+        return once, compared
+
+    def _like_once(self, outcome: Outcome) -> tuple[Reference, Compared]:
+        """Compares an outcome in which the unanswered requests were sent twice."""
+        failed = [self._references.replies[span] for span in self._unanswered]
+        compare = partial(self._compare, outcome, failed)
+        once = self._references.nearest(lambda: self._references.whole, lambda own: (compare(own).size,))
+        return once, compare(once)
+
+    def _repeated_by_retry(self) -> list[Finding]:
+        """A second effect is only a finding if the application ignores a repeated request without a crash."""
+        if not self._unanswered:
+            return []
+        once, after_retry = self._after_retry()
+        if not after_retry.wrong:
+            return []
+        order = (*once.candidate.experiment.order, *(span.position for span in self._unanswered))
+        [twice] = self._references.play(Experiment(self._facts.base, order))
+        if self._like_once(twice.outcome)[1].wrong:
+            return []
+        self.check_repeatable(once, after_retry.wrong)
+        claim = "a retry after the crash gives another result than a single request"
+        return [
+            about_rows("retry", claim, after_retry.wrong, _lines(once, after_retry.wrong), Harm.HALF_DONE)
+        ]
+
+    def _forgotten(self, position: int) -> set[str]:
+        """The tables that a request changed in the journey, but no longer changes after a restore. An
+        application that keeps its rows in memory finds the work already done, and may still answer 200."""
+        alone = Experiment(position, (position,), manner="latest", round=1)
+        plays = self._references.play(alone, replace(alone, round=2))
+        partly_ignored = {name.rpartition(".")[0] for name in self._facts.ignored}
+        tables = set(self._facts.requests[position].tables) - partly_ignored - set(self._facts.ignored)
+        return tables - tables.intersection(*({table for table, _ in play.sizes} for play in plays))
+
+
+def _keeps_state(routes: str, how: str) -> CannotTell:
+    return CannotTell(
+        f"{routes} {how} after a restore of the databases, so the application may keep state in its memory "
+        "or in files; a scenario with a rule can check that"
+    )
+
+
+def _places(change: Change) -> list[str]:
+    if change.kind != "changed":
+        return [change.table]
+    return [f"{change.table}.{column}" for column in change.values if has_written(change, column)]
+
+
+def _lines(reference: Reference, differences: Sequence[Difference]) -> list[str]:
+    return [f"compared with {reference}:", *listed(differences, reference.model.generated)]
+
+
+def _harm_of(difference: Difference) -> Harm:
+    def matters(column: str) -> bool:
+        values = difference.got.get(column), difference.expected.get(column)
+        return not (
+            _BOOKKEEPING.search(column.lower()) or all(TIME.fullmatch(value or "") for value in values)
+        )
+
+    if _BOOKKEEPING.search(difference.table.lower()):
+        return Harm.BOOKKEEPING
+    if difference.kind == "other" and not any(map(matters, difference.columns)):
+        return Harm.BOOKKEEPING
+    return Harm.LOST_CHANGE if difference.key or difference.kind == "missing" else Harm.DUPLICATE

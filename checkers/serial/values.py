@@ -1,0 +1,231 @@
+"""Compares one value of a try with its samples: the values that several plays of one serial order had there.
+
+Whatever is equal in all samples must be equal in the try. Where the samples differ, they are taken apart
+until the smallest piece that varies is found, and only that piece counts as generated. Two places hold the
+same generated value if they agree in every sample. This is the least general generalization of the samples
+(Plotkin, A Note on Inductive Generalization, 1970).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from stormcellar.checkers.serial import pieces, times
+from stormcellar.checkers.serial.pieces import Value, opened, text_of
+from stormcellar.checkers.serial.times import Period
+
+Path = tuple[str, ...]
+"""A table, a column, and the keys of JSON within it."""
+
+ABSENT: Final = "absent"
+TOKEN_CHARS: Final = 8
+SENTENCE_CHARS: Final = 200
+
+
+class Mismatch(NamedTuple):
+    """`is_single` is false if the two differ in their number of items or lines, and not just in a value."""
+
+    path: Path
+    got: str
+    expected: str
+    is_single: bool = True
+
+
+class Binding(NamedTuple):
+    """The try has the value `got` where the serial plays had these `samples`. Values with the same `source`,
+    such as one sequence, are never given out twice. It is None for the others."""
+
+    path: Path
+    samples: tuple[str, ...]
+    got: str
+    source: tuple[int, ...] | None = None
+
+    @property
+    def is_generated(self) -> bool:
+        return len(set(self.samples)) > 1
+
+
+@dataclass
+class Match:
+    mismatches: list[Mismatch] = field(default_factory=list)
+    bindings: list[Binding] = field(default_factory=list)
+
+    def add(self, other: Match) -> None:
+        self.mismatches += other.mismatches
+        self.bindings += other.bindings
+
+
+@dataclass(frozen=True)
+class Matcher:
+    """`own` is the period of the try. `periods` has that of each sample, and `shifted` says whether its
+    sequences were moved. Without `keeps_order`, the items of an array may come in any order. Members of
+    objects with an `ignored` name are skipped."""
+
+    own: Period
+    periods: Sequence[Period]
+    shifted: Sequence[bool]
+    keeps_order: bool = True
+    ignored: Collection[str] = ()
+
+    def match(self, path: Path, got: Value, samples: Sequence[Value]) -> Match:
+        if all(sample == got for sample in samples):
+            is_number = isinstance(got, str) and got.isdecimal()
+            return Match([], [Binding(path, (str(got),) * len(samples), str(got))] if is_number else [])
+        value = opened(got)
+        others: list[Any] = [opened(sample) for sample in samples]
+        kinds = {type(other) for other in others}
+        if type(value) not in kinds:
+            return _mismatch(path, value, others[0])
+        if len(kinds) > 1 or value is None:
+            return Match()
+        if isinstance(value, dict):
+            return self._of_object(path, value, others)
+        if isinstance(value, list):
+            return self._of_array(path, value, others)
+        return self._of_text(path, value, others, 0)
+
+    def _of_object(self, path: Path, got: dict[str, Value], samples: Sequence[dict[str, Value]]) -> Match:
+        found = Match()
+        steady = {name: None for name in samples[0] if all(name in sample for sample in samples)}
+        for name in steady:
+            if name in self.ignored:
+                continue
+            if name in got:
+                found.add(self.match((*path, name), got[name], [sample[name] for sample in samples]))
+            else:
+                found.add(_mismatch((*path, name), ABSENT, samples[0][name]))
+
+        def rest(members: dict[str, Value]) -> list[Value]:
+            return [{"key": name, "value": value} for name, value in members.items() if name not in steady]
+
+        if any(len(sample) > len(steady) for sample in samples):  # their keys are generated
+            found.add(self._of_bag(path, rest(got), [rest(sample) for sample in samples]))
+        else:
+            for name in got:
+                if name not in steady and name not in self.ignored:
+                    found.add(_mismatch((*path, name), got[name], ABSENT))
+        return found
+
+    def _of_array(self, path: Path, got: list[Value], samples: Sequence[list[Value]]) -> Match:
+        if not self.keeps_order or any(len(sample) != len(got) for sample in samples):
+            return self._of_bag(path, got, samples)
+        found = Match()
+        for item, *own_samples in zip(got, *samples, strict=True):
+            found.add(self.match(path, item, own_samples))
+        return found
+
+    def _of_bag(self, path: Path, got: list[Value], samples: Sequence[list[Value]]) -> Match:
+        """An item that fits in several places binds nothing, because we cannot know which one it is."""
+        lengths = {len(sample) for sample in samples}
+        if len(got) not in lengths:
+            return _mismatch(path, got, samples[0], is_single=False)
+        fitting = next(sample for sample in samples if len(sample) == len(got))
+        aligned = []
+        for sample in samples:
+            own = sample if len(sample) == len(got) else fitting
+            aligned.append([own[position] for position in pieces.counterparts(fitting, own)])
+        left, varying = list(got), []
+        for expected in zip(*aligned, strict=True):
+            if expected.count(expected[0]) == len(expected) and expected[0] in left:
+                left.remove(expected[0])
+            else:
+                varying.append(expected)
+        found, taken = Match(), set[int]()
+        table = [[self.match(path, item, expected) for item in left] for expected in varying]
+        for matches in sorted(table, key=lambda matches: min(len(match.mismatches) for match in matches)):
+            costs = [len(match.mismatches) for match in matches]
+            best = min((at for at in range(len(left)) if at not in taken), key=costs.__getitem__)
+            taken.add(best)
+            is_certain = costs.count(costs[best]) == 1
+            found.add(matches[best] if is_certain else Match(matches[best].mismatches))
+        return found
+
+    def _of_text(self, path: Path, got: str, samples: Sequence[str], level: int) -> Match:
+        is_steady = len(set(samples)) == 1
+        if is_steady and got == samples[0]:
+            return Match()
+        is_word = level > pieces.WORDS
+        if level == pieces.LEVELS or all(map(pieces.is_single, samples)) or (is_steady and is_word):
+            return self._of_single(path, got, tuple(samples))
+        own, others = pieces.split(got, level), [pieces.split(sample, level) for sample in samples]
+        lengths = {len(other) for other in others}
+        if is_word and (len(lengths) > 1 or not _is_composed(others)):
+            return self._of_single(path, got, tuple(samples))
+        if len(lengths) > 1:
+            return _of_ends(path, own, others)
+        if lengths != {len(own)}:
+            is_sentence = len(got) <= SENTENCE_CHARS and level > 0
+            return _mismatch(path, *_from_first_difference(own, others), is_single=is_sentence)
+        found = Match()
+        for piece, *own_samples in zip(own, *others, strict=True):
+            found.add(self._of_text(path, piece, own_samples, level + 1))
+        return found
+
+    def _of_single(self, path: Path, got: str, samples: tuple[str, ...]) -> Match:
+        if len(set(samples)) == 1:
+            is_right = times.has_just_turned(got, self.own, samples[0], min(self.periods))
+        elif (offsets := times.offsets_of(samples, self.periods)) is not None:
+            is_right = times.is_on_time(got, self.own, offsets, self.periods)
+        elif not got:
+            is_right = "" in samples
+        else:
+            return Match([], self._bindings(path, got, samples))
+        return Match() if is_right else _mismatch(path, got, samples[0])
+
+    def _bindings(self, path: Path, got: str, samples: tuple[str, ...]) -> list[Binding]:
+        """An id only varies when its sequence is moved, and the distance shows which sequence that is. A
+        token never repeats. A choice among a few values, or a duration, may agree with another one by chance,
+        so it binds nothing."""
+        if times.TIME.fullmatch(samples[0]):
+            return []
+        unmoved = {sample for sample, moved in zip(samples, self.shifted, strict=True) if not moved}
+        if len(unmoved) == 1 and all(sample.isdecimal() and len(sample) < 20 for sample in samples):
+            distances = tuple([int(sample) - int(samples[0]) for sample in samples])
+            return [Binding(path, samples, got, distances)]
+        if len(set(samples)) == len(samples) and min(map(len, samples)) >= TOKEN_CHARS:
+            return [Binding(path, samples, got, None if "." in got else ())]
+        if len(unmoved) == 1 or 2 * len(set(samples)) > len(samples):
+            return [Binding(path, samples, got)]
+        return []
+
+
+def _is_composed(samples: Sequence[Sequence[str]]) -> bool:
+    """Whether words that fall into equally many pieces really have that form, as `order-17` does. A random
+    token may contain a separator by chance."""
+    places = list(zip(*samples, strict=True))
+    if len(places) == 1:
+        return True
+    between, separators = places[::2], places[1::2]
+    if separators[0][0].isdecimal():
+        return all(len(set(place)) == 1 for place in between)
+    has_steady_part = any(len(set(place)) == 1 and place[0] for place in between)
+    has_only_numbers = all(pieces.is_single(piece) or not piece for place in between for piece in place)
+    return (has_steady_part or has_only_numbers) and all(len(set(place)) == 1 for place in separators)
+
+
+def _of_ends(path: Path, got: Sequence[str], samples: Sequence[Sequence[str]]) -> Match:
+    """Of a text whose length varies, the beginning and the end that all samples share must be there."""
+    for step in (1, -1):
+        for piece, *others in zip(got[::step], *(sample[::step] for sample in samples), strict=False):
+            if len(set(others)) > 1:
+                break
+            if piece != others[0]:
+                return _mismatch(path, piece, others[0])
+    return Match()
+
+
+def _from_first_difference(got: Sequence[str], samples: Sequence[Sequence[str]]) -> tuple[str, str]:
+    """Leaves out the beginning of long texts, so that a reader sees where they differ."""
+    start = 0
+    if len("".join(got)) > SENTENCE_CHARS:
+        for piece, *others in zip(got, *samples, strict=False):
+            if len(set(others)) == 1 and piece != others[0]:
+                break
+            start += 1
+    return "".join(got[start:]), "".join(samples[0][start:])
+
+
+def _mismatch(path: Path, got: Value, expected: Value, is_single: bool = True) -> Match:
+    return Match([Mismatch(path, text_of(got), text_of(expected), is_single)])

@@ -1,0 +1,146 @@
+"""One try of a journey: it sends the requests when the script says so, and then collects the facts."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from functools import partial
+from itertools import count
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.facts import Crash, Experiment, Facts, Outcome, Reply, Span
+from stormcellar.checkers.serial.judge import completed, has_serial_data
+from stormcellar.harness.journey.experiments import Experiments, Left
+from stormcellar.harness.journey.stage import Contents, Stage, reply_of
+from stormcellar.harness.journey.survey import Recording
+from stormcellar.harness.journey.transports import Transport
+from stormcellar.harness.script.traffic import Traffic
+
+HOLDS_S: Final = 2.0
+"""After a crash, the result must still be right this much later, because a restarted worker may repeat a
+job."""
+JITTER_S: Final = {True: 0.04, False: 0.4}
+"""How much the time of a request varies, in the simulator and on real processes."""
+
+
+class Setting(NamedTuple):
+    """What all tries of a journey share. Jobs get up to `horizon_s` before their work counts as missing. The
+    last three are as in `Facts`."""
+
+    stage: Stage
+    recording: Recording
+    experiments: Experiments
+    horizon_s: float = 0.0
+    ignored: tuple[str, ...] = ()
+    mails: tuple[str, ...] = ()
+    calls: tuple[str, ...] = ()
+
+
+class Session:
+    """The constructor restores the contents before the request at the position `base`. It and the methods
+    raise `NotRestorable`."""
+
+    def __init__(self, setting: Setting, base: int) -> None:
+        self._setting, self._stage, self._base = setting, setting.stage, base
+        self._before = setting.recording.before(base)
+        self._replies: dict[Span, Reply] = {}
+        self._events = count()
+        self._when_broken: Sequence[Change] = ()
+        self._crash: Crash | None = None
+        self._was_held = False
+        self._changed_s = 0.0
+        self._stage.restore(self._before)
+        self._stage.steer(Traffic.begin_try)
+        self._began_s = time.time()
+
+    def send(self, position: int, transport: Transport) -> int:
+        """Returns the status, or raises OSError. Several threads may call it at once."""
+        began, began_s, response = next(self._events), time.monotonic(), None
+        try:
+            response = transport.send(self._setting.recording.stops[position].request)
+            return response.status
+        finally:
+            reply, ended = reply_of(response, began_s), next(self._events)
+            in_hold = reply.is_error and bool(self._stage.steer(Traffic.is_holding))
+            self._replies[Span(position, began, ended, in_hold)] = reply
+            if response is None:
+                self._when_broken = self._stage.changes(self._before)
+
+    def settle(self, has_crashed: bool = False) -> None:
+        """Waits for the jobs. If no serial order is known to give the data then, a job may still be on its
+        way, such as one that is retried, so the wait continues up to the horizon."""
+        self._was_held = bool(self._stage.steer(Traffic.end_try))
+        if has_crashed:
+            acknowledged = self._stage.changes(self._setting.recording.before(0), self._before)
+            self._crash = Crash(tuple(self._when_broken), tuple(acknowledged))
+        self._stage.release_jobs()
+        self._stage.settle()
+        if self._is_judged:
+            may_repeat = has_crashed and self._stage.workers
+            self._wait_until_explained(HOLDS_S + self._stage.pause_s if may_repeat else 0.0)
+
+    def facts(self) -> Facts | None:
+        """Plays the experiments that the judge needs, which changes the contents. Returns None if the
+        requests were only observed: one at a time, without a hold or a crash."""
+        experiments = self._setting.experiments
+        left = Left(self._stage.read(), self._began_s, self._changed_s)
+        if not self._is_judged:
+            self._prepare(left)
+            return None
+        facts = self._so_far(left.contents)
+        facts = replace(facts, got=replace(facts.got, reads=experiments.send_reads()))
+        return completed(facts, partial(experiments.play, left=left))
+
+    @property
+    def _is_judged(self) -> bool:
+        has_overlap = any(span.overlaps(other) for span in self._replies for other in self._replies)
+        return has_overlap or self._was_held or self._crash is not None
+
+    def _prepare(self, left: Left) -> None:
+        """Plays the orders that the tries after an observation will need, so that they can stop waiting
+        early."""
+        if not self._setting.horizon_s:
+            return
+        order = tuple([span.position for span in self._replies])
+        for length in range(max(0, len(order) - 2), len(order) + 1):
+            plain = Experiment(self._base, order[:length])
+            self._setting.experiments.play(plain, left)
+            if length:
+                self._setting.experiments.play(replace(plain, manner="shifted"), left)
+
+    def _wait_until_explained(self, holds_s: float) -> None:
+        horizon_s, known = self._setting.horizon_s, tuple(self._setting.experiments.kept.items())
+        waited_s, pause_s, has_held, is_explained = 0.0, 0.05, False, False
+        changes: Sequence[Change] | None = None
+        while waited_s < horizon_s:
+            facts = self._so_far(self._stage.read())
+            if facts.got.changes != changes:
+                changes, self._changed_s = facts.got.changes, waited_s
+                is_explained = has_serial_data(replace(facts, serial=known))
+            if is_explained and (has_held or not holds_s):
+                return
+            has_held, pause_s = is_explained, min(2 * pause_s, max(HOLDS_S, horizon_s / 10))
+            step_s = holds_s if is_explained else pause_s
+            self._stage.sleep(step_s)
+            waited_s += step_s
+
+    def _so_far(self, contents: Contents) -> Facts:
+        setting = self._setting
+        spans = sorted(self._replies, key=lambda span: span.began)
+        replies = tuple([self._replies[span] for span in spans])
+        got = Outcome(replies, tuple(self._stage.changes(self._before, contents)), self._began_s, time.time())
+        return Facts(
+            setting.recording.known,
+            self._base,
+            tuple(spans),
+            got,
+            crash=self._crash,
+            habits=setting.recording.habits,
+            ignored=setting.ignored,
+            mails=setting.mails,
+            calls=setting.calls,
+            jitter_s=JITTER_S[self._stage.is_simulated],
+        )

@@ -1,0 +1,117 @@
+"""What a workload can do to the steps of nodes outside of a script.
+
+A journey's serial orders need this: a job must not overlap a request or another job, and a duration only
+shows as generated if a statement waits as it did in the try. Like the gate, this module does no I/O.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+from typing import Final
+
+from stormcellar.harness.script.gate import Clock
+from stormcellar.harness.steps.step import Step
+from stormcellar.harness.traces.recorder import CLIENTS
+
+WAITED_NS: Final = 20_000_000
+"""A step that takes longer has waited for a hold or a lock."""
+
+
+class Traffic:
+    """A cluster calls `holds` for each request of a node. The workload calls the other methods through its
+    `steer`, because it may live in another thread or process."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._workers: Collection[str] = ()
+        self._stores: Collection[str] = ()
+        self._latest: dict[str, dict[int, Step]] = {}
+        """For each worker, the last step of each connection that is waiting or within a transaction."""
+        self._began_ns = self._rest_ns = self._held_until_ns = self._first_wait_ns = 0
+        self._held: list[Callable[[], None]] = []
+        self._of_try: list[Step] = []
+        self._is_trying = False
+        self._waits: dict[str, int] = {}
+        self._repeated: dict[str, int] = {}
+
+    def holds(self, steps: Sequence[Step], release: Callable[[], None]) -> bool:
+        """Takes the steps of one write. If it returns True, the write must wait until `release` is called."""
+        if not self._stores or not steps or steps[0].sender == CLIENTS:
+            return False
+        if steps[0].receiver in self._workers:  # so it serves requests, which must not wait
+            self._workers = [name for name in self._workers if name != steps[0].receiver]
+        if self._is_trying:
+            self._of_try += steps
+        if steps[0].sender in self._workers:
+            is_beginning = self._note_work(steps[-1])
+            if is_beginning and steps[0].receiver in self._stores and self._clock.now < self._held_until_ns:
+                self._held.append(release)
+                return True
+        if self._repeated and (wait_ns := max(self._repeated.pop(step.shape, 0) for step in steps)):
+            wait_ns, self._first_wait_ns = max(wait_ns, self._first_wait_ns), 0
+            self._clock.at(self._clock.now + wait_ns, release)
+            return True
+        return False
+
+    def watch(self, workers: Collection[str], stores: Collection[str]) -> None:
+        """Only the steps of these workers to these stores are ever held, so a worker can still take a job
+        from its queue."""
+        self._workers, self._stores, self._began_ns = workers, stores, self._clock.now
+
+    def longest_rest_s(self) -> float:
+        """The longest time for which a worker has neither sent nor awaited a step, as between two polls."""
+        return self._rest_ns / 1e9
+
+    def hold_workers(self, limit_s: float) -> None:
+        """A worker is never held within a transaction, because a request may need its locks. The limit is for
+        a request that waits for its own job."""
+        self._held_until_ns = self._clock.now + round(limit_s * 1e9)
+        self._clock.at(self._held_until_ns, partial(self._expire, self._held_until_ns))
+
+    def release_worker(self, is_last_first: bool) -> bool:
+        """Lets one waiting connection continue, and holds no new ones. Returns whether another one waits."""
+        self._held_until_ns = 0
+        if self._held:
+            self._held.pop(-1 if is_last_first else 0)()
+        return bool(self._held)
+
+    def begin_try(self) -> None:
+        self._of_try, self._is_trying = [], True
+
+    def is_holding(self) -> bool:
+        """Whether a step of the try is being kept from its receiver."""
+        since_ns = self._clock.now - WAITED_NS
+        return any(step.arrived_ns is None and step.sent_ns < since_ns for step in self._of_try)
+
+    def end_try(self) -> bool:
+        """Returns whether the script has held any of its steps."""
+        self._is_trying, self._waits = False, {}
+        for step in self._of_try:
+            took_ns = (step.answered_ns or step.sent_ns) - step.sent_ns
+            if step.operation is not None or step.interference:
+                self._waits[step.shape] = max(took_ns, self._waits.get(step.shape, 0))
+        return any(step.interference for step in self._of_try)
+
+    def repeat_waits(self, is_on: bool) -> None:
+        """Makes the next step of each shape wait as long as that shape took in the last try. The first one
+        waits as long as the slowest, because a request may also have waited for a lock inside its process."""
+        self._first_wait_ns = max([WAITED_NS, *self._waits.values()])
+        self._repeated = dict(self._waits) if is_on else {}
+
+    def longest_wait_s(self) -> float:
+        return max(self._waits.values(), default=0) / 1e9
+
+    def _note_work(self, step: Step) -> bool:
+        """Returns whether the step begins something new on its connection."""
+        latest = self._latest.get(step.sender, {})
+        times = [other.answered_ns or step.sent_ns for other in latest.values()]
+        self._rest_ns = max(self._rest_ns, step.sent_ns - max(times, default=self._began_ns))
+        busy = {key: own for key, own in latest.items() if own.answered_ns is None or own.is_in_transaction}
+        self._latest[step.sender] = busy | {step.connection: step}
+        return step.connection not in busy and not step.is_chatter
+
+    def _expire(self, until_ns: int) -> None:
+        if until_ns == self._held_until_ns:
+            while self.release_worker(is_last_first=False):
+                pass
