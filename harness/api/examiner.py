@@ -41,7 +41,7 @@ class RecordingExaminer:
     _tested: dict[Suspect, list[PatternTested] | None] = field(default_factory=dict)
 
     def announce(self, suspect: Suspect) -> None:
-        if not suspect.is_known:
+        if suspect.trial.status == "invalid" and not suspect.is_known:
             reason = suspect.trial.summary.partition("\n")[0]
             progress.conclude(
                 f"stormcellar: found {self.name_of(suspect.cause)!r}, to be confirmed: {reason}"

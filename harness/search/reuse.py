@@ -20,6 +20,7 @@ from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.one_run.case import Case, is_without_chance
 from stormcellar.harness.one_run.run_plan import prepare
+from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.planning.plan_file import read_plan_file
@@ -138,7 +139,7 @@ class Reuse(Phase[Tried | InvalidInput]):
             return "untried", f"its run now fails with {trial.cause}"
         if left := first_of(LeftScript, trial.evidence.notes):
             return "untried", in_words(left)
-        if trial.status != "valid":
+        if not _has_passed(trial):
             return "untried", f"its run was {trial.status}: {trial.summary}"
         if not _is_exact(tried.case):
             return "untried", "it depends on timing, which any change of the code shifts"
@@ -153,6 +154,14 @@ class Reuse(Phase[Tried | InvalidInput]):
         progress.conclude(f"stormcellar: {in_words(note)}")
         if fate not in ("present", "untried"):
             self._ledger.forget(folder)
+
+
+def _has_passed(trial: Trial) -> bool:
+    """A script whose fault strikes its only request is vacuous by the share of successful operations. That
+    is as intended, as long as the fault took effect and all other checkers are content."""
+    evidence = trial.evidence
+    was_struck = bool(evidence.faults) and all(evidence.faults.values())
+    return trial.status == "valid" or (trial.status == "vacuous" and was_struck and not evidence.gap)
 
 
 def _is_exact(case: Case) -> bool:

@@ -15,9 +15,9 @@ from tests.support.steps import step
 SECOND = 1_000_000_000
 
 
-def trial(status="valid", name="rule", notes=(), operations=1):
+def trial(status="valid", name="rule", notes=(), operations=1, **checked):
     cause = Cause("rules", (name,)) if status in FAILURES else None
-    evidence = Evidence(notes=tuple(notes))
+    evidence = Evidence(notes=tuple(notes), **checked)
     return Trial(1, status, str(cause or ""), name, operations, "", "", reason=cause, evidence=evidence)
 
 
