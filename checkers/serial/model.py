@@ -24,8 +24,7 @@ class Sample(NamedTuple):
 
     @property
     def sizes(self) -> Counter[tuple[str, str]]:
-        """How many rows of each table are new, changed and gone."""
-        return Counter((change.table, change.kind) for change in self.outcome.changes)
+        return sizes_of(self.outcome)
 
     def is_like(self, other: Sample) -> bool:
         return self.outcome.statuses == other.outcome.statuses and self.sizes == other.sizes
@@ -56,6 +55,11 @@ class Difference(NamedTuple):
     @property
     def is_extra_new_row(self) -> bool:
         return self.kind == "extra" and not self.key
+
+
+def sizes_of(outcome: Outcome) -> Counter[tuple[str, str]]:
+    """How many rows of each table are new, changed and gone."""
+    return Counter((change.table, change.kind) for change in outcome.changes)
 
 
 def matcher_of(got: Outcome, samples: Sequence[Sample]) -> Matcher:

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.serial import times
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
-from stormcellar.checkers.serial.model import Model, Sample, has_written, matcher_of, models_of
+from stormcellar.checkers.serial.model import Model, Sample, has_written, matcher_of, models_of, sizes_of
 from stormcellar.checkers.serial.values import Mismatch
 
 ROUNDS: Final = 5
@@ -120,7 +120,8 @@ class References:
     def nearest(
         self, candidates: Callable[[], Iterable[Candidate]], distance: Callable[[Reference], tuple[int, ...]]
     ) -> Reference:
-        """The first reference whose distance is all zeros, or else the nearest one, played thoroughly."""
+        """The first reference whose distance is all zeros, or else the nearest one, played thoroughly. Any
+        order that changes as many rows as the try may come nearer with more plays."""
         best: dict[Candidate, tuple[tuple[int, ...], Reference]] = {}
         depths: dict[Candidate, int] = {}
 
@@ -137,8 +138,12 @@ class References:
                 return best[candidate][1]
         while True:
             least = min(measured for measured, _ in best.values())
-            closest = [candidate for candidate in best if best[candidate][0][0] == least[0]]
-            candidate = min(closest, key=lambda candidate: (depths[candidate], best[candidate][0]))
+            hopeful = [
+                candidate
+                for candidate, (measured, reference) in best.items()
+                if measured[0] == least[0] or sizes_of(reference.model.first) == sizes_of(self.got)
+            ]
+            candidate = min(hopeful, key=lambda candidate: (depths[candidate], best[candidate][0]))
             if depths[candidate] == THOROUGH or is_explained_by(candidate, depths[candidate] + 1):
                 return best[candidate][1]
 

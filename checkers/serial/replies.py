@@ -157,16 +157,15 @@ class Replies:
     # Bodies ------------------------------------------------------------------------------------------
 
     def _of_bodies(self, nearest: Reference) -> Finding:
-        """A response fails the test if it has a single value that is wrong in every order, such as a number
-        that another client got, too. A mixture of two orders is a lesser difference, and so is the true state
-        of some moment in between."""
+        """A response fails the test if it has a single value that is wrong in every order with these data,
+        such as a number that another client got, too. A mixture of two orders is a lesser difference, and so
+        is the true state of some moment in between."""
         own = self._mismatches(nearest)
         wrong = [(span, each) for span, each in own if each.is_single and not self._was_true(span, each)]
-        for candidate in self._references.allowed() if wrong else ():
-            for reference in self._references.of(candidate, THOROUGH):
-                if not self._other_statuses(reference):
-                    paths = {mismatch.path for _, mismatch in self._mismatches(reference)}
-                    wrong = [(span, mismatch) for span, mismatch in wrong if mismatch.path in paths]
+        for reference in self._with_same_data():
+            if not self._other_statuses(reference):
+                paths = {mismatch.path for _, mismatch in self._mismatches(reference)}
+                wrong = [(span, mismatch) for span, mismatch in wrong if mismatch.path in paths]
         span = (wrong or own)[0][0]
         told = describe_mismatches([mismatch for other, mismatch in wrong or own if other == span])
         lines = [f"compared with {nearest}:", f"  the response to request {span.position + 1}: {told}"]

@@ -1,0 +1,247 @@
+"""Each thing that the judge allows, beside a bug of the same shape that it must still find."""
+
+import json
+from itertools import count
+
+import pytest
+from msgspec.structs import replace
+
+from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.facts import Habits, Reply, Span
+from stormcellar.checkers.serial.findings import Harm, Undecided
+from stormcellar.checkers.serial.judge import judge
+from tests.support.model_service import ModelService, failures, lesser
+
+ROWS = {"stock": [("lamp", "1")], "accounts": [("cash", "100"), ("savings", "100")]}
+
+
+def service(*handlers, **more):
+    return ModelService(*handlers, old_rows=ROWS, **more)
+
+
+def stock(db):
+    return int(db.rows("stock")[0][2])
+
+
+def new(table, name, value):
+    return Change(table, "new", "id = 9", {"id": "9", "name": name, "value": value})
+
+
+def lose_update(db, user):
+    seen = stock(db)
+    yield
+    db.update("stock", 1, str(seen + 1))
+    return 200, ""
+
+
+def optimistic(status, trace=lambda db, user: None):
+    def handle(db, user):
+        seen = stock(db)
+        yield
+        if stock(db) != seen:
+            trace(db, user)
+            return status, ""
+        db.increment("stock")
+        db.insert("orders", user, "placed")
+        return 200, ""
+
+    return handle
+
+
+@pytest.mark.parametrize(("status", "found"), [(409, []), (429, []), (503, []), (500, ["500: POST /a"])])
+def test_failure_without_a_trace(status, found):
+    assert failures(service(optimistic(status)).race(1)) == found
+
+
+@pytest.mark.parametrize(("state", "fails"), [("rejected", False), ("placed", True)])
+def test_refusal_excuses_only_its_record(state, fails):
+    handle = optimistic(409, lambda db, user: db.insert("orders", user, state))
+    habits = Habits(of_refusals=(new("orders", "eve", "rejected"),))
+    assert bool(failures(service(handle, habits=habits).race(1))) == fails
+
+
+def test_refusal_with_effect_fails():
+    def trace(db, user):
+        db.increment("stock")
+        db.insert("orders", user, "placed")
+
+    assert failures(service(optimistic(409, trace)).race(1)) == ["status: POST /a"]
+    assert failures(service(optimistic(503, trace)).race(1)) == ["503: POST /a"]
+
+
+def test_ordinary_refusals_can_race():
+    def wrong_pin(db, user):
+        yield from lose_update(db, user)
+        return 403, ""
+
+    assert failures(service(wrong_pin).race(1)) == ["race: stock.value"]
+
+
+@pytest.mark.parametrize(
+    ("route", "fails"), [("POST /redeem", True), ("DELETE /a", False), ("POST /a/delete", False)]
+)
+def test_two_winners(route, fails):
+    def take(db, user):
+        found = db.rows("stock")
+        yield
+        db.delete("stock", 1)
+        return (200 if found else 404), ""
+
+    facts = service(take, routes=(route, route)).race(1)
+    assert (failures(facts) if fails else lesser(facts)) == [f"status: {route}"]
+
+
+def transfer(db, user):
+    db.update("accounts", 1, "70")
+    yield
+    db.update("accounts", 2, "130")
+    return 200, ""
+
+
+def reader(show):
+    def handle(db, user):
+        cash = int(db.rows("accounts")[0][2])
+        yield
+        return 200, json.dumps(show(cash, int(db.rows("accounts")[1][2])))
+
+    return handle
+
+
+def test_reads_beside_a_transfer():
+    total = reader(lambda cash, savings: {"total": cash + savings})
+    both = reader(lambda cash, savings: {"cash": cash, "savings": savings})
+    assert failures(service(total, transfer, routes=("GET /", "POST /")).race(1)) == ["response: GET /"]
+    assert lesser(service(both, transfer, routes=("GET /", "POST /")).race(1)) == ["glimpse: GET /"]
+    assert lesser(service(transfer, total, routes=("POST /", "GET /")).race(1)) == ["glimpse: GET /"]
+
+
+@pytest.mark.parametrize(("clears", "found"), [(True, ["stale: GET /"]), (False, [])])
+def test_cache_that_stays_stale(clears, found):
+    """A cache that is never cleared is just as stale after a serial order."""
+
+    def show(db, user):
+        seen = db.cache.get("lamp") or stock(db)
+        yield
+        db.cache["lamp"] = seen
+        return 200, f"{seen} left, token {db.token()}"
+
+    def refill(db, user):
+        yield db.increment("stock")
+        if clears:
+            db.cache.clear()
+        return 200, ""
+
+    assert failures(service(show, refill, routes=("GET /", "POST /")).race(1)) == found
+
+
+def test_request_may_name_new_id():
+    def create(db, user):
+        yield db.insert("lists", user, None)
+        db.insert("log", user, None)
+        return 201, ""
+
+    def join(db, user):
+        yield
+        return (200, "") if ("lists", 1) in db.data and db.insert("log", user, None) else (404, "")
+
+    assert not failures(service(create, join).race(1))
+
+
+def test_unsteady_table_is_undecided():
+    numbers = count()
+
+    def noisy(db, user):
+        yield
+        for _ in range(next(numbers)):
+            db.insert("noise", user, None)
+        return 200, ""
+
+    def both(db, user):
+        yield from lose_update(db, user)
+        return (yield from noisy(db, user))
+
+    assert judge(service(noisy).race(1)).ignore == ("noise",)
+    numbers = count()
+    assert "stock.value" in failures(service(both).race(1))[0]
+    assert not failures(service(noisy, ignored=("noise",)).race(1))
+
+
+def test_ignored_column_never_differs():
+    assert not failures(service(lose_update, ignored=("stock.value",)).race(1))
+    assert failures(service(lose_update, ignored=("stock.name",)).race(1))
+
+
+def test_restless_column_is_undecided():
+    habits = Habits(when_idle=(Change("stock", "changed", "id = 1", {"value": "2"}, {"value": "1"}),))
+    answer = judge(service(lose_update, habits=habits).race(1))
+    assert isinstance(answer, Undecided)
+    assert answer.ignore == ("stock.value",)
+
+
+@pytest.mark.parametrize(
+    ("in_hold", "took_s", "fails"), [(True, 5, False), (True, 0, True), (False, 5, True)]
+)
+def test_timeout_of_own_hold(in_hold, took_s, fails):
+    shop = service(lose_update)
+    shop.db.increment("stock")
+    replies = [Reply(200), Reply(500, took_s=took_s)]
+    assert (
+        bool(failures(shop.facts((Span(0, 0, 3), Span(1, 1, 2, in_hold)), replies, shop.db.now()))) == fails
+    )
+
+
+def announce(table):
+    def handle(db, user):
+        if stock(db) > 1:
+            return 409, ""
+        yield db.insert(table, user, None)
+        db.increment("stock")
+        return 200, ""
+
+    return handle
+
+
+def test_crash_repeats_a_message():
+    assert "repeat: extra row in mail" in lesser(service(announce("mail"), mails=("mail",)).crash(1))
+    assert failures(service(announce("bank"), calls=("bank",)).crash(1)) == ["retry: extra row in bank"]
+    assert failures(service(announce("orders")).crash(1)) == ["crash: stock.value"]
+
+
+def test_crash_may_leave_a_visit():
+    habits = Habits(of_any_request=(new("visits", "nobody", None),))
+    assert not judge(service(announce("visits"), habits=habits).crash(1)).findings
+
+
+@pytest.mark.parametrize(("counter", "fails"), [("attempts", False), ("likes", True), ("entries", True)])
+def test_repeated_job_counts(counter, fails):
+    def work(db, user):
+        yield db.insert("jobs", user, json.dumps({counter: 1}))
+        return 202, ""
+
+    assert (
+        bool(failures(service(work).crash(9, lambda db: db.update("jobs", 1, f'{{"{counter}": 2}}'))))
+        == fails
+    )
+
+
+def test_restart_keeps_acknowledged_rows():
+    def clean_up(db):
+        db.delete("accounts", 2)
+
+    opened = replace(new("accounts", "savings", "100"), key="id = 2")
+    assert lesser(service(lose_update).crash(1, clean_up)) == ["start: missing row in accounts"]
+    assert failures(service(lose_update).crash(1, clean_up, (opened,))) == [
+        "restart: missing row in accounts"
+    ]
+
+
+def test_lasting_error_is_worst():
+    def join(db, user):
+        found = db.rows("members")
+        yield
+        if not found:
+            db.insert("members", "ann", None)
+        return (500 if len(found) > 1 else 200), ""
+
+    assert judge(service(join).race(1)).findings[0].harm is Harm.LASTING_ERROR
+    assert judge(service(lose_update).race(1)).findings[0].harm is Harm.LOST_CHANGE

@@ -1,0 +1,55 @@
+"""The old names of findings, and the messages to fakes that count."""
+
+import pytest
+
+from stormcellar.checkers.serial.findings import Finding
+from stormcellar.harness.journey.checker import is_old_name
+from stormcellar.harness.systems.fakes.effects import effects
+from stormcellar.harness.systems.fakes.messages import Email, Headers, HttpRequest
+
+
+@pytest.mark.parametrize(
+    ("name", "further", "accepts"),
+    [
+        ("race: stats.a, stats.b, stats.c and more", "stats.d", True),
+        ("RACE: Stats.a, stats.b, stats.c and more", "extra row in stats", True),
+        ("race: stats.a, stats.b, stats.c and more", "wallets.balance", False),
+        ("crash: stats.a, stats.b, stats.c and more", "stats.d", False),
+        ("race: stats.a, stats.b, stats.c", "stats.d", False),
+    ],
+)
+def test_old_name_accepts_own_tables(name, further, accepts):
+    found = Finding("data", "", "", family="race", columns=["stats.a", "stats.b", "stats.c", further])
+    assert is_old_name(name, found) == accepts
+
+
+def call(method, body="", key=None):
+    return HttpRequest(method, "/things", Headers([("Idempotency-Key", key)] if key else []), body.encode())
+
+
+def mail(id=None, to="ann"):
+    return Email("shop", (to,), f"Message-ID: <{id}@shop>\r\n\r\nHello".encode() if id else b"\r\nHello")
+
+
+@pytest.mark.parametrize(
+    ("messages", "count"),
+    [
+        ([call("GET"), call("POST"), call("POST")], 2),
+        ([call("POST", key="a"), call("POST", key="a")], 1),
+        ([call("POST", key="a"), call("POST", key="b")], 2),
+        ([call("PUT", "x"), call("PUT", "x")], 1),
+        ([call("PUT", "x"), call("PUT", "y"), call("PUT", "x")], 3),
+        ([mail("a"), mail("a")], 1),
+        ([mail("a"), mail("b"), mail("a", to="bob"), mail(), mail()], 5),
+    ],
+)
+def test_repeats_count_once(messages, count):
+    assert len(effects("fake", messages, since=0)) == count
+
+
+def test_repeat_of_an_earlier_call():
+    assert effects("fake", [call("POST", key="a")] * 2, since=1) == []
+
+
+def test_mail_keeps_its_text():
+    assert effects("fake", [mail()], since=0)[0].values["text"] == "Hello"
