@@ -50,6 +50,7 @@ nav:
       - Contents: README.md
       - Overview: overview.md
   - Test your application:
+      - how-to/existing-tests.md
       - Tutorial:
           - tutorial/1-first-failure.md
           - tutorial/2-read-the-report.md

@@ -1,13 +1,16 @@
-"""The option `pytest --chaos`, for tests with fault injection. See docs/reference/pytest.md.
+"""The options `pytest --chaos` and `pytest --races`. See docs/reference/pytest.md.
 
 Every pytest in the environment loads this module, so it imports nothing of stormcellar. With `--chaos` or
 `--chaos-sim` it loads `harness/plugin/`; without them, tests with `chaos_cluster` or `chaos_run` are skipped.
+With `--races` it loads `harness/suites/`.
 """
 
 from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
 
@@ -71,18 +74,46 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
     add("--chaos-traces", action="store_true", help="record what every node did for each operation")
 
+    add = parser.getgroup("races", "races between the tests' requests (stormcellar)").addoption
+    add("--races", action="store_true", help="after the tests, let their requests overlap")
+    add_races_flags(add)
+
+
+def add_races_flags(add: Callable[..., object]) -> None:
+    """Each of them implies `--races`. The runner for Django has them, too."""
+    add("--races-accept", action="store_true", help="add the findings to races-accepted.txt, and pass")
+    add("--races-again", action="store_true", help="also search the requests whose code has not changed")
+    add("--races-strict", action="store_true", help="also fail for server errors and half-done changes")
+    add("--races-time", metavar="TIME", help="begin no pair of requests after this time (default: 10m)")
+    add("--races-ignore", action="append", metavar="TABLE[.COLUMN],...", help="do not compare these")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None, None, None]:
+    flags = vars(early_config.known_args_namespace)
+    if any(value for name, value in flags.items() if name.partition("_")[0] == "races"):
+        with _plain_imports():
+            plugin = import_module("stormcellar.harness.suites.plugin").plugin_for(early_config)
+        early_config.pluginmanager.register(plugin, "races")
+    return (yield)
+
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Imports the plugin as it is: pytest would first rewrite the assertions of the whole package, which
-    takes seconds."""
     config.option.chaos |= config.option.chaos_sim
     if not config.getoption("--chaos"):
         return
+    with _plain_imports():
+        for name in PLUGINS:
+            config.pluginmanager.register(import_module(name), name)
+
+
+@contextmanager
+def _plain_imports() -> Iterator[None]:
+    """Otherwise pytest would first rewrite the assertions of the whole package, which takes seconds."""
     finders = sys.meta_path[:]
     sys.meta_path[:] = [each for each in finders if not type(each).__module__.startswith("_pytest.")]
     try:
-        for name in PLUGINS:
-            config.pluginmanager.register(import_module(name), name)
+        yield
     finally:
         added = [each for each in sys.meta_path if each not in finders]
         sys.meta_path[:] = added + finders

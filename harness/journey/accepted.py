@@ -14,12 +14,16 @@ from stormcellar.harness.journey.declaration import Journey
 
 def read_accepted(path: Path | None) -> tuple[str, ...]:
     """The causes that the file accepts. It need not exist yet. Raises `HistoryError` if it cannot be read."""
+    return tuple([str(Cause(NAME, (name,))) for name in accepted_names(path)])
+
+
+def accepted_names(path: Path | None) -> tuple[str, ...]:
     if path is None or not path.exists() or not path.stat().st_size:
         return ()
     with opened(path) as source:
         lines = source.file.read().decode(errors="replace").splitlines()
     names = [" ".join(line.partition("#")[0].split()) for line in lines]
-    return tuple([str(Cause(NAME, (name,))) for name in names if name])
+    return tuple(filter(None, names))
 
 
 def advice_on(workload: object, shown: Sequence[Cause | None], alike: Sequence[Cause | None]) -> list[str]:

@@ -267,9 +267,15 @@ UNION ALL
 SELECT json_agg(json_build_array(name, creation, removal, needs_rows) ORDER BY needs_rows, oid, creation)
 FROM found WHERE oid NOT IN (TABLE of_extensions)"""
 
+QUERIES: Final = (_RELATIONS, _SEQUENCES, _DEFINITIONS)
+
 
 def read_schema(client: PostgresClient) -> Schema:
-    [relations], [sequences], [definitions] = client.run(f"{_RELATIONS}; {_SEQUENCES}; {_DEFINITIONS}").rows
+    return schema_of(*[value for [value] in client.texts("; ".join(QUERIES))])
+
+
+def schema_of(relations: str, sequences: str, definitions: str) -> Schema:
+    """Takes the values of the `QUERIES`."""
     return Schema(
         (*msgspec.json.decode(relations or "[]", type=list[Relation]), LARGE_OBJECTS),
         msgspec.json.decode(sequences or "{}", type=dict[str, tuple[Bounds, tuple[str, ...]]]),

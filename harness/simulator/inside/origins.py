@@ -39,11 +39,11 @@ _roles: dict[int, tuple[CodeType, Role]] = {}
 """By the identity of the code, because hashing a code object is slow."""
 
 
-def origins() -> tuple[tuple[str, int, str], ...]:
+def origins(innermost: FrameType | None = None) -> tuple[tuple[str, int, str], ...]:
     """The file, line and function of the application's innermost frames, from the inside out. There are none
     if a framework sends the request by itself."""
     frames: list[FrameType] = []
-    frame: FrameType | None = sys._getframe(1)
+    frame: FrameType | None = innermost or sys._getframe(1)
     while frame is not None and len(frames) < FRAMES_MAX and (role := _role(frame)) != "entry":
         if role == "application":
             frames.append(frame)

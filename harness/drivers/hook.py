@@ -1,0 +1,182 @@
+"""Lets a listener see and hold each statement that Django or SQLAlchemy hands to its driver.
+
+The hook lies just above the driver, because most drivers are written in C and cannot be changed. So it is the
+same for every database, and `assertNumQueries` never counts what a listener sends.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass
+from decimal import Decimal
+from functools import cache, wraps
+from itertools import count, islice
+from typing import Any, Final
+
+from stormcellar.harness.datastores import sql_text
+from stormcellar.harness.drivers.imports import after_import
+from stormcellar.harness.steps import passwords
+
+ROWS_MAX: Final = 5
+_PLACEHOLDER: Final = re.compile(r"'[^']*'|%%|%\((?P<name>[^)]+)\)s|\$(?P<number>\d+)|(?P<next>%s|\?)")
+
+
+@dataclass(slots=True)
+class Statement:
+    """`connection` and `cursor` are the driver's. `vendor` is a name such as `sqlite` or `postgresql`."""
+
+    vendor: str
+    connection: Any
+    sql: str
+    parameters: Any = None
+    cursor: Any = None
+
+    @property
+    def text(self) -> str:
+        """The statement with its parameters in their places. It is for reading, and is never executed."""
+        if not self.parameters:
+            return self.sql
+        positions = count()
+
+        def filled(found: re.Match[str]) -> str:
+            if found.lastgroup is None:
+                return found[0].replace("%%", "%")
+            key = found["name"] or (int(found["number"]) - 1 if found["number"] else next(positions))
+            try:
+                return _literal(self.parameters[key])
+            except (LookupError, TypeError):
+                return found[0]
+
+        return _PLACEHOLDER.sub(filled, self.sql)
+
+    @property
+    def shape(self) -> str:
+        return sql_text.shape(_PLACEHOLDER.sub("?", self.sql))
+
+    @property
+    def row_count(self) -> int:
+        """The rows that it has returned or changed, or -1."""
+        return -1 if self.cursor is None else int(self.cursor.rowcount)
+
+    @property
+    def result(self) -> str:
+        """As `Step.result`, once it has been executed."""
+        total = self.row_count
+        if total > 0 and self.cursor.description and (rows := self._first_rows()):
+            shown, more = ", ".join(map(self._row_text, rows)), total - len(rows)
+            return f"{shown} and {more} more {'row' if more == 1 else 'rows'}" if more else shown
+        words = {-1: "rolled back" if self.sql == "ROLLBACK" else "ok", 0: "no rows", 1: "1 row"}
+        return words.get(total, f"{total} rows")
+
+    def _first_rows(self) -> list[Any]:
+        """Only those that we can read without taking them from the application."""
+        if hasattr(self.cursor, "_rows"):  # SQLAlchemy buffers the rows of asynchronous drivers
+            return list(islice(self.cursor._rows, ROWS_MAX))
+        if not hasattr(self.cursor, "scroll") or getattr(self.cursor, "name", None):
+            return []
+        rows = list(self.cursor.fetchmany(ROWS_MAX))
+        self.cursor.scroll(0, "absolute")
+        return rows
+
+    def _row_text(self, row: Any) -> str:
+        values = [
+            passwords.MASK if value and passwords.is_password(column[0]) else value
+            for column, value in zip(self.cursor.description, row, strict=False)
+        ]
+        return passwords.masked(f"({', '.join(map(_literal, values))})")
+
+
+Listener = Callable[[Statement], AbstractContextManager[None]]
+"""The statement is executed within the context, so a listener holds it by not returning."""
+
+_listener: Listener = lambda statement: nullcontext()  # noqa: E731
+
+
+def listen(listener: Listener) -> None:
+    """Replaces the listener of this process. Engines of SQLAlchemy from before the first call are not
+    seen."""
+    global _listener
+    _listener = listener
+    _install()
+
+
+def _literal(value: Any) -> str:
+    if value is None:
+        return "NULL"
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, int):
+        return str(int(value))
+    if isinstance(value, float | Decimal):
+        return str(value)
+    return "'" + str(value).replace("'", "''") + "'"
+
+
+def _first(rows: Any) -> Any:
+    """The parameters of the first row of an `executemany`, unless reading them would use them up."""
+    is_list = isinstance(rows, list | tuple) and rows and isinstance(rows[0], list | tuple | Mapping)
+    return rows[0] if is_list else None
+
+
+@cache
+def _install() -> None:
+    after_import("django.db.backends.utils", _hook_django_cursors)
+    after_import("django.db.backends.base.base", _hook_django_connections)
+    after_import("sqlalchemy.engine.base", _hook_engines)
+
+
+def _hook(owner: Any, name: str, statement_of: Callable[..., Statement]) -> None:
+    usual = getattr(owner, name)
+
+    @wraps(usual)
+    def hooked(*arguments: Any, **keywords: Any) -> Any:
+        __tracebackhide__ = True
+        with _listener(statement_of(*arguments, **keywords)):
+            return usual(*arguments, **keywords)
+
+    setattr(owner, name, hooked)
+
+
+def _hook_django_cursors(module: Any) -> None:
+    def one(wrapper: Any, sql: object, parameters: Any, *_: Any) -> Statement:
+        return Statement(wrapper.db.vendor, wrapper.db.connection, str(sql), parameters, wrapper.cursor)
+
+    _hook(module.CursorWrapper, "_execute", one)
+    _hook(
+        module.CursorWrapper, "_executemany", lambda wrapper, sql, rows, *_: one(wrapper, sql, _first(rows))
+    )
+
+
+def _hook_django_connections(module: Any) -> None:
+    _hook(module.BaseDatabaseWrapper, "_commit", lambda db: Statement(db.vendor, db.connection, "COMMIT"))
+    _hook(module.BaseDatabaseWrapper, "_rollback", lambda db: Statement(db.vendor, db.connection, "ROLLBACK"))
+
+
+def _hook_engines(module: Any) -> None:
+    usual = module.Engine.__init__
+
+    @wraps(usual)
+    def __init__(engine: Any, /, *arguments: Any, **keywords: Any) -> None:
+        usual(engine, *arguments, **keywords)
+        _hook_dialect(engine.dialect)
+
+    module.Engine.__init__ = __init__
+
+
+def _hook_dialect(dialect: Any) -> None:
+    def on(pooled: Any, sql: str, parameters: Any = None, cursor: Any = None) -> Statement:
+        return Statement(dialect.name, getattr(pooled, "dbapi_connection", pooled), sql, parameters, cursor)
+
+    def one(cursor: Any, sql: str, parameters: Any, context: Any = None) -> Statement:
+        return on(getattr(context, "_dbapi_connection", None), sql, parameters, cursor)
+
+    def many(cursor: Any, sql: str, rows: Any, context: Any = None) -> Statement:
+        return one(cursor, sql, _first(rows), context)
+
+    _hook(dialect, "do_execute", one)
+    _hook(dialect, "do_executemany", many)
+    _hook(dialect, "do_execute_no_params", lambda cursor, sql, context=None: one(cursor, sql, None, context))
+    _hook(dialect, "do_commit", lambda pooled: on(pooled, "COMMIT"))
+    _hook(dialect, "do_rollback", lambda pooled: on(pooled, "ROLLBACK"))

@@ -1,0 +1,17 @@
+"""`pytest --races`: a search for races with the requests that a test suite already sends.
+
+Beside the tests, which run as usual:
+
+plugin      the hooks of pytest; `stormcellar.django_runner` is the same for `manage.py test`
+sightings   notes each request with the tables that it uses
+pairs       chooses the requests that are to overlap, and divides them into batches
+search      has each batch searched, unless its results are known (`memory`, `code`)
+results, output   what the search has found, and its words
+
+In the sandbox of a batch:
+
+batch       starts PostgreSQL, and has the batch's tests run again (`rerun`) to capture their requests
+meetings    finds rows on which both requests of a pair work
+tries       holds and kills them, and asks the judge
+causes      names the statement that is to blame
+"""

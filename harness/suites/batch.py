@@ -1,0 +1,137 @@
+"""Searches one batch of pairs. This is the process in the sandbox.
+
+    python -m stormcellar.harness.suites.batch FOLDER
+
+It reads an `Assignment`, and prints a `Searched` for each pair, as lines of JSON.
+"""
+
+from __future__ import annotations
+
+import os
+import pickle
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from stormcellar.errors import Failed
+from stormcellar.harness.cluster.in_process.messages import REPLAYS, Capture, Site
+from stormcellar.harness.cluster.in_process.server import keep_only, private_postgres
+from stormcellar.harness.suites.meetings import Meetings
+from stormcellar.harness.suites.pairs import requests_of
+from stormcellar.harness.suites.rerun import Rerun
+from stormcellar.harness.suites.results import Assignment, Searched
+from stormcellar.harness.suites.sightings import RequestId
+from stormcellar.harness.suites.tries import PairSearch
+
+RERUN: Final = "from stormcellar.harness.suites.rerun import main; main()"
+RERUN_MIN_S: Final = 300.0
+"""The time that the tests get even if the search has less left."""
+
+
+class Captures:
+    """`missing` says for each other request of the batch why it has no capture."""
+
+    def __init__(self, assignment: Assignment, site: Site) -> None:
+        self.found: dict[RequestId, Capture] = {}
+        self.missing: dict[RequestId, str] = {}
+        self._assignment, self._site = assignment, site
+        self._sightings = requests_of(assignment.pairs)
+        self._reruns = 0
+
+    def collect(self) -> None:
+        """Only the tests with wanted requests run. If that is not enough, a test may need the earlier ones of
+        its file. If nothing works at all, Django's migrations may only be fit for another database."""
+        self._rerun(set(self._sightings), {id.test for id in self._sightings}, migrates=True)
+        migrates = bool(self.found)
+        if self.missing:
+            tests = self._with_earlier({id.test for id in self.missing})
+            if not migrates or not tests <= {id.test for id in self._sightings}:
+                keep_only(self._site.login, "postgres")
+                self._rerun(set(self.missing), tests, migrates)
+
+    def _with_earlier(self, tests: set[str]) -> set[str]:
+        files, found = set(), set()
+        for test, file in reversed(self._assignment.tests.items()):
+            if test in tests or file in files:
+                files.add(file)
+                found.add(test)
+        return found
+
+    def _rerun(self, wanted: set[RequestId], tests: set[str], migrates: bool) -> None:
+        assignment, site = self._assignment, self._site
+        self._reruns += 1
+        journal, log = site.folder / f"run{self._reruns}", site.folder / "tests.log"
+        files = {test: file for test, file in assignment.tests.items() if test in tests}
+        rerun = Rerun(assignment.command, site, files, wanted, journal, not assignment.makes_tables, migrates)
+        with log.open("w") as output, suppress(subprocess.TimeoutExpired):
+            subprocess.run(
+                [sys.executable, "-P", "-c", RERUN],
+                input=pickle.dumps(rerun),
+                stdout=output,
+                stderr=output,
+                pass_fds=[site.lifeline],
+                timeout=max(assignment.seconds, RERUN_MIN_S),
+                check=False,
+            )
+        entries = dict(reversed(list(_entries(journal))))
+        last_words = log.read_text(errors="replace").strip().rpartition("\n")[2]
+        for id in wanted:
+            error = entries.get(id.test) or entries.get("") or ("" if entries else last_words)
+            if reason := self._flaw(id, entries.get(id), error):
+                self.missing.setdefault(id, reason)
+            else:
+                self.found[id] = entries[id]
+                self.missing.pop(id, None)
+
+    def _flaw(self, id: RequestId, capture: Capture | None, error: str) -> str:
+        sighting = self._sightings[id]
+        if capture is not None and (capture.route, capture.status) == (sighting.route, sighting.status):
+            return "" if len(capture.rows) == 1 else f"it uses {len(capture.rows)} databases instead of one"
+        if error:
+            return f"{id.test} fails on the private PostgreSQL, without a network: {error}"
+        return f"{id.test} did not send it with the same result on the private PostgreSQL"
+
+
+def _entries(journal: Path) -> Iterator[tuple[Any, Any]]:
+    with suppress(FileNotFoundError, EOFError, pickle.UnpicklingError), journal.open("rb") as file:
+        while True:
+            yield pickle.load(file)
+
+
+def search(assignment: Assignment, folder: Path) -> Iterator[Searched]:
+    """At least one pair is searched, so that even commands with little time make progress. Raises
+    `Failed`."""
+    end_s = time.monotonic() + assignment.seconds
+    lifeline, _ = os.pipe()
+    with private_postgres(folder) as login:
+        site = Site(folder, login, lifeline, assignment.has_sandbox)
+        captures = Captures(assignment, site)
+        captures.collect()
+        databases = [name for capture in captures.found.values() for name in capture.rows]
+        keep_only(login, REPLAYS, source=databases[-1] if databases else "")
+        with closing(Meetings(site, captures.found, captures.missing)) as meetings:
+            searcher = PairSearch(meetings, assignment)
+            for pair in assignment.pairs:
+                yield searcher.search(pair)
+                if time.monotonic() > end_s:
+                    return
+
+
+def main() -> None:
+    assignment = msgspec.json.decode(sys.stdin.buffer.read(), type=Assignment)
+    try:
+        for searched in search(assignment, Path(sys.argv[1])):
+            sys.stdout.buffer.write(msgspec.json.encode(searched) + b"\n")
+            sys.stdout.flush()
+    except Failed as error:
+        sys.exit(str(error))
+
+
+if __name__ == "__main__":
+    main()

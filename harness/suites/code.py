@@ -1,0 +1,71 @@
+"""Fingerprints of a project's code, function by function, and of everything around it."""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+import sys
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from functools import cache
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+
+import stormcellar
+
+REST: Final = "<module>"
+"""The unit for all that lies outside of a file's functions."""
+_NOT_OWN: Final = (os.path.dirname(os.__file__) + os.sep, os.path.dirname(stormcellar.__file__) + os.sep, "<")
+_OF_ONE_JOB: Final = re.compile(
+    r"(PYTEST|GITHUB|RUNNER|ACTIONS|CI|GITLAB|CIRCLE|BUILDKITE|BUILD|SSH|XDG|TERM|VSCODE|SYSTEMD)_\w+"
+    r"|_|OLDPWD|SHLVL|HOSTNAME|COLUMNS|LINES|TMUX\w*|WINDOWID|INVOCATION_ID|JOURNAL_STREAM"
+)
+"""The variables that differ between equal commands."""
+_SETTINGS: Final = (".env*", "*.toml", "*.ini", "*.cfg", "*.yaml", "*.yml", "*.sql")
+
+
+def digest_of(*values: object) -> str:
+    return sha256(ascii(values).encode()).hexdigest()[:16]
+
+
+@cache
+def is_own_file(file: str) -> bool:
+    return file.endswith(".py") and not (file.startswith(_NOT_OWN) or f"-packages{os.sep}" in file)
+
+
+def unit_of(file: str, function: str) -> str:
+    """Functions of one file with the same name are one unit."""
+    return f"{file}::{function.rpartition('.')[2]}"
+
+
+def file_of(unit: str) -> str:
+    return unit.rpartition("::")[0]
+
+
+def units_of(files: Iterable[str]) -> dict[str, str]:
+    """A digest for each unit, which ignores comments and line numbers. A missing file has no units."""
+    texts = defaultdict[str, list[str]](list)
+    for file in files:
+        with suppress(OSError, SyntaxError, ValueError):
+            tree = ast.parse(Path(file).read_bytes())
+            for node in reversed(list(ast.walk(tree))):  # the inner functions first
+                if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+                    texts[unit_of(file, node.name)].append(ast.dump(node))
+                    node.body, node.decorator_list = [], []
+            texts[unit_of(file, REST)].append(ast.dump(tree))
+    return {unit: digest_of(own) for unit, own in texts.items()}
+
+
+def surroundings(root: Path, environment: Mapping[str, str]) -> str:
+    """A digest of the environment, the installed packages, and the settings files in the project's root."""
+    variables = sorted(pair for pair in environment.items() if not _OF_ONE_JOB.fullmatch(pair[0]))
+    files = {file for entry in sys.path for file in Path(entry).glob("*.dist-info/RECORD")}
+    files.update(file for pattern in _SETTINGS for file in root.glob(pattern))
+    contents = []
+    for file in sorted(files):
+        with suppress(OSError):
+            contents.append(sha256(file.read_bytes()).hexdigest())
+    return digest_of(sys.version, variables, contents)

@@ -1,0 +1,192 @@
+"""The words for the result of a search, which should fit on one screen. The page has the rest."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from stormcellar.checkers.operations import counted
+from stormcellar.escape import one_line
+from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
+from stormcellar.harness.report.html.findings import Listed, findings_page
+from stormcellar.harness.suites.results import Found, Kind
+from stormcellar.harness.suites.search import ACCEPTED, FOLDER, SuiteResult
+
+BLOCK_LINES_MAX: Final = 44
+"""The causes that do not fit into these lines get one line each."""
+HEADLINES_MIN: Final = 12
+NAMED_MAX: Final = 4
+GAPS_MAX: Final = 3
+STATUSES: Final = {0: "valid", 1: "invalid", 3: "failed", 5: "vacuous"}
+SUMMARIES: Final[dict[Kind, str]] = {
+    "error": "Server errors that only an overlap causes",
+    "crash": "Left half done by a crash between two commits",
+}
+
+
+class Output:
+    """`program` is the command that starts a search, and `argument_for` names a test on its command line."""
+
+    def __init__(self, result: SuiteResult, program: str, argument_for: Callable[[str], str] = str) -> None:
+        self._result, self._program, self._argument_for = result, program, argument_for
+        self.causes = by_cause(result.failing)
+
+    def lines(self) -> list[str]:
+        """Also writes the page."""
+        lines: list[str] = []
+        has_room = True
+        for number, alike in enumerate(self.causes, 1):
+            head, *rest = self.block(alike)
+            later = len(self.causes) - number
+            if len(lines) >= BLOCK_LINES_MAX and later:
+                lines.append(f"The page has {later + 1} more.")
+                break
+            has_room = has_room and len(lines) + len(rest) + min(later, HEADLINES_MIN) < BLOCK_LINES_MAX
+            lines += [f"RACE {number}: {head}", *(rest if has_room else ())]
+        if lines:
+            lines.append("")
+        return [*lines, *self._summaries(), *self._acceptance(), *self._page(), *self.coverage()]
+
+    def block(self, alike: Sequence[Found]) -> list[str]:
+        worst = alike[0]
+        lines = []
+        for letter, party in zip("AB", worst.parties, strict=False):
+            place = f" at {party.place}" if party.place else ""
+            lines.append(f"{letter}: {party.title} ({party.status or 'killed'}){place}, from {party.test}")
+        lines.append(f"result: {worst.difference}")
+        if callers := [found.route for found in alike[1:]]:
+            lines.append(f"also in: {_some(callers, 2 * NAMED_MAX)}")
+        if worst.remedy:
+            lines.append(f"fix: {worst.remedy}")
+        lines.append(f"repeat: {self._repetition(worst)}")
+        return [one_line(worst.headline), *[f"  {one_line(line)}" for line in lines]]
+
+    def coverage(self, is_whole: bool = False) -> list[str]:
+        result, suite = self._result, self._result.suite
+        lines = [self._covered()] if result.tries else []
+        gaps = {
+            route: reason for searched in result.results.values() for route, reason in searched.gaps.items()
+        }
+        routes = list(gaps)
+        shown = routes if is_whole else routes[:GAPS_MAX]
+        lines += [f"Not searched completely: {route}, because {gaps[route]}" for route in shown]
+        if rest := routes[len(shown) :]:
+            lines.append(f"Not searched completely either: {_some(rest, NAMED_MAX)}")
+        if (waiting := len(result.pairs.chosen) - len(result.results)) and not result.error:
+            lines.append(
+                f"The time ran out before {counted(waiting, 'pair')}. The next command continues with them, "
+                "or you can raise --races-time."
+            )
+        if result.pairs.left_out:
+            lines.append(f"Left out: {counted(result.pairs.left_out, 'pair')} of tests that lie far apart.")
+        if suite.concurrent:
+            lines.append(f"Left out: {counted(suite.concurrent, 'request')} that began during another one.")
+        writers = {
+            sighting.route for sighting in suite.sightings if sighting.writes and sighting.status < 500
+        }
+        reached = writers | {route.partition(" ")[2] for route in writers}
+        if views := sorted(suite.writing_views - reached):
+            named = _some(views, len(views) if is_whole else 2 * NAMED_MAX)
+            lines.append(f"No test reached a write in {counted(len(views), 'view')}: {named}")
+        lines = list(map(one_line, lines))
+        if result.error:
+            lines.append(f"The search could not be completed: {result.error}")
+        elif not result.tries:
+            lines.append(
+                f"Nothing could be tried{self._why_nothing()}, so this run says nothing about races."
+            )
+        return lines
+
+    def _covered(self) -> str:
+        result = self._result
+        searched = [own for own in result.results.values() if not (own.gaps or own.is_apart)]
+        distinct = sum(pair.kind == "itself" for pair in result.pairs.chosen)
+        text = (
+            f"Covered: {counted(len(searched), 'pair')} of {counted(distinct, 'distinct writing request')} "
+            f"(of {result.suite.requests:,} sent), "
+            f"in {result.tries:,} {'try' if result.tries == 1 else 'tries'}."
+        )
+        if apart := sum(own.is_apart for own in result.results.values()):
+            text += f" {counted(apart, 'other pair')} had no rows on which both requests work."
+        if result.remembered:
+            text += f" The code of {counted(result.remembered, 'pair')} is unchanged since an earlier search."
+        if result.options.ignored:
+            text += f" Not compared: {', '.join(result.options.ignored)}."
+        return text
+
+    def _why_nothing(self) -> str:
+        if not self._result.suite.requests:
+            return ": no test sent a request through the test client of Django, Flask, Starlette or httpx"
+        if not self._result.pairs.chosen:
+            return ": no request wrote to a database through Django or SQLAlchemy"
+        return ""
+
+    def _summaries(self) -> Iterator[str]:
+        result = self._result
+        failing = {found.name for found in result.failing}
+        others = [found for found in result.found if found.name not in result.accepted | failing]
+        for kind, title in SUMMARIES.items():
+            if routes := list(dict.fromkeys(found.route for found in others if found.kind == kind)):
+                yield one_line(f"{title}: {_some(routes, NAMED_MAX)}")
+
+    def _acceptance(self) -> Iterator[str]:
+        result = self._result
+        accepted = sum(found.name in result.accepted for found in result.found)
+        if result.newly_accepted:
+            yield f"Added {counted(result.newly_accepted, 'finding')} to {ACCEPTED}; commit that file."
+        elif accepted:
+            yield f"{ACCEPTED} accepts {counted(accepted, 'finding')} of this search."
+        if self.causes:
+            yield "To accept these races, so that only new ones fail, run this command with --races-accept."
+        elif result.tries and not accepted:
+            yield "No race was found."
+
+    def _repetition(self, found: Found) -> str:
+        options = self._result.options
+        own = {party.test for party in found.parties}
+        words = [self._argument_for(test) for test in self._result.suite.tests if test in own]
+        if found.kind != "race":
+            words.append("--races-strict")
+        if options.ignored:
+            words.append(f"--races-ignore={','.join(options.ignored)}")
+        return f"{self._program} --races-again {shlex.join(words)}"
+
+    def _page(self) -> Iterator[str]:
+        result = self._result
+        if not result.results:
+            return
+        accepted = [found for found in result.found if found.name in result.accepted]
+        new = [
+            found for alike in by_cause(result.found) for found in alike if found.name not in result.accepted
+        ]
+        listed = [Listed(found.name, found.explanation, self._repetition(found)) for found in new]
+        listed += [
+            Listed(f"{found.name} (accepted)", found.explanation, self._repetition(found))
+            for found in accepted
+        ]
+        status, path = STATUSES[result.exit_code], result.options.root / FOLDER / "report.html"
+        page = findings_page(
+            "The test suite", status, listed, (), self.coverage(is_whole=True), "no race was found"
+        )
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            write_atomically(path, page.encode(errors="replace"))
+        except (OSError, ArtifactsError) as error:
+            yield f"The page could not be written: {error}"
+        else:
+            yield f"Details: {os.path.relpath(path)}"
+
+
+def by_cause(findings: Sequence[Found]) -> list[list[Found]]:
+    """The worst comes first, and of equally bad ones the one with the most callers."""
+    groups: dict[str, list[Found]] = {}
+    for found in findings:
+        groups.setdefault(found.cause, []).append(found)
+    return sorted(groups.values(), key=lambda alike: (alike[0].kind != "race", alike[0].harm, -len(alike)))
+
+
+def _some(names: Sequence[str], most: int) -> str:
+    more = f" and {len(names) - most} more" if len(names) > most else ""
+    return ", ".join(names[:most]) + more

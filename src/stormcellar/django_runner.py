@@ -1,0 +1,97 @@
+"""The search for races under Django's own test command. See docs/how-to/existing-tests.md.
+
+python manage.py test --testrunner stormcellar.django_runner.Races
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+import traceback
+import unittest
+from argparse import ArgumentParser
+from pathlib import Path
+from typing import Any
+
+from django.core.management import CommandError
+from django.test.runner import DiscoverRunner
+from django.test.utils import iter_test_cases
+
+from stormcellar.errors import InvalidInput
+from stormcellar.harness.pytest_plugin import add_races_flags
+from stormcellar.harness.suites import rerun
+from stormcellar.harness.suites.output import Output
+from stormcellar.harness.suites.search import options_of, search_suite
+from stormcellar.harness.suites.sightings import Observer
+
+
+class Races(DiscoverRunner):  # type: ignore[misc]
+    """Runs the tests as usual, and then lets their requests overlap. If you have a runner of your own, derive
+    a class from both."""
+
+    def __init__(self, **flags: Any) -> None:
+        super().__init__(**flags)
+        if self.parallel > 1:
+            raise CommandError(
+                "the search for races cannot watch tests in other processes; leave out --parallel"
+            )
+        self._flags = flags
+        self._watcher = rerun.capturer or Observer()
+        if rerun.capturer:
+            self.interactive = self.failfast = self.pdb = self.keepdb = False
+
+    @classmethod
+    def add_arguments(cls, parser: ArgumentParser) -> None:
+        super().add_arguments(parser)
+        add_races_flags(parser.add_argument)
+
+    def build_suite(self, *arguments: Any, **keywords: Any) -> Any:
+        suite = super().build_suite(*arguments, **keywords)
+        tests = {test.id(): test for test in iter_test_cases(suite)}
+        if isinstance(self._watcher, rerun.Capturer):
+            return self.test_suite([tests[name] for name in self._watcher.rerun.tests if name in tests])
+        self._watcher.suite.tests = {
+            name: str(sys.modules[test.__module__].__file__) for name, test in tests.items()
+        }
+        return suite
+
+    def get_resultclass(self) -> type:
+        usual: Any = super().get_resultclass() or unittest.TextTestResult
+        watcher = self._watcher
+
+        class Result(usual):  # type: ignore[misc]
+            def startTest(self, test: Any) -> None:
+                watcher.begin(test.id(), "call")
+                super().startTest(test)
+
+            def stopTest(self, test: Any) -> None:
+                super().stopTest(test)
+                watcher.begin("", "")
+
+            def addError(self, test: Any, error: Any) -> None:
+                if rerun.capturer:
+                    rerun.capturer.note_failure(watcher.test, traceback.format_exception_only(error[1])[0])
+                super().addError(test, error)
+
+        return Result
+
+    def run_tests(self, *arguments: Any, **keywords: Any) -> int:
+        """Returns the number of failed tests, and one more unless the search has passed."""
+        if isinstance(self._watcher, rerun.Capturer):
+            return int(super().run_tests(*arguments, **keywords))
+        command = rerun.Command(sys.argv[1:], os.getcwd(), list(sys.path), sys.argv[0])
+        try:
+            options = options_of(self._flags, Path.cwd(), command)
+        except InvalidInput as error:
+            raise CommandError(str(error)) from None
+        failures: int = super().run_tests(*arguments, **keywords)
+        if failures and self.failfast:
+            return failures
+        result = search_suite(self._watcher.finish(), options, lambda line: print(line, flush=True))
+        words = ["python", sys.argv[0], "test"]
+        words += [
+            f"--{name}={self._flags[name]}" for name in ("testrunner", "settings") if self._flags.get(name)
+        ]
+        print(*Output(result, shlex.join(words)).lines(), sep="\n")
+        return failures + 1 if result.exit_code else failures

@@ -1,0 +1,141 @@
+"""`pytest --races` and Django's runner, as a user starts them, on the projects in `projects/`."""
+
+import os
+import shlex
+import shutil
+import socket
+import subprocess
+import sys
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+pytestmark = [pytest.mark.real, pytest.mark.needs("postgres", "mounts")]
+
+PLUGINS = "-p stormcellar.harness.pytest_plugin -p pytest_django.plugin -p xdist.plugin"
+HARMFUL = """
+import ctypes, os, socket, subprocess, threading
+from contextlib import suppress
+from pathlib import Path
+import apps
+from checks import rolled_back
+
+def attempt(action, *arguments):
+    with suppress(OSError):
+        action(*arguments)
+
+@apps.flask.post("/harm")
+def harm():
+    if threading.current_thread() is not threading.main_thread():  # only in a replay
+        attempt(Path("kept").write_text, "by Python")
+        attempt(subprocess.call, ["touch", "by-a-program"])
+        attempt(socket.create_connection, ("127.0.0.1", int(os.environ["PORT"])))
+        attempt(socket.socket(socket.AF_UNIX).connect, "server.sock")
+        if os.environ["IN_C"]:
+            ctypes.CDLL(None).unlink(b"kept")
+            ctypes.CDLL(None).system(b"touch by-c")
+        os.environ["BUG"] = "1"  # the race shows that all of this has run
+    return apps.in_flask(1)
+
+def test_harm():
+    assert apps.flask.test_client().post("/harm").status_code == 200
+"""
+WITHOUT_SANDBOX = """
+from stormcellar.harness.suites import search
+search.why_no_sandbox = lambda root: "it needs Linux"
+"""
+
+
+@pytest.fixture(autouse=True)
+def _in_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def copy(project: str) -> None:
+    shutil.copytree(Path(__file__).parent / "projects" / project, ".", dirs_exist_ok=True)
+
+
+def run(command: str, status: int, **variables: str) -> str:
+    env = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": f"-q {PLUGINS}", **variables}
+    words = [sys.executable, *shlex.split(command)[1:]]
+    done = subprocess.run(words, env=env, capture_output=True, text=True, check=False)
+    assert done.returncode == status, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def test_django_races_guard_ci() -> None:
+    copy("cinema")
+    command = "python -m pytest --ds settings checks.py"
+    output = run(f"{command} --races -n 2 --junitxml junit.xml", 1, BUG="1")
+    assert "5 passed, 3 races" in output
+    assert "on a private PostgreSQL instead of SQLite" in output
+    assert "Not searched" not in output
+    assert "Show.save() writes a whole row" in output
+    assert "is_cancelled is f instead of t" in output
+    assert "between two commits: POST /advertise" in output
+    assert "No test reached a write in 1 view: /refund/<int:id>" in output
+    assert len(ElementTree.parse("junit.xml").findall(".//failure")) == 3
+    assert "box_till" in Path("runs/races/report.html").read_text()
+    assert not Path("developer.sqlite3").exists()
+
+    assert "Searching" not in run(f"{command} --races-accept", 0, BUG="1")
+    accepted = Path("races-accepted.txt")
+    assert accepted.read_text().splitlines() == [
+        "race: box_show in POST /move/<int:id>",
+        "race: box_ticket in POST /buy/<int:id>",
+        "race: box_till in POST /pay",
+    ]
+
+    accepted.write_text(accepted.read_text().partition("\n")[2])
+    output = run(f"{command} --races", 1, BUG="1")
+    [repetition] = [line.partition("repeat: ")[2] for line in output.splitlines() if "repeat: " in line]
+    assert "2 passed, 1 race" in run(repetition, 1, BUG="1")
+
+
+def test_runner_passes_correct_project() -> None:
+    copy("cinema")
+    output = run("python manage.py test checks --testrunner stormcellar.django_runner.Races", 0, BUG="")
+    assert "Ran 5 tests" in output
+    assert "5 distinct writing requests" in output
+    assert "No race was found" in output
+    assert "Not searched" not in output
+
+
+def test_rolled_back_sessions_commit() -> None:
+    copy("counters")
+    output = run("python -m pytest checks.py --races", 0, BUG="")
+    assert "Covered: 10 pairs of 4 distinct" in output
+    assert "2 views: POST /untested/<id>, PUT /untested/{id}" in output
+    output = run("python -m pytest checks.py --races", 1, BUG="1")
+    assert "RACE 1: POST /asgi/{id}" in output
+    assert "also in: POST /flask/<id>, POST /starlette/{id}, POST /wsgi/<id>" in output
+    assert "counters (id = 1): value is 1 instead of 2" in output
+
+
+@pytest.mark.parametrize("has_sandbox", [True, False])
+def test_replays_change_nothing_outside(has_sandbox: bool) -> None:
+    copy("counters")
+    Path("test_harm.py").write_text(HARMFUL)
+    Path("conftest.py").write_text("" if has_sandbox else WITHOUT_SANDBOX)
+    Path("kept").write_text("the user's")
+    with (
+        socket.create_server(("127.0.0.1", 0)) as tcp,
+        socket.create_server("server.sock", family=socket.AF_UNIX) as unix,
+    ):
+        variables = {"PORT": str(tcp.getsockname()[1]), "IN_C": "1" if has_sandbox else "", "BUG": ""}
+        output = run("python -m pytest --races", 1, **variables)
+        for server in (tcp, unix):
+            server.setblocking(False)
+            with pytest.raises(BlockingIOError):
+                server.accept()
+    assert "RACE 1: POST /harm" in output
+    assert ("There is no sandbox" not in output) == has_sandbox
+    assert Path("kept").read_text() == "the user's"
+    assert not list(Path().glob("by-*"))
+
+
+def test_nothing_tried_does_not_pass() -> None:
+    Path("test_plain.py").write_text("def test_plain(): pass")
+    assert "no test sent a request" in run("python -m pytest --races --junitxml junit.xml", 5)
+    assert len(ElementTree.parse("junit.xml").findall(".//failure")) == 1

@@ -1,0 +1,147 @@
+"""Which requests overlap, which results are kept, and how long the output gets."""
+
+import random
+from collections import defaultdict
+from pathlib import Path
+
+import pytest
+
+from stormcellar.checkers.serial.findings import Harm
+from stormcellar.errors import InvalidInput
+from stormcellar.harness.drivers.hook import Statement
+from stormcellar.harness.report.explanation.value import Explanation
+from stormcellar.harness.service import servers
+from stormcellar.harness.suites.code import unit_of
+from stormcellar.harness.suites.meetings import moved_path
+from stormcellar.harness.suites.memory import Memory
+from stormcellar.harness.suites.output import Output
+from stormcellar.harness.suites.pairs import COPIES_MAX, PARTNERS_MAX, batches, pairs_of, requests_of
+from stormcellar.harness.suites.rerun import Command
+from stormcellar.harness.suites.results import Found, Party, Searched
+from stormcellar.harness.suites.search import Options, SuiteResult, options_of
+from stormcellar.harness.suites.sightings import RequestId, Sighting, Suite, sighting_of
+from tests.support.seeds import seeds
+
+COMMAND = Command([], ".", [])
+VIEWS = "LIMIT = 1\ndef buy(): return 2\ndef pay(): return 3\ndef make_app(): return 4\n"
+
+
+def sighting(test: str, route: str, *sql: str, status: int = 200, number: int = 0) -> Sighting:
+    statements = [Statement("sqlite", None, text) for text in sql]
+    return sighting_of(RequestId(test, "call", "POST", number), route, status, statements)
+
+
+def suite_of(*sightings: Sighting) -> Suite:
+    return Suite({each.id.test: "tests.py" for each in sightings}, list(sightings))
+
+
+def chosen(*sightings: Sighting) -> list[tuple[str, str, str]]:
+    pairs = pairs_of(suite_of(*sightings)).chosen
+    return [(pair.kind, pair.first.route, pair.second.route) for pair in pairs if pair.kind != "itself"]
+
+
+def test_tables_of_statements() -> None:
+    seen = sighting(
+        "test",
+        "buy",
+        'SELECT * FROM "a" JOIN public.b ON true FOR UPDATE OF "a"',
+        "INSERT OR IGNORE INTO `c` VALUES (1)",
+        "WITH gone AS (DELETE FROM d RETURNING id) UPDATE e SET n = 1",
+        'UPDATE "django_session" SET n = 1',
+    )
+    assert (seen.reads, seen.inserts, seen.changes) == ({"a", "b", "d"}, {"c"}, {"d", "e"})
+
+
+def test_only_conflicting_requests_meet() -> None:
+    assert chosen(
+        sighting("1", "one", "SELECT FROM a", "UPDATE b SET n = 1"),
+        sighting("2", "skewed", "SELECT FROM b", "INSERT INTO a VALUES (1)"),
+        sighting("3", "unrelated", "SELECT FROM a", "UPDATE c SET n = 1"),
+    ) == [("other", "one", "skewed")]
+
+
+def test_refusal_meets_its_winner() -> None:
+    assert chosen(
+        sighting("1", "buy", "SELECT FROM seats", "INSERT INTO seats VALUES (1)"),
+        sighting("1", "login", "UPDATE users SET n = 1", number=1),
+        sighting("1", "buy", "SELECT FROM seats", status=409, number=2),
+    ) == [("follower", "buy", "buy")]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(2))
+def test_large_suite_stays_bounded(seed: int) -> None:
+    views = random.Random(seed).choices(range(400), k=5_000)
+    suite = suite_of(
+        *[sighting(str(at), str(view), f"UPDATE t{view % 3} SET n = 1") for at, view in enumerate(views)]
+    )
+    pairs = pairs_of(suite)
+    assert pairs.left_out
+    assert len(pairs.chosen) <= 400 * (PARTNERS_MAX + 2)
+    parts = list(batches(pairs.chosen, suite))
+    assert all(0 < len(requests_of(part)) <= COPIES_MAX for part in parts)
+    assert sorted(pair.digest for part in parts for pair in part) == sorted(
+        pair.digest for pair in pairs.chosen
+    )
+
+
+@pytest.mark.parametrize(
+    ("path", "moved"),
+    [
+        ("/v1/orders/7/pay", "/v1/orders/3/pay"),
+        ("/v1/users/7", "/v1/users/7"),
+        ("/v2/orders/7", "/v2/orders/7"),
+    ],
+)
+def test_guest_gets_hosts_ids(path: str, moved: str) -> None:
+    assert moved_path(path, "/v1/orders/3/cancel") == moved
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "kept"),
+    [
+        ("LIMIT", "# a comment\nLIMIT", ["buy", "pay"]),
+        ("return 3", "return 0", ["buy"]),
+        ("return 2", "return 0", []),  # because `pay` relies on a try of `buy`
+        ("return 4", "return 0", []),
+        ("LIMIT = 1", "LIMIT = 0", []),
+    ],
+)
+def test_changed_code_is_searched_again(tmp_path: Path, old: str, new: str, kept: list[str]) -> None:
+    views, path = tmp_path / "views.py", tmp_path / "searched.json"
+    views.write_text(VIEWS)
+    suite = suite_of(*[sighting(name, name, f"UPDATE {name} SET n = 1") for name in ("buy", "pay")])
+    suite.files.add(str(views))
+    buy, pay = pairs = pairs_of(suite).chosen
+    results = {
+        pair.digest: Searched(pair.digest, 1, code={unit_of(str(views), pair.first.route)}) for pair in pairs
+    }
+    results[pay.digest].relies_on.add(buy.digest)
+    Memory(path, suite, "").keep(pairs, results)
+    assert not Memory(path, suite, "another environment").results_for(pairs)
+    views.write_text(VIEWS.replace(old, new))
+    remembered = Memory(path, suite, "").results_for(pairs)
+    assert [pair.first.route for pair in pairs if pair.digest in remembered] == kept
+
+
+@pytest.mark.parametrize("causes", [1, 8, 200])
+def test_output_fits_one_screen(tmp_path: Path, causes: int) -> None:
+    suite = suite_of(sighting("test", "buy", "UPDATE a SET n = 1"))
+    details = (Party("POST /<b>", 200, "test"),) * 2, "two\nlines", "Lock it.", Explanation("<b>")
+    found = [
+        Found("race", str(at), str(at), "buy", Harm.BOOKKEEPING, "slight", *details) for at in range(causes)
+    ]
+    found.append(Found("race", "z", "z", "buy", Harm.LOST_CHANGE, "the worst", *details))
+    searched = Searched("pair", 1, found, {str(at): "it cannot" for at in range(causes)})
+    result = SuiteResult(Options(tmp_path, COMMAND, {}, 1), suite, pairs_of(suite), {"pair": searched})
+    lines = "\n".join(Output(result, "pytest").lines()).splitlines()
+    assert lines[0] == "RACE 1: the worst"
+    assert len(lines) <= 56
+    assert "<b>" not in (tmp_path / "runs/races/report.html").read_text()
+
+
+def test_missing_postgres_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(servers, "POSTGRES_FOLDERS", ())
+    monkeypatch.setattr("shutil.which", lambda *arguments, **keywords: None)
+    with pytest.raises(InvalidInput, match="apt install postgresql"):
+        options_of(defaultdict(str), Path(), COMMAND)
