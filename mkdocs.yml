@@ -69,6 +69,7 @@ nav:
           - how-to/scenarios.md
       - The result:
           - concepts/verdicts.md
+          - concepts/passing.md
           - how-to/fix-races.md
           - concepts/simulator.md
   - Test a database:

@@ -16,3 +16,8 @@ class Change(msgspec.Struct, frozen=True):
     key: str
     values: dict[str, str | None]
     before: dict[str, str | None] = {}
+
+    @property
+    def place(self) -> tuple[str, str]:
+        """Is equal for changes of one old row, and for the new rows of one table."""
+        return self.table, "" if self.kind == "new" else self.key

@@ -90,17 +90,16 @@ def _is_counted_refusal(
 
 
 def of_restart(
-    differences: Sequence[Difference], crash: Crash, usual: Sequence[Change], is_in_job: bool
+    differences: Sequence[Difference], facts: Facts, usual: Sequence[Change], is_in_job: bool
 ) -> list[Difference]:
-    """Many applications write when they start, and no serial order has a restart. These are the rows that
-    only changed after the crash, and that the requests never write. A job that runs again may choose other
-    rows, so with `is_in_job`, its tables count as written."""
-    own = (*crash.when_answered, *usual)
-    written = {(change.table, "" if change.kind == "new" else change.key) for change in own}
+    """Many applications write when they start, and no serial order has a restart. These are the rows that only
+    changed after the crash, and that the requests never write. A job that runs again may choose other rows, so
+    with `is_in_job`, its tables count as written."""
+    assert facts.crash is not None
+    written = {change.place for change in (*facts.crash.when_answered, *usual)}
     tables = {change.table for change in usual} if is_in_job else set()
-    return [
-        each for each in differences if (each.table, each.key) not in written and each.table not in tables
-    ]
+    later = {change.place for change in facts.got.changes if change.table not in tables} - written
+    return [difference for difference in differences if (difference.table, difference.key) in later]
 
 
 def destroys(difference: Difference, crash: Crash) -> bool:

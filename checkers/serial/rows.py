@@ -169,8 +169,7 @@ class Rows:
         return Compared(wrong, lesser, renaming)
 
     def _of_restart(self, differences: Sequence[Difference]) -> list[Difference]:
-        assert self._facts.crash is not None
-        return excuses.of_restart(differences, self._facts.crash, self._usual, not self._unanswered)
+        return excuses.of_restart(differences, self._facts, self._usual, not self._unanswered)
 
     @cached_property
     def _usual(self) -> list[Change]:

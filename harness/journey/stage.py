@@ -129,8 +129,8 @@ class Stage:
         return found
 
     def work_among(self, changes: Sequence[Change]) -> list[Change]:
-        restless = set(map(place_of, self.when_idle))
-        return [change for change in changes if place_of(change) not in restless]
+        restless = {change.place for change in self.when_idle}
+        return [change for change in changes if change.place not in restless]
 
     def sleep(self, seconds: float) -> float:
         """Gives jobs this much time. Returns how much longer that took, because the machine was busy."""
@@ -146,11 +146,6 @@ class Stage:
     def _is_busy(self) -> bool:
         with for_no_operation():
             return bool(self.workers) and any(state.is_busy() for state in self.states.values())
-
-
-def place_of(change: Change) -> tuple[str, str]:
-    """Is equal for changes of one old row, and for the new rows of one table."""
-    return change.table, "" if change.kind == "new" else change.key
 
 
 def reply_of(response: Response | None, began_s: float) -> Reply:

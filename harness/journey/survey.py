@@ -13,7 +13,7 @@ from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.times import NUMBER
 from stormcellar.harness.journey.messages import NO_PAGE
 from stormcellar.harness.journey.recording import Stop
-from stormcellar.harness.journey.stage import FIRST_LOOK_S, Contents, Stage, place_of
+from stormcellar.harness.journey.stage import FIRST_LOOK_S, Contents, Stage
 from stormcellar.harness.script.traffic import Traffic
 
 WATCH_S: Final = {(True, True): 2.5, (True, False): 1.2, (False, True): 0.3, (False, False): FIRST_LOOK_S}
@@ -125,7 +125,7 @@ def _drain(stage: Stage, horizon_s: float) -> float:
     seen = stage.watch(horizon_s)
     if seen and seen[-1][0] > max(horizon_s / 3, AT_ONCE_S):
         later = [change for _, changes in stage.watch(horizon_s) for change in changes]
-        stage.when_idle = list({place_of(change): change for change in later}.values())
+        stage.when_idle = list({change.place: change for change in later}.values())
     times = [at_s for at_s, changes in seen if stage.work_among(changes)]
     return max([later_s - at_s for at_s, later_s in zip([0.0, *times], times, strict=False)], default=0.0)
 

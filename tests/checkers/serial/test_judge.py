@@ -245,3 +245,12 @@ def test_lasting_error_is_worst():
 
     assert judge(service(join).race(1)).findings[0].harm is Harm.LASTING_ERROR
     assert judge(service(lose_update).race(1)).findings[0].harm is Harm.LOST_CHANGE
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_retry_may_choose_another_row(seed):
+    def raffle(db, user):
+        yield db.delete("seat", db.choice(db.rows("seat"))[0])
+        return 201, ""
+
+    assert not judge(ModelService(raffle, seed=seed).crash(1)).findings
