@@ -37,9 +37,18 @@ def skip_helpers(steps: Sequence[Step]) -> None:
         if len(frozenset[str]().union(*kinds)) >= SHAPES_MIN
     }
     helpers |= {(line.file, line.function) for line in sent if _sends_argument(line)}
+    overrides = set(filter(_is_override, sent))
     for step in steps:
-        while step.origin and step.callers and (step.origin.file, step.origin.function) in helpers:
+        while step.origin and step.callers:
+            if (step.origin.file, step.origin.function) not in helpers and step.origin not in overrides:
+                break
             step.origin, *step.callers = step.callers
+
+
+def _is_override(origin: Origin) -> bool:
+    """Whether a model's own `save` or `delete` only passes the call on to its ORM here."""
+    name = origin.function
+    return name in ("save", "delete") and f"super().{name}(" in linecache.getline(origin.file, origin.line)
 
 
 @lru_cache(1024)

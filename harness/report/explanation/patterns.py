@@ -222,6 +222,7 @@ def _check_then_insert(
     scene: Scene, read: Touch, write: Touch, other_read: Touch, other_write: Touch
 ) -> Pattern:
     subject, was_refused = read.describe(other_read), other_write.step.has_failed
+    own = [step for step in scene.steps if scene.actor(step) == scene.actor(other_read.step)]
     return Pattern(
         "check then insert",
         "two inserts of",
@@ -231,10 +232,18 @@ def _check_then_insert(
             f"{_both(name, read.step, other_read.step)} each found no row in {subject}, and then each "
             f"of them {'tried to insert' if was_refused else 'inserted'} one."
         ),
-        in_users_words(remedies.HANDLE_DUPLICATE if was_refused else remedies.ADD_INDEX, (other_read.step,)),
+        in_users_words(remedies.HANDLE_DUPLICATE if was_refused else _against_duplicates(other_read), own),
         write.access.name,
         _winner_first(scene, read, write, other_read, other_write),
     )
+
+
+def _against_duplicates(check: Touch) -> remedies.Remedy:
+    """A check that lists all rows of one parent, such as the payments of an order, may allow several."""
+    columns = list(check.access.rows)
+    is_of_parent = len(columns) == 1 and columns[0].endswith("_id")
+    lists_all = is_of_parent and "LIMIT" not in check.step.shape.upper()
+    return remedies.LOCK_SHARED_ROW if lists_all else remedies.ADD_INDEX
 
 
 def _winner_first(

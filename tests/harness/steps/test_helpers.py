@@ -35,3 +35,11 @@ def test_statement_as_argument_shows_a_helper(tmp_path):
     helper, query = Origin(str(file), 2, "one"), Origin(str(file), 4, "stock")
     steps = [sent("SELECT a FROM x", origin, VIEWS[0]) for origin in (helper, query)]
     assert telling_origins(steps) == [VIEWS[0], query]
+
+
+def test_overridden_save_gives_way(tmp_path):
+    file = tmp_path / "models.py"
+    file.write_text("def save(self):\n    self.number = Order.objects.count()\n    super().save()\n")
+    count, save = (Origin(str(file), line, "save") for line in (2, 3))
+    steps = [sent("SELECT count(*) FROM x", count, VIEWS[0]), sent("UPDATE x SET n = 1", save, VIEWS[0])]
+    assert telling_origins(steps) == [count, VIEWS[0]]

@@ -6,7 +6,14 @@ from stormcellar.harness.report.explanation.build import Fault, explain
 from stormcellar.harness.report.explanation.causes import race_cause
 from stormcellar.harness.report.explanation.value import Suspect
 from stormcellar.harness.steps.recording import Recording
-from tests.harness.report.explanation.test_build import DEADLOCK, LOST_UPDATE, MS, explained, play
+from tests.harness.report.explanation.test_build import (
+    CHECK_THEN_INSERT,
+    DEADLOCK,
+    LOST_UPDATE,
+    MS,
+    explained,
+    play,
+)
 
 DJANGO = """SELECT "t"."id", "t"."name", "t"."n" FROM "t" WHERE "t"."name" = 'a, (b)' LIMIT 21"""
 SAVE = """UPDATE "t" SET "name" = '{}', "n" = {} WHERE "t"."id" = 7 => 1 row"""
@@ -106,3 +113,8 @@ def test_serial_requests_have_no_cause():
 
 def test_session_explains_no_deadlock():
     assert race_cause(race("sessions.seen", then=DEADLOCK.lstrip())) is None
+
+
+@pytest.mark.parametrize(("column", "remedy"), [("mail", "unique index"), ("order_id", "Lock a row")])
+def test_rows_of_a_parent_may_repeat(column, remedy):
+    assert remedy in explained(CHECK_THEN_INSERT.replace("mail", column)).diagnosis.remedy
