@@ -65,7 +65,7 @@ def draw_traces(folder: Path) -> None:
 
 def draw_shop(folder: Path) -> None:
     report = run_of(folder, "oversell", "test_journey.py")
-    photograph(report, "shop-report.png", "body", "#time")
+    photograph(report, "shop-report.png", "body", "#finding-1 > p.faint")
     unshrunk = f", seed=1, runs=50, skip_aims={list(PARTS)}, shrink=False"
     timeline = run_of(folder, "lost", "test_shop.py", unshrunk)
     photograph(timeline, "shop-timeline.png", "#time", "#hint", zoom=0.13)
@@ -99,7 +99,7 @@ def photograph(run: Path, name: str, first: str, end: str, zoom: float = 1) -> N
             return browser.run(f"document.querySelector({selector!r}).getBoundingClientRect().toJSON()")
 
         browser.open(page)
-        browser.until("document.documentElement.dataset.drawn === 'yes'")
+        browser.until("!document.scripts.length || document.documentElement.dataset.drawn === 'yes'")
         if zoom < 1:
             tracks = box("#tracks")
             left = tracks["left"] + 95

@@ -100,6 +100,6 @@ def _run_test(root: Path, test: str, is_simulated: bool) -> None:
         def pytest_cmdline_main(self, config: Any) -> None:
             vars(config.option).update(numprocesses=0, dist="no", tx=[], timeout=0, usepdb=False)
 
-    simulated = ["--chaos-sim"] * is_simulated
+    simulated = ["--chaos-sim"] if is_simulated else []
     sys.path.append(os.getcwd())  # as `python -m pytest` would have it
     pytest.main(["--chaos", *simulated, "-qs", "--tb=line", f"{root}/{test}"], [InThisProcess()])

@@ -75,7 +75,7 @@ class Command(Content):
         elif (name in WITH_SUBCOMMAND or name == "FCALL") and rest:
             name, rest = f"{name} {_text(rest[0]).upper()}", rest[1:]
         options = [_text(word).upper() for word in rest[2:]] if name == "SET" else []
-        return " ".join([name, *["?"] * bool(rest), *filter(_OPTIONS.__contains__, options)])
+        return " ".join([name, *(["?"] if rest else []), *filter(_OPTIONS.__contains__, options)])
 
     @property
     def is_chatter(self) -> bool:
@@ -202,7 +202,8 @@ def _parse(buffer: bytearray, start: int) -> tuple[Value, int]:
             raise ValueError("a string has a negative length")
         if len(buffer) < end + size + 2:
             raise Incomplete
-        line, end = bytes(buffer[end + 4 * (kind == "=") : end + size]), end + size + 2
+        start = end + 4 if kind == "=" else end  # a verbatim string begins with its format
+        line, end = bytes(buffer[start : end + size]), end + size + 2
     if kind not in "*%~>|":
         return Error(line) if kind in "-!" else line, end
     items: list[Value] = Push() if kind == ">" else []
