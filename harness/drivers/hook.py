@@ -14,6 +14,7 @@ from decimal import Decimal
 from functools import cache, wraps
 from itertools import count, islice
 from typing import Any, Final
+from weakref import WeakSet
 
 from stormcellar.harness.datastores import sql_text
 from stormcellar.harness.drivers.imports import after_import
@@ -95,8 +96,7 @@ _listener: Listener = lambda statement: nullcontext()  # noqa: E731
 
 
 def listen(listener: Listener) -> None:
-    """Replaces the listener of this process. Engines of SQLAlchemy from before the first call are not
-    seen."""
+    """Replaces the listener of this process."""
     global _listener
     _listener = listener
     _install()
@@ -155,14 +155,17 @@ def _hook_django_connections(module: Any) -> None:
 
 
 def _hook_engines(module: Any) -> None:
-    usual = module.Engine.__init__
+    """An engine is hooked when it first connects, because `create_engine` inspects its constructor."""
+    usual, hooked = module.Engine.raw_connection, WeakSet[Any]()
 
     @wraps(usual)
-    def __init__(engine: Any, /, *arguments: Any, **keywords: Any) -> None:
-        usual(engine, *arguments, **keywords)
-        _hook_dialect(engine.dialect)
+    def raw_connection(engine: Any, /, *arguments: Any, **keywords: Any) -> Any:
+        if engine.dialect not in hooked:
+            hooked.add(engine.dialect)
+            _hook_dialect(engine.dialect)
+        return usual(engine, *arguments, **keywords)
 
-    module.Engine.__init__ = __init__
+    module.Engine.raw_connection = raw_connection
 
 
 def _hook_dialect(dialect: Any) -> None:

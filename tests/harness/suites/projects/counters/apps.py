@@ -19,7 +19,7 @@ class Counter(Base):
     value: Mapped[int] = mapped_column(default=0)
 
 
-engine = create_engine("sqlite:///developer.sqlite3")
+engine = create_engine("sqlite:///developer.sqlite3", echo=False)
 scoped = scoped_session(sessionmaker(engine))
 flask, fastapi = Flask(__name__), FastAPI()
 flask.teardown_appcontext(lambda _: scoped.remove())
