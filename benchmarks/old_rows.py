@@ -41,7 +41,8 @@ def search(path, rows):
 def measure(rows: int, folder: str) -> tuple[float, int]:
     """The CPU seconds of all processes, and the memory of the largest one in MB."""
     words = [sys.executable, "-c", f"import shop; shop.search({str(APP)!r}, {rows})"]
-    with subprocess.Popen(words, cwd=folder, env=os.environ | {"XDG_CACHE_HOME": f"{folder}/.cache"}) as test:
+    env = os.environ | {"XDG_CACHE_HOME": f"{folder}/.cache", "PYTHONPATH": folder}
+    with subprocess.Popen(words, cwd=folder, env=env) as test:
         _, status, usage = os.wait4(test.pid, 0)
     assert status == 0, "the search has failed"
     usages = [usage]
