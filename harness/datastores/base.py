@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping, Sequence
 from enum import Flag, auto
 from functools import lru_cache
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol, TypeVar, runtime_checkable
 
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.harness.datastores.catalog import HasCatalog
@@ -22,6 +22,14 @@ from stormcellar.harness.steps.wire import Content, ProtocolName, Wire
 SHAPES_CACHED: Final = 4_096
 
 C = TypeVar("C")
+
+
+class Login(NamedTuple):
+    host: str
+    port: int
+    user: str
+    password: str
+    database: str
 
 
 class Role(Flag):
@@ -61,6 +69,12 @@ class DataStore(ABC):
     """For each role, a regular expression that is found in the shapes of its statements."""
     startup: re.Pattern[bytes] | None = None
     """The first bytes of a client, by which we recognize a server that the user's own command has started."""
+    greeting: re.Pattern[bytes] | None = None
+    """The first bytes of a server that speaks first."""
+    has_snapshots = False
+    """Whether, by default, a transaction keeps seeing the rows as they were at its first read."""
+    spellings: Sequence[tuple[str, str]] = ()
+    """Names in the remedies for PostgreSQL, each with what this database calls it."""
 
     @abstractmethod
     def wire(self) -> Wire | None:
@@ -116,6 +130,14 @@ class State(Protocol[C]):
         """Whether a transaction of the application has uncommitted writes or row locks."""
 
     def close(self) -> None: ...
+
+
+@runtime_checkable
+class HasPartitions(Protocol):
+    """A `State` that counts the rows of a partition as rows of the partitioned table."""
+
+    def keep_apart(self, names: Collection[str]) -> None:
+        """The partitions among these tables and `table.column` count as tables of their own from now on."""
 
 
 class Saved:

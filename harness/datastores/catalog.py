@@ -116,9 +116,11 @@ class HasCatalog(Protocol):
 
 
 def _names(text: str) -> Iterator[tuple[str, bool]]:
-    """Each word and each quoted name, and whether a parenthesis follows it."""
+    """Each word and each quoted name, also in lower case, and whether a parenthesis follows it."""
     for quoted, word, parenthesis in _NAME.findall(text):
-        yield quoted or word.lower(), bool(parenthesis)
+        name = quoted or word
+        yield name, bool(parenthesis)
+        yield name.lower(), bool(parenthesis)
 
 
 def _may_remove(access: Access, key: frozenset[str]) -> bool:

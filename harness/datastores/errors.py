@@ -3,3 +3,6 @@
 
 class NotRestorable(Exception):
     """The state cannot be read or put back, so the next try needs a fresh start. The message says why."""
+
+    is_contention = False
+    """Whether another transaction was in the way, so that it may work later."""

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from stormcellar.harness.datastores.base import DataStore
+from stormcellar.harness.datastores.mysql.store import MYSQL
 from stormcellar.harness.datastores.postgres.store import POSTGRES
 from stormcellar.harness.datastores.redis.store import REDIS
 
-BY_PROTOCOL: Final[Mapping[str, DataStore]] = {store.protocol: store for store in (POSTGRES, REDIS)}
+BY_PROTOCOL: Final[Mapping[str, DataStore]] = {store.protocol: store for store in (POSTGRES, MYSQL, REDIS)}

@@ -22,7 +22,7 @@ import msgspec
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.datastores.base import State
+from stormcellar.harness.datastores.base import HasPartitions, State
 from stormcellar.harness.generators import once, phases
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.interfaces.workload import OnClient, Target, Workload
@@ -227,6 +227,8 @@ def number_of(op: Op) -> int:
 def _check_ignored(ignore: Sequence[str], stage: Stage) -> None:
     known: set[str] = set()
     for state in stage.states.values():
+        if isinstance(state, HasPartitions):
+            state.keep_apart(ignore)
         for table, columns in state.columns().items():
             known |= {table, *(f"{table}.{column}" for column in columns)}
     for name in ignore:

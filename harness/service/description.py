@@ -49,7 +49,7 @@ class Service(CommandLine):
 
     `programs` is what each node runs: either one program for all `nodes` (a number or names; by default
     three, or one for a class), or a program for each node by name, as in `{"app": [...], "db": [...]}`. A
-    program is a command line, a database (`Postgres()` or `Redis()`), or a class whose instance lives inside
+    program is a command line, a database such as `Postgres()`, or a class whose instance lives inside
     the node and whose methods are the operations.
 
     Command lines, `env` and `prepare` may contain the placeholders `{name}`, `{host}`, `{port}`, `{address}`,

@@ -19,9 +19,10 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from stormcellar.harness.datastores.base import DataStore, State
+from stormcellar.harness.datastores.patience import PATIENCE_S, SIMULATED_PATIENCE_S
 from stormcellar.harness.datastores.postgres import row_security
 from stormcellar.harness.datastores.postgres.client import Login
-from stormcellar.harness.datastores.postgres.state import PATIENCE_S, PostgresState
+from stormcellar.harness.datastores.postgres.state import PostgresState
 from stormcellar.harness.datastores.postgres.store import POSTGRES
 from stormcellar.harness.datastores.redis.state import RedisState
 from stormcellar.harness.datastores.redis.store import REDIS
@@ -31,8 +32,6 @@ Setting = str | int | float | bool
 
 PROBE_S: Final = 1.0
 SIMULATED_PASSWORD: Final = "only-in-the-simulator"
-SIMULATED_PATIENCE_S: Final = 120.0
-"""How long a restore waits for the application's transactions where waiting costs little."""
 NOBODY: Final = "65534"
 AS_NOBODY: Final = (
     *("setpriv", "--reuid", NOBODY, "--regid", NOBODY, "--clear-groups", "--pdeathsig", "KILL"),
@@ -122,7 +121,58 @@ class Server(ABC):
         return ()
 
 
-class Postgres(Server):
+class SqlServer(Server):
+    """A server with one database, and a login for it. `scheme` begins its URL."""
+
+    scheme: str
+
+    def _set_login(self, driver: str, database: str, user: str, password: str) -> None:
+        for option, name in (("database", database), ("user", user)):
+            if not re.fullmatch(r"[\w-]{1,63}", name, re.ASCII):
+                raise ValueError(
+                    f"{type(self).__name__}: {option} is {name!r}; allowed: up to 63 letters, digits, _ and -"
+                )
+        if not password.isprintable():
+            raise ValueError(f"{type(self).__name__}: the password must be one line of printable characters")
+        self.driver, self.database, self.user = driver, database, user
+        self._random_password = token_hex(16)
+        if password:
+            self.password = password
+
+    @cached_property
+    def password(self) -> str:
+        """The password that you gave, or else a random one."""
+        is_in_simulation = "stormcellar.harness.simulator.inside.start" in sys.modules
+        return SIMULATED_PASSWORD if is_in_simulation else self._random_password
+
+    def _password_at(self, node: Node) -> str:
+        """A simulated server opens no port of the machine, and its prepared data can be kept only if the
+        password stays the same. But once the test has read the random password, that one has to work."""
+        if "password" in vars(self):
+            return self.password
+        return SIMULATED_PASSWORD if node.is_simulated else self._random_password
+
+    def url(self, node: Node) -> str:
+        scheme = f"{self.scheme}+{self.driver}" if self.driver else self.scheme
+        return (
+            f"{scheme}://{self.user}:{quote(self._password_at(node), safe='')}@{node.address}/{self.database}"
+        )
+
+    def values(self, node: Node) -> dict[str, str]:
+        return super().values(node) | {
+            "user": self.user,
+            "password": self._password_at(node),
+            "name": self.database,
+        }
+
+    def _login(self, node: Node) -> Login:
+        return Login(node.host, node.port, self.user, self._password_at(node), self.database)
+
+    def _patience_s(self, node: Node) -> float:
+        return SIMULATED_PATIENCE_S if node.is_simulated else PATIENCE_S
+
+
+class Postgres(SqlServer):
     """A PostgreSQL server with one empty database. For a node called `db`, other nodes get the placeholders
     `{db_url}`, `{db_host}`, `{db_port}`, `{db_user}`, `{db_password}` and `{db_name}`.
 
@@ -136,6 +186,7 @@ class Postgres(Server):
     Raises ValueError, for example if PostgreSQL is not installed."""
 
     store = POSTGRES
+    scheme = "postgresql"
 
     def __init__(
         self,
@@ -150,17 +201,7 @@ class Postgres(Server):
         **settings: Setting,
     ) -> None:
         super().__init__(settings, ("port", "listen_addresses", "data_directory", "unix_socket_directories"))
-        for option, name in (("database", database), ("user", user)):
-            if not re.fullmatch(r"[\w-]{1,63}", name, re.ASCII):
-                raise ValueError(
-                    f"Postgres: {option} is {name!r}; allowed: up to 63 letters, digits, _ and -"
-                )
-        if not password.isprintable():
-            raise ValueError("Postgres: the password must be one line of printable characters")
-        self.driver, self.database, self.user = driver, database, user
-        self._random_password = token_hex(16)
-        if password:
-            self.password = password
+        self._set_login(driver, database, user, password)
         self._folder = _postgres_folder(programs)
         self._version = _postgres_version(self._folder)
         if sys.platform == "linux":
@@ -181,32 +222,6 @@ class Postgres(Server):
                 "`conda install -c conda-forge postgresql`, or say where it is: Postgres(programs=...)"
             )
 
-    @cached_property
-    def password(self) -> str:
-        """The password that you gave, or else a random one."""
-        is_in_simulation = "stormcellar.harness.simulator.inside.start" in sys.modules
-        return SIMULATED_PASSWORD if is_in_simulation else self._random_password
-
-    def _password_at(self, node: Node) -> str:
-        """A simulated server opens no port of the machine, and its prepared data can be kept only if the
-        password stays the same. But once the test has read the random password, that one has to work."""
-        if "password" in vars(self):
-            return self.password
-        return SIMULATED_PASSWORD if node.is_simulated else self._random_password
-
-    def url(self, node: Node) -> str:
-        scheme = f"postgresql+{self.driver}" if self.driver else "postgresql"
-        return (
-            f"{scheme}://{self.user}:{quote(self._password_at(node), safe='')}@{node.address}/{self.database}"
-        )
-
-    def values(self, node: Node) -> dict[str, str]:
-        return super().values(node) | {
-            "user": self.user,
-            "password": self._password_at(node),
-            "name": self.database,
-        }
-
     def test_values(self, node: Node) -> dict[str, str]:
         user = self._superuser(node).user
         url = self.url(node).replace(f"//{self.user}:", f"//{user}:", 1)
@@ -219,7 +234,7 @@ class Postgres(Server):
     def _superuser(self, node: Node) -> Login:
         is_restricted = not self._stays_superuser and node.home and row_security.has_policies(node.data)
         user = row_security.ADMIN if is_restricted else self.user
-        return Login(node.host, node.port, user, self._password_at(node), self.database)
+        return self._login(node)._replace(user=user)
 
     def files(self, node: Node) -> Mapping[str, str]:
         statements = [row_security.creation(self._password_at(node))]
@@ -243,7 +258,7 @@ class Postgres(Server):
 
     def command(self, node: Node) -> Sequence[str]:
         settings = {**POSTGRES_DEFAULTS, **self.settings}
-        options = [f"--{name}={_text(value, 'on', 'off')}" for name, value in settings.items()]
+        options = [f"--{name}={setting_text(value, 'on', 'off')}" for name, value in settings.items()]
         place = ("-D", node.data, "-h", node.listen or node.host, "-p", str(node.port), "-k", "")
         return self._run("postgres", *place, *options)
 
@@ -254,7 +269,7 @@ class Postgres(Server):
 
     def state(self, node: Node) -> State[Any]:
         login = self._superuser(node)
-        return PostgresState(login, SIMULATED_PATIENCE_S if node.is_simulated else PATIENCE_S)
+        return PostgresState(login, self._patience_s(node))
 
     def queries(self, node: Node, log: Path) -> int | None:
         """Counts logins, which `has_started` never completes."""
@@ -281,7 +296,7 @@ class Redis(Server):
     def __init__(self, *, program: str | os.PathLike[str] | None = None, **settings: Setting) -> None:
         super().__init__(settings, ("port", "bind", "dir", "daemonize", "requirepass"))
         names = ["redis-server", "valkey-server"] if program is None else [os.fspath(program)]
-        if (found := next(filter(None, map(_installed, names)), None)) is None:
+        if (found := next(filter(None, map(installed, names)), None)) is None:
             raise ValueError(_missing("Redis", " or ".join(names), "redis-server", "program"))
         self._program = found
 
@@ -299,7 +314,7 @@ class Redis(Server):
             node.data,
         ]
         for name, value in {**REDIS_DEFAULTS, **self.settings}.items():
-            words += [f"--{name.replace('_', '-')}", _text(value, "yes", "no")]
+            words += [f"--{name.replace('_', '-')}", setting_text(value, "yes", "no")]
         return words
 
     def has_started(self, node: Node) -> bool:
@@ -320,7 +335,7 @@ class Redis(Server):
         return sum(int(calls) for command, calls in counts if command not in (b"ping", b"info"))
 
 
-def _text(value: Setting, true: str, false: str) -> str:
+def setting_text(value: Setting, true: str, false: str) -> str:
     return (true if value else false) if isinstance(value, bool) else str(value)
 
 
@@ -330,7 +345,7 @@ def _first_byte(node: Node, request: bytes) -> bytes:
         return connection.recv(1_024)[:1]
 
 
-def _installed(program: str) -> str | None:
+def installed(program: str) -> str | None:
     """Also looks beside the interpreter, for a conda environment that is not activated."""
     found = shutil.which(program) or shutil.which(program, path=Path(sys.executable).parent)
     return found and os.path.abspath(found)
@@ -342,7 +357,7 @@ def _postgres_folder(given: str | os.PathLike[str] | None) -> Path:
     else:
         packaged = [folder for pattern in POSTGRES_FOLDERS for folder in Path("/").glob(pattern)]
         folders = sorted(packaged, key=lambda folder: [-int(n) for n in re.findall(r"\d+", str(folder))])
-        if found := _installed("initdb"):
+        if found := installed("initdb"):
             folders.insert(0, Path(found).resolve().parent)
     for folder in folders:
         if (folder / "initdb").exists() and (folder / "postgres").exists():

@@ -214,7 +214,7 @@ class Steps:
         """Takes a write of the side that accepted the connection, and returns the steps whose responses it
         completes. Empty `data` means that this side has closed the connection."""
         if dialogue.wire is None:
-            dialogue.wire = OtherWire()  # in the protocols that we know, the client speaks first
+            dialogue.wire = _wire_for_greeting(data)
         try:
             contents = dialogue.wire.response(data) if data else dialogue.wire.end()
         except (ValueError, RecursionError):
@@ -235,6 +235,13 @@ def _wire_for(first_bytes: bytes) -> Wire:
         if store.startup and store.startup.match(first_bytes) and (wire := store.wire()):
             return wire
     return http_wire.HttpWire() if http_wire.STARTUP.match(first_bytes) else OtherWire()
+
+
+def _wire_for_greeting(first_bytes: bytes) -> Wire:
+    for store in BY_PROTOCOL.values():
+        if store.greeting and store.greeting.match(first_bytes) and (wire := store.wire()):
+            return wire
+    return OtherWire()
 
 
 def _give_up(dialogue: Dialogue) -> Wire:

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     )
     from stormcellar.harness.scenario.history import History, Operation
     from stormcellar.harness.service.description import Service
+    from stormcellar.harness.service.mysql import MySQL
     from stormcellar.harness.service.servers import Postgres, Redis
     from stormcellar.harness.systems.clients import Client
     from stormcellar.harness.systems.database import Database
@@ -53,6 +54,7 @@ __all__ = [
     "HttpRequest",
     "InvalidInput",
     "Model",
+    "MySQL",
     "Node",
     "Op",
     "Operation",
@@ -100,6 +102,7 @@ _HOMES = {
     "Result": "harness.api.result",
     "Scenario": "harness.scenario.declarations",
     "Service": "harness.service.description",
+    "MySQL": "harness.service.mysql",
     "Postgres": "harness.service.servers",
     "Redis": "harness.service.servers",
     "Status": "checkers.verdict",

@@ -18,6 +18,8 @@ PACKAGES = {
     "ip": "iproute2",
     "iptables": "iptables",
     "losetup": "mount",
+    "mariadbd": "mariadb-server-core",
+    "php": "php-cli php-mysql",
     "nft": "nftables",
     "mkfs.ext4": "e2fsprogs",
     "podman": "podman runc netavark aardvark-dns conmon",

@@ -1,4 +1,4 @@
-"""Runs one real `Postgres()` or `Redis()` for a test."""
+"""Runs one real database server for a test."""
 
 import os
 import signal
@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from stormcellar import Node
+from stormcellar import MySQL, Node
 
 
 @contextmanager
@@ -29,7 +29,7 @@ def running(server):
                 wait_for(server, node, process)
                 yield node
             finally:
-                process.send_signal(signal.SIGINT)
+                process.send_signal(signal.SIGKILL if isinstance(server, MySQL) else signal.SIGINT)
 
 
 def wait_for(server, node, process):

@@ -13,8 +13,8 @@ from typing import Any, Final
 from stormcellar.harness.datastores.postgres.client import Login, PostgresClient, identifier, quoted
 from stormcellar.harness.datastores.postgres.rows import DatabaseContents, Table
 from stormcellar.harness.datastores.postgres.schema import FINGERPRINT, QUERIES, Schema, schema_of
-from stormcellar.harness.datastores.postgres.sequences import SequenceState
 from stormcellar.harness.datastores.postgres.tracking import FORMATS
+from stormcellar.harness.datastores.sequences import SequenceState
 from stormcellar.harness.drivers.hook import Statement
 
 TEMPLATE: Final = "template1"

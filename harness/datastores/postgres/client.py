@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from hashlib import md5
 from typing import Final, NamedTuple
 
+from stormcellar.harness.datastores.base import Login as Login
 from stormcellar.harness.datastores.errors import NotRestorable
 
 TIMEOUT_S: Final = 30.0
@@ -15,14 +16,6 @@ _OK, _CLEARTEXT, _MD5 = 0, 3, 5
 """The kinds of authentication that `Postgres()` may ask for."""
 
 Row = tuple[str | None, ...]
-
-
-class Login(NamedTuple):
-    host: str
-    port: int
-    user: str
-    password: str
-    database: str
 
 
 class Answer(NamedTuple):
@@ -37,12 +30,7 @@ class ServerError(NotRestorable):
 
     def __init__(self, message: str, code: str = "") -> None:
         super().__init__(message)
-        self.code = code
-
-    @property
-    def is_contention(self) -> bool:
-        """Whether another transaction was in the way."""
-        return self.code in ("55P03", "40P01", "40001")
+        self.is_contention = code in ("55P03", "40P01", "40001")
 
 
 class PostgresClient:

@@ -11,7 +11,7 @@ from stormcellar.harness.datastores.postgres import tracking
 from stormcellar.harness.datastores.postgres.client import Login, PostgresClient, ServerError, quoted
 from stormcellar.harness.datastores.postgres.rows import DatabaseContents, Table
 from stormcellar.harness.datastores.postgres.schema import FINGERPRINT, VERSION, Relation, Schema, read_schema
-from stormcellar.harness.datastores.postgres.sequences import SequenceState
+from stormcellar.harness.datastores.sequences import SequenceState
 
 _SESSION: Final = f"""
 SET role = NONE; SET session_replication_role = replica; SET lock_timeout = '300ms';

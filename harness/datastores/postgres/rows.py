@@ -1,15 +1,15 @@
-"""The contents of PostgreSQL as values, and the changes between them."""
+"""The contents of PostgreSQL as values."""
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.serial.changes import Change
+from stormcellar.harness.datastores.pairing import Keyed, key_of
 from stormcellar.harness.datastores.postgres.schema import Definition, Relation
-from stormcellar.harness.datastores.postgres.sequences import SequenceState
+from stormcellar.harness.datastores.sequences import SequenceState
 
 _FIELD: Final = re.compile(r'[(,](?:"((?:[^"\\]++|""|\\\\)*+)"|([^,)]*))')
 
@@ -43,13 +43,10 @@ class Row(NamedTuple):
     relation: Relation
     record: str
 
-    def parsed(self) -> tuple[str, dict[str, str | None]]:
+    def parsed(self) -> Keyed:
         """Its key and its values. In a table without a key, all columns name the row."""
         fields = dict(zip(self.relation.fields, fields_of(self.record), strict=False))
-        key = ", ".join(
-            f"{column} = {'NULL' if fields[column] is None else fields[column]}"
-            for column in self.relation.key or self.relation.columns
-        )
+        key = key_of(self.relation.key or self.relation.columns, fields)
         return key, {column: fields[column] for column in self.relation.columns}
 
 
@@ -57,18 +54,3 @@ def fields_of(record: str) -> Iterator[str | None]:
     for field in _FIELD.finditer(record):
         quoted, plain = field.groups()
         yield plain or None if quoted is None else quoted.replace('""', '"').replace("\\\\", "\\")
-
-
-def paired(table: str, gone: Iterable[Row], added: Iterable[Row]) -> Iterator[Change]:
-    """Without a key, a changed row counts as one that is gone and one that is new."""
-    earlier: dict[str, list[dict[str, str | None]]] = {}
-    for key, values in map(Row.parsed, gone):
-        earlier.setdefault(key, []).append(values)
-    for key, values in map(Row.parsed, added):
-        if not earlier.get(key):
-            yield Change(table, "new", key, values)
-        elif (before := earlier[key].pop(0)) != values:
-            yield Change(table, "changed", key, values, before)
-    for key, rows in earlier.items():
-        for before in rows:
-            yield Change(table, "gone", key, {}, before)

@@ -8,8 +8,8 @@ from typing import Final, Literal, NamedTuple
 import msgspec
 
 from stormcellar.harness.datastores.postgres.client import PostgresClient, identifier
-from stormcellar.harness.datastores.postgres.sequences import Bounds
 from stormcellar.harness.datastores.postgres.values import FIRST_USER_TYPE
+from stormcellar.harness.datastores.sequences import Bounds
 
 FIRST_OID: Final = FIRST_USER_TYPE
 """Lower object ids belong to PostgreSQL itself."""

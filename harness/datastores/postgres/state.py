@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final, TypeVar
 
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.harness.datastores.catalog import Catalog
-from stormcellar.harness.datastores.errors import NotRestorable
+from stormcellar.harness.datastores.pairing import paired
+from stormcellar.harness.datastores.patience import PATIENCE_S, Patience
 from stormcellar.harness.datastores.postgres.catalog import read_facts
-from stormcellar.harness.datastores.postgres.client import Login, ServerError, identifier
+from stormcellar.harness.datastores.postgres.client import Login, identifier
 from stormcellar.harness.datastores.postgres.reader import Reader
-from stormcellar.harness.datastores.postgres.rows import DatabaseContents, Row, paired
-from stormcellar.harness.datastores.postgres.sequences import Shifts
+from stormcellar.harness.datastores.postgres.rows import DatabaseContents, Row
+from stormcellar.harness.datastores.postgres.schema import Relation
 from stormcellar.harness.datastores.postgres.writer import write
+from stormcellar.harness.datastores.sequences import Shifts
 
-PATIENCE_S: Final = 20.0
 _POLL: Final = """
 SELECT pg_current_snapshot() || ' ' || (
     SELECT coalesce(sum(hashtext(seqrelid || ' ' || pg_sequence_last_value(seqrelid))), 0) FROM pg_sequence
@@ -40,12 +40,11 @@ T = TypeVar("T")
 
 class PostgresState:
     """Implements `State`. It connects again after a crash of the server, and waits up to `patience_s` for
-    the application's transactions. It never ends one, because the application would then fail through no
-    fault of its own."""
+    the application's transactions."""
 
     def __init__(self, login: Login, patience_s: float = PATIENCE_S) -> None:
         self._login = login
-        self._patience_s = patience_s
+        self._patience = Patience("PostgreSQL", patience_s, self.close)
         self._main = Reader(login)
         self._readers = {login.database: self._main}
         self._in_use: set[str] = set()
@@ -53,9 +52,7 @@ class PostgresState:
         self._stamp = ""
         self._contents: PostgresContents = {}
         """What was read when `_POLL` returned `_stamp`."""
-        self._standing: set[str] = set()
-        """The transactions for which we have already waited in vain, such as one that holds a leader's
-        lock."""
+        self._apart: set[str] = set()
         self._shifts = Shifts()
         self._homes: dict[str, str] = {}
         """For each name of a table, the first database in which we have seen it."""
@@ -74,7 +71,7 @@ class PostgresState:
 
     def columns(self) -> Mapping[str, Sequence[str]]:
         return {
-            self._public_name(name, table.relation.root): table.relation.columns
+            self._public_name(name, self._root(table.relation)): table.relation.columns
             for name, database in self.read().items()
             for table in database.tables.values()
         }
@@ -84,6 +81,9 @@ class PostgresState:
 
     def is_busy(self) -> bool:
         return bool(self._patiently(self._writers))
+
+    def keep_apart(self, names: Collection[str]) -> None:
+        self._apart = {*names, *(name.rpartition(".")[0] for name in names)}
 
     def catalog(self) -> Catalog:
         return self._patiently(
@@ -96,27 +96,10 @@ class PostgresState:
             reader.reset()
 
     def _patiently(self, work: Callable[[], T]) -> T:
-        """Repeats the work while locks are in its way. It is also repeated once after any other error,
-        because the server may have restarted, or a table may have been dropped just then."""
-        end_s, has_failed = time.monotonic() + self._patience_s, False
-        while True:
-            try:
-                return work()
-            except (OSError, NotRestorable) as error:
-                self.close()
-                if isinstance(error, ServerError) and error.is_contention:
-                    if time.monotonic() >= end_s:
-                        raise NotRestorable(
-                            f"a transaction of the application has kept its locks for {self._patience_s:g} s"
-                        ) from None
-                elif not has_failed:
-                    has_failed = True
-                elif isinstance(error, OSError):
-                    raise NotRestorable(f"PostgreSQL cannot be reached: {error}") from None
-                else:
-                    raise
-            finally:
-                self._leave_unused()
+        try:
+            return self._patience.complete(work)
+        finally:
+            self._leave_unused()
 
     def _leave_unused(self) -> None:
         """Our connection would keep the application from dropping or copying a database."""
@@ -148,11 +131,18 @@ class PostgresState:
                     continue
                 only_old, only_new = self._readers[database].difference(old.get(name), new.get(name))
                 for record in only_old.elements():
-                    gone[old[name].relation.root].append(Row(old[name].relation, record))
+                    gone[self._root(old[name].relation)].append(Row(old[name].relation, record))
                 for record in only_new.elements():
-                    added[new[name].relation.root].append(Row(new[name].relation, record))
+                    added[self._root(new[name].relation)].append(Row(new[name].relation, record))
             for root in sorted({*gone, *added}):
-                yield from paired(self._public_name(database, root), gone[root], added[root])
+                yield from paired(
+                    self._public_name(database, root),
+                    map(Row.parsed, gone[root]),
+                    map(Row.parsed, added[root]),
+                )
+
+    def _root(self, table: Relation) -> str:
+        return table.name if table.name.replace('"', "") in self._apart else table.root
 
     def _public_name(self, database: str, table: str) -> str:
         """It only begins with the database if another one has a table of the same name."""
@@ -172,7 +162,7 @@ class PostgresState:
         return database._replace(sequences=sequences)
 
     def _restore(self, contents: PostgresContents) -> None:
-        self._wait_for_writers()
+        self._patience.wait_for(self._writers)
         now = self._read()
         if now.keys() != contents.keys():
             for name in sorted(now.keys() - contents.keys()):
@@ -190,13 +180,3 @@ class PostgresState:
 
     def _writers(self) -> set[str]:
         return {id for [id] in self._main.client.texts(_WRITERS)}
-
-    def _wait_for_writers(self) -> None:
-        """What an open transaction has written would otherwise appear after the restore."""
-        end_s, pause_s = time.monotonic() + self._patience_s, 0.005
-        awaited = self._writers() - self._standing
-        while awaited and time.monotonic() < end_s:
-            time.sleep(pause_s)
-            pause_s = min(2 * pause_s, 0.2)
-            awaited &= self._writers()
-        self._standing |= awaited

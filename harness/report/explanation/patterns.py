@@ -104,7 +104,8 @@ def _after_commit(scene: Scene, write: Step, read: Step) -> Order | None:
     """The order in which the read sees the write. A transaction with a snapshot takes it at its first
     statement, so that one has to wait."""
     transaction = scene.transactions.get(read, [read])
-    if any("REPEATABLE READ" in step.shape.upper() for step in transaction):
+    is_default = read.store is not None and read.store.has_snapshots
+    if is_default or any("REPEATABLE READ" in step.shape.upper() for step in transaction):
         read = next(step for step in transaction if footprint(step).accesses)
     commit = scene.commit(write)
     return None if commit is None else Order(commit, read)

@@ -63,7 +63,13 @@ _QUOTED_COLUMNS: Final = re.compile(r'SELECT ("\w+")\."\w+".* FROM \1 ')
 
 
 def in_users_words(remedy: Remedy, steps: Sequence[Step]) -> str:
-    return remedy.get(framework_of(steps), remedy[""])
+    text = remedy.get(framework_of(steps), remedy[""])
+    for store in {step.store for step in steps if step.store}:
+        for usual, own in store.spellings:
+            text = text.replace(usual, own)
+        if store.has_snapshots and remedy is LOCK_SHARED_ROW:
+            text += " Lock before any other read, because that fixes the snapshot of REPEATABLE READ."
+    return text
 
 
 def framework_of(steps: Sequence[Step]) -> Framework:

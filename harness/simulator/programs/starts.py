@@ -33,7 +33,7 @@ WORKLOAD_MODULES: Final = (
     "stormcellar.harness.assembly.client_functions",
     "stormcellar.harness.scenario.workload",
 )
-CALL_GETENV: Final = frozenset({"chown", "initdb", "postgres", "redis-server", "valkey-server"})
+CALL_GETENV: Final = frozenset({"chown", "initdb", "mariadbd", "postgres", "redis-server", "valkey-server"})
 """Programs that ask for each variable by its name. Others, such as shells, may read any without a trace."""
 
 

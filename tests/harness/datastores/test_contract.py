@@ -1,19 +1,25 @@
-"""What every data store must do. A further kind only needs a class like the two here."""
+"""What every data store must do. A further kind only needs a class like those here."""
 
 from contextlib import closing
 from random import Random
+from urllib.parse import urlsplit
 
 import psycopg
+import pymysql
 import pytest
 import redis
 
-from stormcellar import Postgres, Redis
+from stormcellar import MySQL, Postgres, Redis
 from stormcellar.harness.datastores.base import Role
 from stormcellar.harness.steps.accesses import EVERYTHING, may_meet
 from tests.support.seeds import seeds
 from tests.support.servers import running
 
-pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.needs("linux", "postgres", "redis-server")]
+pytestmark = [
+    pytest.mark.real,
+    pytest.mark.slow,
+    pytest.mark.needs("linux", "postgres", "mariadbd", "redis-server"),
+]
 TEXTS = ("", "a", "\\N", "NULL", 'a "b", (c)', "tab\tline\n", "\\\\", '\\""', "it's", "ünï $$ %s")
 
 
@@ -48,6 +54,30 @@ class LargeTable(SmallTable):
     old_rows = 600
 
 
+class MySQLTable(SmallTable):
+    server = MySQL
+
+    def __init__(self, url):
+        url = urlsplit(url)
+        login = {"user": url.username, "password": url.password, "database": url.path[1:]}
+        self.db = pymysql.connect(host=url.hostname, port=url.port, autocommit=True, **login)
+        self.send("CREATE TABLE pairs (`key` varchar(9) PRIMARY KEY, value text)")
+
+    def put(self, key, value):
+        self.send("REPLACE INTO pairs VALUES (%s, %s)", key, value)
+
+    def remove(self, key):
+        self.send("DELETE FROM pairs WHERE `key` = %s", key)
+
+    def send(self, statement, *values):
+        with self.db.cursor() as cursor:
+            cursor.execute(statement, values)
+            return cursor.fetchall()
+
+    def everything(self):
+        return dict(self.send("SELECT * FROM pairs"))
+
+
 class Keys:
     server = Redis
     read, write = "GET {}", "SET {} 1"
@@ -61,7 +91,7 @@ class Keys:
         return {key: self.db.get(key) for key in self.db.scan_iter()}
 
 
-@pytest.fixture(scope="module", params=[SmallTable, LargeTable, Keys])
+@pytest.fixture(scope="module", params=[SmallTable, LargeTable, MySQLTable, Keys])
 def both(request):
     server = request.param.server()
     with running(server) as node, closing(server.state(node)) as state:
@@ -116,7 +146,7 @@ def test_only_commits_are_read(both):
     assert list(state.columns().get(change.table, change.values)) == list(change.values)
 
 
-@pytest.mark.parametrize("application", [SmallTable, Keys])
+@pytest.mark.parametrize("application", [SmallTable, MySQLTable, Keys])
 def test_statements_are_understood(application):
     store = application.server.store
     [read] = store.accesses(application.read.format("a"))

@@ -273,3 +273,12 @@ def test_catalog_completes_footprints(state, db):
     for text, implied in expected.items():
         accesses = footprint(step(text, catalog=catalog)).accesses
         assert {f"{access.use} {access.name}" for access in accesses if access.is_implied} == implied, text
+
+
+def test_named_partition_stays_apart(state, db):
+    db.execute(PARTS + "CREATE TABLE t2 PARTITION OF t DEFAULT")
+    state.keep_apart(["t1.m"])
+    before = state.read()
+    db.execute("INSERT INTO t (m) VALUES (1), (2)")
+    assert [change.table for change in state.changes(before, state.read())] == ["t", "t1"]
+    assert "t1" in state.columns()

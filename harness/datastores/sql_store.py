@@ -1,0 +1,41 @@
+"""What all databases with SQL have in common."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from stormcellar.harness.datastores.base import DataStore, Role
+from stormcellar.harness.steps.accesses import EVERYTHING, Access
+from stormcellar.harness.steps.wire import Content
+
+_FIRST_VALUES: Final = re.compile(r"(?:^|\), )\(('[^']*'|\d+)[,)]")
+_SHAPES: Final = {
+    Role.BEGINS: r"^(BEGIN|START TRANSACTION)\b",
+    Role.COMMITS: r"(^|; )(COMMIT|END)\b",
+    Role.FRAMES: r"^(BEGIN|START TRANSACTION|SAVEPOINT|RELEASE|ROLLBACK)\b",
+    Role.QUEUES: r"^INSERT\b",
+    Role.TAKES: r"\bFOR (NO KEY )?UPDATE\b|^(UPDATE|DELETE|WITH)\b.*\bRETURNING\b",
+    Role.ADDS: r'\bUPDATE\b.*=\s*\(?[\w."]+ [-+] \?',
+}
+
+
+class SqlStore(DataStore):
+    is_cache = False
+    has_tables = True
+    shapes = _SHAPES
+
+    def accesses(self, text: str) -> list[Access]:
+        from stormcellar.harness.datastores import sql_accesses  # because importing sqlglot takes long
+
+        return sql_accesses.accesses(text)
+
+    def jobs(self, statement: Content) -> list[str]:
+        """The table and the id of each row."""
+        tables = {access.name for access in self.accesses(statement.text) if access.use != "read"}
+        ids = self.ids(statement)
+        return [f"{table} {id}" for table in sorted(tables - {EVERYTHING}) for id in ids]
+
+    def ids(self, statement: Content) -> list[str]:
+        """The first value of each row that the statement has returned."""
+        return _FIRST_VALUES.findall(statement.result)
