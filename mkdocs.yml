@@ -126,6 +126,7 @@ nav:
           - reference/faults/network.md
           - reference/faults/disks.md
           - reference/faults/clocks.md
+          - reference/faults/steps.md
           - Safety on hosts: reference/faults/safety.md
       - reference/workloads.md
       - Checkers:

@@ -29,6 +29,7 @@ from stormcellar.nemesis.packets import PacketsFault
 from stormcellar.nemesis.partition import ClientsFault, PartitionFault
 from stormcellar.nemesis.processes import KillFault, PauseFault, PowerFault, RestartFault
 from stormcellar.nemesis.requests import CancelFault, DisconnectFault, ResetFault, SlowFault
+from stormcellar.nemesis.steps import PowerStepFault, StepFault
 from stormcellar.nemesis.stress import StressFault
 from stormcellar.nemesis.targets import Target, now_s
 from stormcellar.nemesis.workers import WorkerFault
@@ -47,6 +48,8 @@ FAULTS: Final[dict[str, type[Fault]]] = {
         PauseFault,
         DiskFault,
         RotFault,
+        StepFault,
+        PowerStepFault,
         PowerFault,
         FilesFault,
         WorkerFault,

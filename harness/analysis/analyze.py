@@ -109,7 +109,7 @@ def analyze(
         checkers.append(FunctionChecker(vacuous.checker, lambda _: vacuous))
     takes_messages = "quorums" in plan.offers
     advice = "raise Refused" if not takes_messages else "its session answers Failed, or raises NotSent"
-    errors = client_errors(history, entries, advice, plan.forbid_errors)
+    errors = client_errors(history, entries, advice, plan.forbid_errors, in_logs.unexplained or ())
     if errors.violation is not None:
         checkers.append(Itemized(errors.violation, errors.violations))
     checkers = accepting(plan.accept, checkers)

@@ -47,10 +47,15 @@ class ClientErrors(NamedTuple):
 
 
 def client_errors(
-    history: Sequence[Op], entries: Sequence[FaultEntry], advice: str, forbidden: Collection[str] = ()
+    history: Sequence[Op],
+    entries: Sequence[FaultEntry],
+    advice: str,
+    forbidden: Collection[str] = (),
+    of_nodes: Sequence[str] = (),
 ) -> ClientErrors:
     """`advice` says how a client should report that the database refused an operation. `forbidden` has the
-    names of the exceptions that are bugs of the system, and not of its client."""
+    names of the exceptions that are bugs of the system, and not of its client. `of_nodes` describes the
+    errors that the nodes logged before any fault."""
     found = client_exceptions(history)
     asked = Counter(op.f for op in history if op.type == "invoke")
     violating = [
@@ -76,6 +81,8 @@ def client_errors(
             notes.append(f"{sentence}; if nothing happened then, {advice}")
         elif worthless.isdisjoint(exception.operations) or _is_judged(exception, history):
             notes.append(sentence)
+        elif of_nodes and exception.type not in MISTAKES:
+            failures.append(f"the nodes logged {of_nodes[0]}, which may be why {sentence}")
         else:
             failures.append(f"the client is broken: {sentence}")
     if len(found) > SENTENCES_MAX:

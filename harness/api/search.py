@@ -32,6 +32,7 @@ from stormcellar.harness.api.result import Result, with_notes
 from stormcellar.harness.api.search_page import with_search_page
 from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.search import LongerRuns, RandomRuns
+from stormcellar.harness.fuzz.step_tries import StepTries
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.one_run.trial import FAILURES, NOT_COMPLETED, Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
@@ -114,7 +115,7 @@ class RecordedSearch:
         self._check_request()
         # A search with a seed of its own must be the same each time, so it uses nothing of earlier ones.
         self._continues = "seed" not in given and not request.only_earlier
-        self._reuse = self._aimed = self._random = None
+        self._reuse = self._aimed = self._steps = self._random = None
         if self._continues or request.only_earlier:
             self._reuse = Reuse(self._memory.ledger, own, self._suspect_of, self._search_near)
         if self._planner is not None:
@@ -125,9 +126,17 @@ class RecordedSearch:
             campaign = Campaign(folder, {**given, "seed": own.seed + 1}, definition)
             alone = sys.maxsize if request.random.jobs == 1 else RUNS_ALONE
             self._random = RandomRuns(campaign, request.random, alone=alone)
+            self._steps = StepTries(self._random.space, request.aimed)
             player, longer = self._random.player(START_METHOD), LongerRuns(self._random)
         self._own_run = OwnRun(own, self._examiner, self._random, self._needs_own_run)
-        phases: list[Phase[Any] | None] = [self._reuse, self._aimed, self._random, self._own_run, longer]
+        phases: list[Phase[Any] | None] = [
+            self._reuse,
+            self._aimed,
+            self._steps,
+            self._random,
+            self._own_run,
+            longer,
+        ]
         self._search = Search(list(filter(None, phases)), player, self._examiner, self._most_findings())
 
     def run(self) -> Result:
@@ -222,6 +231,7 @@ class RecordedSearch:
         if result.status in FAILURES:
             return result
         notes = random.evidence().notes(random.space.owed_faults)
+        notes += self._steps.notes() if self._steps else []
         notes += notes_of_search([trial.exceptions for trial in random.trials], FORBIDDING)
         if added := len(random.added):
             notes.append(

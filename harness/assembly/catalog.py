@@ -17,7 +17,7 @@ from stormcellar.harness.agent.command import PATH as HOSTS_PATH
 from stormcellar.harness.assembly.defined_workload import defined_workload
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.assembly.own_workload import check_operations, own_workload
-from stormcellar.harness.cluster.base import Cancellation, Cluster
+from stormcellar.harness.cluster.base import Cancellation, Cluster, FailsSteps
 from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
 from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.cluster.local.kept import KeptProcesses
@@ -34,6 +34,7 @@ from stormcellar.harness.script.turns import Turn, split_turns
 from stormcellar.harness.service.description import Service
 from stormcellar.harness.simulator.python_programs import is_python
 from stormcellar.harness.simulator.world.conditions import parse_conditions
+from stormcellar.harness.simulator.world.step_faults import StepFaults
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.node import Node
 from stormcellar.harness.systems.own_faults import declared_faults
@@ -88,7 +89,10 @@ class Place(NamedTuple):
             _check_names(workload, system, plan)
         if isinstance(system, Adapts):
             system.adapt(plan)
-        return self.place(plan, system, definition)
+        cluster = self.place(plan, system, definition)
+        if isinstance(cluster, StepFaults):
+            cluster.needs_steps = FailsSteps in abilities(plan.fault_specs)
+        return cluster
 
 
 def _check_names(workload: Workload, system: Database, plan: Plan) -> None:

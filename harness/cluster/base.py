@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import count
 from pathlib import Path
-from typing import Any, Final, Literal, Protocol, runtime_checkable
+from typing import Any, Final, Literal, NamedTuple, Protocol, runtime_checkable
 
 from msgspec import Struct, field
 
@@ -482,6 +482,32 @@ class Roles(Protocol):
 
     async def roles(self) -> Mapping[str, tuple[str, ...]]:
         """The nodes by their current role; raises `ClusterError` if it is not known."""
+
+
+class Failpoint(NamedTuple):
+    """The `failure` of the next step with this name (`harness/interfaces/step_failures.py`)."""
+
+    failure: str
+    step: str
+
+
+class StepFailure(NamedTuple):
+    """The `failpoints` strike in their order, on the occasion `after`. Each has `wait_s` for that."""
+
+    failpoints: tuple[Failpoint, ...]
+    after: str
+    wait_s: float
+
+
+@runtime_checkable
+class FailsSteps(Protocol):
+    def step_names(self) -> list[str]:
+        """The names of the messages and syncs so far."""
+
+    async def fail_steps(self, asked: StepFailure, loses_power: bool) -> Evidence:
+        """Returns when the last failpoint has struck, or its step has not come."""
+
+    async def end_step_faults(self) -> Evidence: ...
 
 
 @runtime_checkable

@@ -21,6 +21,7 @@ from stormcellar.harness.commands.run import USAGE, add_settings, given_settings
 from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.draw import drawn
 from stormcellar.harness.fuzz.search import RandomRuns
+from stormcellar.harness.fuzz.step_tries import StepTries, StepTry
 from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.records.run_dir import ROOT, create_run_dir
 from stormcellar.harness.report.checked_file import STYLES
@@ -47,6 +48,8 @@ exit codes: the first of these that applies
 """
 CODES: Final = {"invalid": 1, "failed": 255, "valid": 0, "unknown": 2, "vacuous": 3}
 """By the status of a run; the first one present counts."""
+AIMED_SHARE: Final = 1 / 3
+"""Of the time, at most."""
 LINE_S: Final = 5.0
 """The time between two lines of progress without a terminal."""
 
@@ -107,12 +110,15 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     console = Console()
     try:
         runs = RandomRuns(campaign, Budget(args.runs, args.time, args.jobs, args.dask))
-        _play(runs, console)
+        aimed = StepTries(runs.space, Budget(0 if args.resume else args.runs, AIMED_SHARE * args.time))
+        _play(aimed, runs, console)
     except BrokenExecutor:
         raise Failed(
             f"a worker process exited unexpectedly; continue with --resume {campaign.path}"
         ) from None
-    statuses = {result.status for result in campaign.results.values()}
+    statuses = {result.status for result in (*campaign.results.values(), *campaign.aimed)}
+    for note in aimed.notes():
+        console.print(Text(note), soft_wrap=True)
     if runs.space.first_runs and not runs.has_failed:
         for note in runs.evidence().notes(runs.space.owed_faults):
             console.print(Text(note), soft_wrap=True)
@@ -147,14 +153,19 @@ def _print_mutants(args: argparse.Namespace, given: Mapping[str, Any]) -> int:
     from stormcellar.harness.mutants.trials import Effort
 
     effort = Effort(args.runs) if args.runs else Effort()
-    return print_table(args.mutants, given, effort, args.jobs)
+    return print_table(args.mutants, given, effort._replace(keep_in=str(ROOT.absolute())), args.jobs)
 
 
-def _play(runs: RandomRuns, console: Console) -> None:
+def _play(aimed: StepTries, runs: RandomRuns, console: Console) -> None:
     """Shows the progress: on a terminal in one line that changes, else in a line now and then."""
     campaign, line_s = runs.campaign, 0.0
     with console.status("starting processes") as shown:
-        for _ in Search([runs], runs.player()).play():
+        for result in Search([aimed, runs], runs.player()).play():
+            if isinstance(result, StepTry):
+                if result.trial.is_failure:
+                    campaign.keep_aimed(result.plan, result.trial)
+                shown.update(aimed.progress())
+                continue
             shown.update(_counts(campaign))
             if not console.is_terminal and time.monotonic() > line_s:
                 line_s = time.monotonic() + LINE_S
@@ -167,4 +178,6 @@ def _counts(campaign: Campaign) -> Text:
     for status in CODES:
         if statuses[status]:
             text.append(f", {statuses[status]:,} ").append(status, STYLES[status])
+    if campaign.aimed:
+        text.append(f"; {len(campaign.aimed):,} of the aimed tries failed", STYLES["invalid"])
     return text

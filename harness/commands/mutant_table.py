@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import sys
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -66,6 +68,8 @@ def _row(mutant: Mutant, given: Mapping[str, Any], effort: Effort) -> Row:
     if (unchanged := without_change(mutant, plan)) is not None and unchanged.cause == first.cause:
         later = {**given, "seed": first.seed + 1}
         return _row(mutant, later, effort._replace(runs=effort.runs - runs))
+    if found.run_dir:  # beside the table, which may become a page of its own
+        print(f"{mutant.name}: seed {first.seed}, see {os.path.relpath(found.run_dir)}", file=sys.stderr)
     return Row(mutant.name, first.cause, *_until_found(found), found.small)
 
 

@@ -2,6 +2,7 @@
 
 runs/fuzz/<time>/  options.json         the settings that are not drawn, with the first seed
                    runs.jsonl           a `Trial` for each finished run
+                   aimed.jsonl          the same for each aimed try that failed
                    failures/            the plan of each failed run, which pytest --chaos repeats
 """
 
@@ -32,6 +33,7 @@ from stormcellar.harness.planning.plan import Plan, replay_command
 from stormcellar.harness.planning.plan_file import FORMAT, read_plan_file
 from stormcellar.harness.records import recorded_plan
 from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
+from stormcellar.harness.records.run_dir import read_lines
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
 from stormcellar.harness.search.player import Player
@@ -40,6 +42,7 @@ from stormcellar.old_names import keep_attributes
 keep_attributes(__name__)
 
 AT_ONCE: Final = 32
+AIMED: Final = "aimed.jsonl"
 PLAN_SUFFIX: Final = ".plan.json"
 RAREST: Final = 8
 """The number of marks that runs look for."""
@@ -88,6 +91,7 @@ class Campaign:
             write_atomically(options, msgspec.json.encode({"format": FORMAT, **given}))
         self.given = given or read_plan_file(str(options)).settings
         self.results = {result.seed: result for result in self._recorded()}
+        self.aimed = read_lines(path / AIMED, Trial)
         self.coverage = Coverage()
         for result in self.results.values():
             self.coverage.add(result)
@@ -134,10 +138,16 @@ class Campaign:
         self.results[result.seed] = result
         self.coverage.add(result)
 
+    def keep_aimed(self, plan: Plan, failure: Trial) -> None:
+        self.failures.mkdir(exist_ok=True)
+        recorded_plan.save(plan, self.failures / f"aimed-{plan.seed}{PLAN_SUFFIX}")
+        self.aimed.append(failure)
+        write_atomically(self.path / AIMED, msgspec.json.Encoder().encode_lines(self.aimed))
+
     def causes(self) -> list[list[Trial]]:
         """The failures by their cause, the most frequent first, each in the order of seeds."""
         groups: dict[str, list[Trial]] = {}
-        for _, result in sorted(self.results.items()):
+        for result in [*(result for _, result in sorted(self.results.items())), *self.aimed]:
             if result.is_failure:
                 groups.setdefault(result.cause, []).append(result)
         return sorted(groups.values(), key=len, reverse=True)

@@ -6,6 +6,7 @@ directory.
 
 from __future__ import annotations
 
+import signal
 import time
 from collections.abc import Iterable, Sequence
 from functools import partial
@@ -25,10 +26,12 @@ from stormcellar.harness.maelstrom.real_time import RealTimeWorld
 from stormcellar.harness.maelstrom.requests import ErrorAnswer, MaelstromClient, Requests
 from stormcellar.harness.maelstrom.services import services
 from stormcellar.harness.maelstrom.topology import neighbours
-from stormcellar.harness.maelstrom.traces import MaelstromTraces
+from stormcellar.harness.maelstrom.traces import BodyPayload, MaelstromTraces
 from stormcellar.harness.simulator.world.conditions import USUAL, Conditions
+from stormcellar.harness.simulator.world.failpoints import Failpoints
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions
 from stormcellar.harness.simulator.world.network_faults import NetworkFaults
+from stormcellar.harness.simulator.world.step_faults import StepFaults
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import CLIENTS, TraceRecorder
 from stormcellar.trace_context import traceparent
@@ -37,7 +40,7 @@ INIT_S: Final = 10.0
 """The timeout for the answers to `init` and `topology`."""
 
 
-class MaelstromCluster(ProcessCluster, NetworkFaults):
+class MaelstromCluster(ProcessCluster, NetworkFaults, StepFaults):
     """Implements `Cluster`, `Kill`, `Pause`, `Partition`, `ClientPartition`, `Packets`, `Distances` and
     `Noting`. `argv`: the command line of a node. `workload`: a name in `OPERATIONS`. `latency_ms`: the delay
     of messages between nodes, and to services. `topology`: a name in `TOPOLOGIES`."""
@@ -68,9 +71,12 @@ class MaelstromCluster(ProcessCluster, NetworkFaults):
             receivers | {name: partial(self._serve, name) for name in self._services},
             len,
         )
+        self.failpoints = Failpoints(self._world, self._network, nodes, self._halt)
         self._requests = Requests(self._to_node)
         self._listening: dict[str, MaelstromProcess] = {}
         """The processes that get messages: from `init` on, until they end."""
+        self._dying: set[str] = set()
+        """The nodes that have crashed at a step, so that what they have printed after it does not count."""
         self._dir = Path()
         self._passing = Background()
         self._traces = MaelstromTraces()
@@ -121,7 +127,17 @@ class MaelstromCluster(ProcessCluster, NetworkFaults):
 
     # Processes -------------------------------------------------------------------------------------
 
+    def _end_at_once(self, node: str, loses_power: bool) -> None:
+        """It is only frozen until its restart, because reaping it has to wait."""
+        self._dying.add(node)
+        self._processes[node].send(signal.SIGSTOP)
+
+    async def _start_at_once(self, node: str) -> None:
+        await self.kill((node,))
+        await self.start((node,))
+
     def _launch(self, node: str) -> NodePrograms:
+        self._dying.discard(node)
         process = MaelstromProcess(node, self._argv, self._dir / f"{node}.log", self._take, self._end)
         self._listening[node] = process
         return NodePrograms(node, [process])
@@ -157,6 +173,8 @@ class MaelstromCluster(ProcessCluster, NetworkFaults):
 
     def _take(self, node: str, line: bytes) -> None:
         """Sends a message that a node has printed."""
+        if node in self._dying:
+            return
         line += b"\n"
         try:
             message = parse(line)
@@ -169,7 +187,7 @@ class MaelstromCluster(ProcessCluster, NetworkFaults):
                 self._write(node, line)
             elif message.dest in (*self.nodes, *self._services):
                 self._traces.sent(node, message.dest, message, line)
-                self._network.send(node, message.dest, line)
+                self.failpoints.send(node, message.dest, line, BodyPayload(message.body, line))
             else:
                 raise Malformed(
                     f"is for {message.dest!r}. There are the nodes {', '.join(self.nodes)}, the services "
@@ -188,6 +206,8 @@ class MaelstromCluster(ProcessCluster, NetworkFaults):
             self._write(node, line)
 
     def _deliver(self, node: str, sender: str, line: bytes) -> None:
+        if node in self._listening:
+            self.failpoints.arrived(node, line)
         self._traces.arrived(node, line)
         self._write(node, line)
 
@@ -197,13 +217,14 @@ class MaelstromCluster(ProcessCluster, NetworkFaults):
 
     def _serve(self, service: str, sender: str, line: bytes) -> None:
         """Answers a node's request to a service."""
+        self.failpoints.arrived(service, line)
         self._traces.arrived(service, line)
         message = parse(line)
         answer = self._services[service].handle(sender, message.body)
         answer["in_reply_to"] = message.body.get("msg_id")
         line = encode(service, message.src, answer)
         self._traces.sent(service, sender, Message(service, message.src, answer), line)
-        self._network.send(service, sender, line)
+        self.failpoints.send(service, sender, line, BodyPayload(answer, line))
 
     # Faults of the network -------------------------------------------------------------------------
 

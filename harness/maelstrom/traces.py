@@ -6,14 +6,38 @@ received last, at most `RECENT_S` before, unless it contains a `traceparent`.
 
 from __future__ import annotations
 
+import json
 import time
 from typing import Final
 
-from stormcellar.harness.maelstrom.messages import Message
+from stormcellar.harness.maelstrom.messages import Body, Message, parse
+from stormcellar.harness.steps.node_steps import Payload
+from stormcellar.harness.steps.peer_wire import as_name
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import OpenSpan
 
 RECENT_S: Final = 0.01
+LINE_MAX: Final = 2_000
+_OF_PROTOCOL: Final = ("type", "msg_id", "in_reply_to")
+
+
+class BodyPayload(Payload):
+    def __init__(self, body: Body, line: bytes) -> None:
+        self._type = body.get("type")
+        self._line = line[:LINE_MAX]
+        self.is_reply = "in_reply_to" in body
+        self.call = body.get("in_reply_to", body.get("msg_id"))
+
+    @property
+    def name(self) -> str:
+        return as_name(str(self._type))
+
+    @property
+    def text(self) -> str:
+        if len(self._line) == LINE_MAX:
+            return f"{self._line.decode(errors='replace')} ..."
+        fields = {name: value for name, value in parse(self._line).body.items() if name not in _OF_PROTOCOL}
+        return f"{self.name} {json.dumps(fields)}" if fields else self.name
 
 
 class MaelstromTraces:

@@ -7,7 +7,9 @@ import os
 import pickle
 import subprocess
 import sys
+import traceback
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -22,17 +24,29 @@ from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.search import RandomRuns
+from stormcellar.harness.fuzz.step_tries import StepTries
 from stormcellar.harness.generators.recorded import invocations
 from stormcellar.harness.mutants.changes import Mutant
 from stormcellar.harness.one_run.processor_time import processor_time_s
+from stormcellar.harness.one_run.run_plan import run_plan
 from stormcellar.harness.one_run.trial import Trial, play, summarized
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.planning.plan_file import SCHEDULE
+from stormcellar.harness.records.atomic_write import write_atomically
+from stormcellar.harness.records.run_dir import create_run_dir
+from stormcellar.harness.report.messages import reproduction
+from stormcellar.harness.script.turns import schedule_text
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget, Suspect
 from stormcellar.harness.shrink import time_passes
 from stormcellar.harness.shrink.edits import Case
-from stormcellar.harness.shrink.smallest import Reason, counterexample_of, fails_by_chance
+from stormcellar.harness.shrink.smallest import (
+    PAGE_FILE,
+    Reason,
+    counterexample_of,
+    fails_by_chance,
+)
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 
 TRIES: Final = 5
@@ -40,11 +54,12 @@ TRIES: Final = 5
 
 class Effort(NamedTuple):
     """The most `runs` of each search, the number of `searches`, and the processor time for finding a smaller
-    run."""
+    run. `keep_in` is the folder in which that run is recorded."""
 
     runs: int = 300
     searches: int = 3
     shrink_s: float = 30
+    keep_in: str = ""
 
 
 class Small(msgspec.Struct, frozen=True):
@@ -69,6 +84,7 @@ class Found(msgspec.Struct, frozen=True):
 
     searches: tuple[Cost, ...]
     small: Small | None = None
+    run_dir: str = ""
 
 
 class _Request(msgspec.Struct, frozen=True):
@@ -90,13 +106,15 @@ class _Trusting:
 
 
 def search(given: Mapping[str, Any], runs: int, definition: Definition = NAMES_ONLY) -> Cost:
-    """Runs the seeds from the given one on until one fails, at most `runs`."""
+    """Runs the seeds from the given one on until one fails, at most `runs`. The aimed tries follow, for what
+    these have missed."""
     began_s = processor_time_s()
     with TemporaryDirectory(prefix="stormcellar-") as folder:
         random = RandomRuns(Campaign(Path(folder), given, definition), Budget(runs), alone=runs)
-        made = Search([random], random.player(), _Trusting())
+        aimed = StepTries(random.space, Budget(runs))
+        made = Search([random, aimed], random.player(), _Trusting())
         made.run()
-    count, took_s = len(random.trials), processor_time_s() - began_s
+    count, took_s = len(random.trials) + aimed.spent.jobs, processor_time_s() - began_s
     if not made.findings:
         return Cost(count, took_s, None)
     failure = made.findings[0].record
@@ -113,10 +131,31 @@ def search_all(given: dict[str, Any], effort: Effort, definition: Definition = N
         if searches[-1].failure is None:
             break
         seed = searches[-1].failure.seed + 1
-    return Found(tuple(searches), _smallest(searches[0], effort.shrink_s, definition))
+    first = searches[0]
+    small, case = _smallest(first, effort.shrink_s, definition) or (None, None)
+    if first.plan is None or not effort.keep_in:
+        return Found(tuple(searches), small)
+    return Found(tuple(searches), small, _recorded(case or Case(first.plan, ()), effort.keep_in, definition))
 
 
-def _smallest(first: Cost, limit_s: float, definition: Definition) -> Small | None:
+def _recorded(case: Case, folder: str, definition: Definition) -> str:
+    """Returns the run's directory. It has to be made now, because the changed system exists nowhere else."""
+    run_dir = create_run_dir(Path(folder), "mutants", datetime.now(UTC))
+    plan = msgspec.structs.replace(case.plan, traces=True)
+    if case.operations:
+        write_atomically(run_dir.path / SCHEDULE, schedule_text(case.operations, case.turns))
+        plan = msgspec.structs.replace(plan, schedule=str(run_dir.path / SCHEDULE))
+    run_dir.write_plan(plan)
+    pieces = catalog.assemble(plan, definition)
+    try:
+        page = reproduction(run_plan(plan, pieces, run_dir), pieces.workload.keys)
+    except Exception:  # that of a changed node is the failure itself
+        page = traceback.format_exc()
+    write_atomically(run_dir.path / PAGE_FILE, f"{page}\n".encode())
+    return str(run_dir.path)
+
+
+def _smallest(first: Cost, limit_s: float, definition: Definition) -> tuple[Small, Case] | None:
     if first.failure is None or first.plan is None:
         return None
     plan, pieces = first.plan, catalog.assemble(first.plan, definition)
@@ -130,7 +169,7 @@ def _smallest(first: Cost, limit_s: float, definition: Definition) -> Small | No
         return None
     begins = frozenset[str]().union(*(fault.begins for fault in pieces.requested))
     nemesis = [op.f for op in case.operations if op.process == NEMESIS]
-    return Small(len(case.operations) - len(nemesis), tuple([f for f in nemesis if f in begins]))
+    return Small(len(case.operations) - len(nemesis), tuple([f for f in nemesis if f in begins])), case
 
 
 def in_process(mutant: Mutant, given: Mapping[str, Any], effort: Effort) -> Found:

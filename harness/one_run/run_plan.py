@@ -10,13 +10,16 @@ from stormcellar.harness.analysis.promises import check_expectation
 from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
-from stormcellar.harness.cluster.base import Confirming
+from stormcellar.harness.cluster.base import Cluster, Confirming
 from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.save import save
 from stormcellar.harness.runner.observer import CHECKING, SILENT, Observer
 from stormcellar.harness.runner.run import Pieces, execute
 from stormcellar.harness.runner.signals import StopRequest
+from stormcellar.harness.simulator.world.step_faults import StepFaults
+from stormcellar.harness.steps.node_steps import encoded
 
 
 def prepare(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
@@ -42,5 +45,16 @@ def run_plan(
         recorded = execute(plan, pieces, run_dir, observer, stop)
         observer.phase(CHECKING)
         summary = analyze(plan, pieces.workload, pieces.requested, recorded, run_dir, notes, observer)
-    unwritten = save(summary, recorded.recording)
+    unwritten = _save_node_steps(pieces.cluster, run_dir) if summary.status == "invalid" else None
+    unwritten = save(summary, recorded.recording) or unwritten
     return replace(summary, failures=[*summary.failures, unwritten]) if unwritten else summary
+
+
+def _save_node_steps(cluster: Cluster, run_dir: RunDir) -> str | None:
+    """Returns an error message if that fails."""
+    try:
+        if isinstance(cluster, StepFaults) and (steps := cluster.failpoints.steps):
+            write_atomically(run_dir.messages, encoded(steps, cluster.failpoints.start_ns))
+    except ArtifactsError as error:
+        return str(error)
+    return None

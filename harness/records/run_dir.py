@@ -69,6 +69,7 @@ class RunDir:
         self.log_sizes = path / "logs.jsonl"
         self.faults = path / "faults.json"
         self.steps = path / "steps.jsonl"
+        self.messages = path / "messages.jsonl"
         self.traces = path / "traces.jsonl"
         self.results = path / "results.json"
         self.report = path / "report.html"

@@ -85,6 +85,11 @@ class Counterexample(NamedTuple):
         """Whether it is about a broken rule or a finding, whose operations alone explain nothing."""
         return not self.verdict.details.keys().isdisjoint(("rule", "finding"))
 
+    @property
+    def has_several_keys(self) -> bool:
+        """The key of a scenario's operation is only its id."""
+        return not self.needs_steps and len({step.key for step in self.steps} - {None}) > 1
+
     def is_blocked(self, step: Step) -> bool:
         return step.last is not None and step.last == self.blocked_at
 
@@ -251,7 +256,15 @@ def _table(found: Counterexample, width: int, ascii_only: bool) -> Table:
     located = any(step.server for step in steps)
     timed = all(step.invoked_ns >= 0 for step in steps)
     unit = "s" if timed else "event"
-    header = ("process", *["node"] * located, "operation", f"from {unit}", f"to {unit}", "order in time")
+    header = (
+        "process",
+        *["node"] * located,
+        *(["key"] if found.has_several_keys else []),
+        "operation",
+        f"from {unit}",
+        f"to {unit}",
+        "order in time",
+    )
     table = Table.grid(padding=(0, 2))
     for name in header:
         figures = name == "process" or name.endswith(unit)
@@ -260,6 +273,7 @@ def _table(found: Counterexample, width: int, ascii_only: bool) -> Table:
         (
             _name(step.process),
             *[_name(step.server or "")] * located,
+            *([_name(step.key or "")] if found.has_several_keys else []),
             one_line(step.label),
             *_span(step, timed),
         )

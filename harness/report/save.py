@@ -46,7 +46,7 @@ def _explained(summary: RunSummary, run_dir: RunDir, recording: Recording | None
         return explanation_of(summary)
     recording = recording or read_recording(run_dir.steps)
     explanation = explanation_of(summary, recording)
-    if explanation.rows:
+    if explanation.rows and (recording.steps or recording.stops):
         hidden = {op.index for op in summary.history if not is_users(op, summary.verdict)}
         steps = [step for step in recording.steps if step.operation not in hidden]
         listed = statements.lines(steps, summary.history, recording.start_ns)

@@ -59,6 +59,11 @@ class ClientThreads:
                 # In the background, as the thread must not wait for it.
                 trio.lowlevel.spawn_system_task(connection.close, name="close")
 
+    async def reopen(self, thread: int) -> None:
+        """Closes the connection of an idle thread, so that its next operation has a new client."""
+        if connection := self._connections.pop(thread, None):
+            await connection.close()
+
     def abandon(self, thread: int) -> None:
         """Gives the thread a new connection for its next operation."""
         self._connections.pop(thread, None)

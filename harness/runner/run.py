@@ -71,6 +71,7 @@ from stormcellar.harness.runner.stalls import Stall, StallDetector
 from stormcellar.harness.runner.virtual import HasClients, HoldsUp, VirtualCluster
 from stormcellar.harness.script.gate import Gate
 from stormcellar.harness.script.turns import Turn, left_script
+from stormcellar.harness.simulator.world.step_faults import StepFaults
 from stormcellar.harness.steps.recording import Recording, RecordsSteps
 from stormcellar.harness.traces.recorder import SIMULATED_EPOCH_NS, Traceable, TraceRecorder, traced_run
 
@@ -280,6 +281,7 @@ class _Run:
         except KeyboardInterrupt:
             world.complete(cluster.teardown())
             raise
+        self._begin_node_steps()
         start, starts = world.now, self._watch_starts()
         samples = StatusRecorder(self.run_dir.status_samples, self.plan.time_limit_s)
         self.observer.phase(RUNNING)
@@ -381,6 +383,7 @@ class _Run:
 
     async def _interpreted(self, clients: ClientThreads) -> None:
         cluster = self.pieces.cluster
+        self._begin_node_steps()
         start, starts = trio.current_time(), self._watch_starts()
         if self.traces is not None:
             self.traces.begin(now := time.time_ns(), now)
@@ -480,6 +483,10 @@ class _Run:
                 # A job that is meant to finish, such as `rq worker --burst`, if a rule awaits its work.
                 is_job = last.status == 0 and self.pieces.awaits_work
                 (self.recorded.notes if is_job else self.recorded.failures).append(last.describe(node))
+
+    def _begin_node_steps(self) -> None:
+        if isinstance(cluster := self.pieces.cluster, StepFaults):
+            cluster.failpoints.begin()
 
     def _keep_steps(self, recording: Recording) -> None:
         end_ns = self.pieces.workload.steps_end_ns(self.recorded.history)

@@ -28,7 +28,7 @@ class Writes(Content):
 
     @property
     def text(self) -> str:
-        return passwords.MASK if self.is_password else _shown(self.beginning, self.size)
+        return passwords.MASK if self.is_password else shown(self.beginning, self.size)
 
     @property
     def shape(self) -> str:
@@ -41,7 +41,7 @@ class Writes(Content):
 
     @property
     def result(self) -> str:
-        return _shown(self.response, self.response_size) if self.response else ""
+        return shown(self.response, self.response_size) if self.response else ""
 
 
 class OtherWire(Wire):
@@ -66,7 +66,7 @@ class OtherWire(Wire):
         return [writes]
 
 
-def _shown(beginning: bytes, size: int) -> str:
+def shown(beginning: bytes, size: int) -> str:
     """Text as it is, and other data by their size."""
     text = beginning.decode(errors="replace").strip()
     if not text or "\ufffd" in text[:-1] or not "".join(text.split()).isprintable():

@@ -28,9 +28,11 @@ from stormcellar.harness.cluster.base import (
 )
 from stormcellar.harness.cluster.membership import StoreMembership, spare_names
 from stormcellar.harness.simulator.world.conditions import Conditions
+from stormcellar.harness.simulator.world.failpoints import Failpoints
 from stormcellar.harness.simulator.world.host_faults import HostFaults, probed
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions
 from stormcellar.harness.simulator.world.network_faults import NetworkFaults
+from stormcellar.harness.simulator.world.step_faults import StepFaults
 from stormcellar.harness.simulator.world.world import MS, SECOND, ShuffledWorld, World
 from stormcellar.harness.traces.recorder import SimulatedSpans, TraceRecorder
 from stormcellar.marks import declare
@@ -68,7 +70,7 @@ def wire_bytes(message: PeerMessage) -> int:
     return len(frame(message.message if isinstance(message, Traced) else message))
 
 
-class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership):
+class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership, StepFaults):
     """Implements `Cluster`, `Kill`, `Stop`, `Pause`, `Partition`, `ClientPartition`, `Packets`, `Distances`,
     `Clock`, `Strobe`, `Drift`, `Power`, `Rot`, `Disk`, `Membership` and `Roles`. Raises ValueError for nodes
     and a replication that make no ring, and `ClusterError` for an unknown node."""
@@ -97,11 +99,13 @@ class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership):
             self._hosts[node] = Host(self.world, node, None, make, options.disk, joining)
         receivers = {node: host.receive for node, host in self._hosts.items()}
         self._network = Network(self.world, options.network, receivers, wire_bytes)
+        self.failpoints = Failpoints(self.world, self._network, tuple(self._hosts), self._halt)
         self._clients = 0
         self._rotted = False
         self._log_dir: Path | None = None
 
     def trace(self, traces: TraceRecorder) -> None:
+        self.needs_steps = True
         for node, host in self._hosts.items():
             assert isinstance(host.make, type)
             traced = type(TracedNode.__name__, (TracedNode, host.make), {})
@@ -109,6 +113,9 @@ class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership):
 
     async def setup(self, run_dir: Path) -> None:
         declare(of_store=True)
+        if self.needs_steps:
+            for host in self._hosts.values():
+                host.failpoints = host.disk.failpoints = self.failpoints
         log_dir = run_dir / "nodes"
         try:
             log_dir.mkdir(parents=True, exist_ok=True)
@@ -168,6 +175,13 @@ class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership):
         losses = {host.name: host.kill() for host in self._running(nodes)}
         broken, lost = (sum(loss[part] for loss in losses.values()) for part in (0, 1))
         return await self._refusal(list(losses), f"{broken} requests broken, {lost} records lost")
+
+    def _end_at_once(self, node: str, loses_power: bool) -> None:
+        self._hosts[node].kill()
+
+    async def _start_at_once(self, node: str) -> None:
+        if self._state(node) == "down":
+            self._hosts[node].start(self._network)
 
     async def power_off(self, nodes: tuple[str, ...]) -> Evidence:
         """The same as `kill`, because a simulated kill also loses unsynced data."""

@@ -14,8 +14,11 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Final
 
+from stormcellar.harness.bundled_store.sim.payloads import CommitPayload
 from stormcellar.harness.simulator.world.disk import DiskState
+from stormcellar.harness.simulator.world.failpoints import Failpoints
 from stormcellar.harness.simulator.world.world import US, World
+from stormcellar.harness.steps.node_steps import NodeStep
 from stormcellar.store.core.machine import DamagedRecord, Persist
 from stormcellar.store.core.messages import Record
 
@@ -38,6 +41,9 @@ class SimDisk(DiskState):
     def __init__(self, world: World, name: str, options: DiskOptions) -> None:
         super().__init__()
         self.boot = 0
+        self.failpoints: Failpoints | None = None
+        self._name = name
+        self._sync: NodeStep | None = None
         self._world = world
         self._rng = world.random(f"disk {name}")
         self._min_ns = options.commit_min_us * US
@@ -79,6 +85,9 @@ class SimDisk(DiskState):
             self._refuse(on_room)
             return
         self._committing, self._waiting = self._waiting, []
+        if self.failpoints is not None:
+            self._sync = NodeStep("sync", self._name, "", CommitPayload(self._committing), self._world.now)
+            self.failpoints.take(self._sync)
         takes_ns = int((self._min_ns + int(self._rng.random() * self._span_ns)) * self.slowness)
         self._world.at(self._world.now + takes_ns, self._finish, self._committing, on_durable, on_room)
 
@@ -93,6 +102,8 @@ class SimDisk(DiskState):
             self._refuse(on_room)
         else:
             self._keep(batch)
+            if self.failpoints is not None and self._sync is not None:
+                self.failpoints.synced(self._sync, self._world.now)
             on_durable(batch[-1].token)
 
     def _refuse(self, on_room: Callable[[bool], None]) -> None:

@@ -11,8 +11,10 @@ from typing import Any, Final, Protocol
 from msgspec.structs import replace
 
 from stormcellar.harness.bundled_store.sim.disk import DiskOptions, SimDisk
+from stormcellar.harness.bundled_store.sim.payloads import PeerPayload
 from stormcellar.harness.cluster.base import NodeState
 from stormcellar.harness.simulator.world.clock import WallClock
+from stormcellar.harness.simulator.world.failpoints import Failpoints
 from stormcellar.harness.simulator.world.network import Network
 from stormcellar.harness.simulator.world.world import SECOND, US, World
 from stormcellar.store.core.machine import (
@@ -80,6 +82,7 @@ class Host:
         self.disk = SimDisk(world, name, disk)
         self.process: Process | None = None
         self.damage: str | None = None
+        self.failpoints: Failpoints | None = None
         self.world = world
         self._first = first
         owners = () if first is None else first.owners
@@ -93,6 +96,8 @@ class Host:
     def receive(self, peer: str, message: PeerMessage) -> None:
         """Delivers a message from a peer; it is lost while the process is down."""
         if self.process is not None:
+            if self.failpoints is not None:
+                self.failpoints.arrived(self.name, message)
             self.process.feed(FromPeer(peer, message))
 
     def state(self) -> NodeState:
@@ -284,10 +289,10 @@ class Process:
         except Exception as error:
             error.add_note(f"node {host.name} failed at {now} ns of virtual time, handling {event!r}")
             raise
-        persists = False
+        persists, send = False, self.network.send if host.failpoints is None else self._send_as_step
         for effect in effects:
             if isinstance(effect, Send):
-                self.network.send(host.name, effect.peer, effect.message)
+                send(host.name, effect.peer, effect.message)
             elif isinstance(effect, Persist):
                 host.disk.persist(effect)
                 persists = True
@@ -296,7 +301,7 @@ class Process:
             elif isinstance(effect, Reply):
                 self._reply(effect)
             elif isinstance(effect, SendTo):
-                self.network.send(host.name, effect.address, effect.message)
+                send(host.name, effect.address, effect.message)
             elif isinstance(effect, Happened):
                 host.log(f"{effect.kind} {effect.fields}")
         if persists or type(event) in (Persisted, DiskFull):
@@ -305,7 +310,13 @@ class Process:
                 on_room=lambda full: self.feed(DiskFull(full)),
             )
 
+    def _send_as_step(self, source: str, target: str, message: PeerMessage) -> None:
+        assert self.host.failpoints is not None
+        self.host.failpoints.send(source, target, message, PeerPayload(message))
+
     def _reply(self, effect: Reply) -> None:
+        if self.host.failpoints is not None and self.host.name in self.host.failpoints.crashed:
+            return
         connection = self._connections.get(effect.client)
         if connection is not None:
             self._world.at(

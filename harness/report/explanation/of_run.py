@@ -19,12 +19,14 @@ from stormcellar.harness.planning.plan import SIMULATED
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.counterexample import Counterexample, counterexamples
 from stormcellar.harness.report.explanation.build import Fault, explain
+from stormcellar.harness.report.explanation.of_nodes import OF_STEPS, of_nodes
 from stormcellar.harness.report.explanation.patterns import DEADLOCK
 from stormcellar.harness.report.explanation.scene import Request, time_of
 from stormcellar.harness.report.explanation.value import Explanation, Suspect
 from stormcellar.harness.report.explanation.weights import mentions, words_of
 from stormcellar.harness.report.explanation.wording import enumerated
 from stormcellar.harness.report.fault_table import describe
+from stormcellar.harness.steps.node_steps import read_node_steps
 from stormcellar.harness.steps.recording import Recording, read_recording
 from stormcellar.harness.steps.step import Step
 from stormcellar.harness.traces.recorder import CLIENTS
@@ -46,13 +48,15 @@ CRASHES: Final = ("kill", "power")
 
 
 def explanation_of(run: RunSummary, recording: Recording | None = None) -> Explanation:
-    """Only an invalid run of simulated programs has more than a headline. The `recording` is read from the
+    """Only an invalid run with recorded steps has more than a headline. The `recording` is read from the
     run's directory unless it is given."""
     if run.status != Status.INVALID.value:
         return Explanation(run.reason)
     recording = recording or read_recording(RunDir(run.run_dir).steps)
     verdict = next(iter(deciding(Status.INVALID, run.verdict.parts)), run.verdict)
     found = next(counterexamples(verdict), None)
+    if _is_about_nodes(run, recording, found) and (messages := read_node_steps(RunDir(run.run_dir).messages)):
+        return of_nodes(run, found, messages)
     if not _says_more(recording, verdict):
         return Explanation(run.reason)
     attempts = [each for each in pair(run.history) if is_users(each.invoke, run.verdict)]
@@ -111,6 +115,13 @@ def _evidence(verdict: Verdict, found: Counterexample | None) -> list[str]:
         return []
     advice = verdict.details.get("advice")
     return [*found.assertion, sentence(advice)] if advice else found.assertion
+
+
+def _is_about_nodes(run: RunSummary, recording: Recording, found: Counterexample | None) -> bool:
+    """Whether lanes for the nodes say more than lanes for the requests, which show rules and threads."""
+    if any(entry.fault in OF_STEPS and entry.observed for entry in run.entries):
+        return True
+    return found is not None and not found.needs_steps and not recording.stops
 
 
 def _says_more(recording: Recording, verdict: Verdict) -> bool:

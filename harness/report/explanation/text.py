@@ -79,7 +79,7 @@ def legend(explanation: Explanation) -> str:
     sentences = [f"* marks the statements that {marked}."]
     sentences = sentences * ("contested" in marks) + ["! marks what a fault hit."] * ("struck" in marks)
     sentences += [f"For {enumerated(left_out)}, see {STATEMENTS_FILE}."] * bool(left_out)
-    return " ".join(sentences)
+    return " ".join([*sentences, explanation.footnote]).strip()
 
 
 def _rows(explanation: Explanation, width: int) -> Iterator[Line]:
@@ -92,11 +92,11 @@ def _rows(explanation: Explanation, width: int) -> Iterator[Line]:
             yield Line(f"{head}--- {fitted(one_line(row.text), width - len(head) - 8)} ---", "yellow")
             continue
         lane, indent = explanation.lanes[row.lane], " " * INDENT * min(row.lane, INDENTS_MAX)
-        if row.lane not in introduced and row.kind != "end":
+        if lane.title and row.lane not in introduced and row.kind != "end":
             introduced.add(row.lane)
             row = row._replace(text=f"{lane.title}: {row.text}")
         head += f"{indent}{lane.letter}  "
-        style = "bold" if row.mark else "" if row.kind in ("step", "stop") else "cyan"
+        style = "bold" if row.mark else "" if row.kind in ("step", "message", "stop") else "cyan"
         place = one_line(row.place)
         first, *more = _cells(row, width - len(head), len(place) + 2 * bool(place))
         yield Line(f"{head}{first}".ljust(width - len(place)) + place if place else head + first, style)

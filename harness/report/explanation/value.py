@@ -23,7 +23,7 @@ class Row(NamedTuple):
     """One event. `lane` is a position in `Explanation.lanes`, or None for a fault. `place` is a line of the
     application, such as `shop.py:27`. A folded row is unrelated to the failure, as far as we can tell."""
 
-    kind: Literal["start", "step", "stop", "end", "fault"]
+    kind: Literal["start", "step", "message", "stop", "end", "fault"]
     time_s: float
     lane: int | None
     text: str
@@ -36,7 +36,11 @@ class Row(NamedTuple):
     @property
     def is_whole(self) -> bool:
         """Whether it deserves a second line rather than being shortened."""
-        return bool(self.mark or self.note) or self.result.startswith(("ERROR: ", "FATAL: "))
+        return (
+            bool(self.mark or self.note)
+            or self.kind == "message"
+            or self.result.startswith(("ERROR: ", "FATAL: "))
+        )
 
 
 class Excerpt(NamedTuple):
@@ -90,3 +94,5 @@ class Explanation:
     hidden: int = 0
     suspects: tuple[Suspect, ...] = ()
     """The patterns that are not named because they have not been tested, the likeliest first."""
+    footnote: str = ""
+    """Says what else has no row."""

@@ -46,7 +46,7 @@ def _row(row: Row, lanes: int) -> str:
     """A row begins in the column of its lane, and may reach into those to its right."""
     kinds = " ".join(filter(None, [row.kind, row.mark, "folded" * row.is_folded]))
     text = for_html(brief(row.text))
-    text = f"<code>{text}</code>" if row.kind == "step" else text
+    text = f"<code>{text}</code>" if row.kind in ("step", "message") else text
     if row.result:
         result = row.result if len(row.result) <= RESULT_CHARS else f"{row.result[:RESULT_CHARS]}…"
         text += f' <span class="result">⇒ <code>{for_html(result)}</code></span>'

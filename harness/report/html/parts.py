@@ -246,9 +246,10 @@ def _bars(found: Counterexample, faults: Collection[Band]) -> str:
     for step in steps:
         begin = f"{step.invoked_ns / 1e9:.3f} s" if step.invoked_ns >= 0 else f"event {step.start}"
         mark, remark = ("bad", " (impossible)") if found.is_blocked(step) else (step.outcome, "")
+        label = f"{step.key}: {step.label}" if found.has_several_keys and step.key else step.label
         process = f"{step.process} at {step.node}" if step.node else step.process
         rows.append(
-            f'<tr class="{for_html(mark)}"><td>{for_html(process)}</td><td>{for_html(shown(step.label))}'
+            f'<tr class="{for_html(mark)}"><td>{for_html(process)}</td><td>{for_html(shown(label))}'
             f"{remark}</td><td>{begin}</td>{_bar(events, step.start, step.last)}</tr>"
         )
     for name, start, end in faults:

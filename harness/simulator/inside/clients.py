@@ -137,6 +137,9 @@ class Clients:
         traced_run.set(run)
         return await self._threads.perform(thread, op, timeout_s)
 
+    async def reopen(self, thread: int) -> None:
+        await self._threads.reopen(thread)
+
     def cancel(self, nodes: Sequence[str], fraction: float, seed: int) -> Evidence:
         return self._running.cancellations.begin(nodes, fraction, seed)
 

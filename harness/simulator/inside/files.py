@@ -18,8 +18,9 @@ from stormcellar.harness.simulator.inside import c_sockets, durable
 from stormcellar.harness.simulator.inside.boundary import refuse, refuse_escape
 from stormcellar.harness.simulator.inside.foreign_threads import ForeignThreads
 from stormcellar.harness.simulator.inside.kernel import kernel
+from stormcellar.harness.simulator.inside.origins import origins
 from stormcellar.harness.simulator.inside.scheduler import scheduler
-from stormcellar.harness.simulator.protocol import events
+from stormcellar.harness.simulator.protocol import actions, events
 from stormcellar.harness.simulator.protocol.order import CLIENTS, Order
 from stormcellar.old_names import keep_attributes
 
@@ -36,7 +37,7 @@ class Disk:
 
     def __init__(self) -> None:
         self.home = self.kept = self.isolation = ""
-        self.is_full = False
+        self.is_full = self.reports_syncs = False
         self.slowness = 1.0
 
     @property
@@ -48,7 +49,8 @@ class Disk:
         """Replaces `os.fsync`. Other threads run meanwhile."""
         fd = file if isinstance(file, int) else file.fileno()
         os.fstat(fd)  # raises for a bad descriptor
-        with self._syncing(f"/proc/self/fd/{fd}"):
+        path = f"/proc/self/fd/{fd}"
+        with self._as_step(path, True), self._syncing(path):
             scheduler.sleep(SYNC_S * self.slowness)
 
     def sync_in_c(self, path: bytes | None, can_wait: int) -> None:
@@ -56,9 +58,23 @@ class Disk:
 
         The caller may hold real locks, so no other thread runs meanwhile. A thread that a C library has
         started is outside of simulated time, and cannot wait at all."""
-        with self._syncing(None if path is None else os.fsdecode(path)):
+        file = None if path is None else os.fsdecode(path)
+        with self._as_step(file, bool(can_wait)), self._syncing(file):
             if can_wait:
                 kernel.stall(kernel.now + int(SYNC_S * self.slowness * 1e9))
+
+    @contextmanager
+    def _as_step(self, path: str | None, can_wait: bool) -> Iterator[None]:
+        """Lets the simulator crash the process before the sync has taken effect, or right after that."""
+        if not (self.reports_syncs and can_wait):
+            yield
+            return
+        with _bookkeeping():
+            file = os.path.basename(os.path.realpath(path)) if path else "all"
+        kernel.act(actions.Sync, file, False, origins())
+        yield
+        kernel.act(actions.Sync, file, True, ())
+        kernel.stall(kernel.now + 1_000)
 
     @contextmanager
     def _syncing(self, path: str | None) -> Iterator[None]:
@@ -110,6 +126,7 @@ def begin(order: Order) -> None:
     """Sets up the process after its fork."""
     disk.home, disk.kept, disk.isolation = order.home, order.kept, order.isolation
     disk.set_state(*order.disk)
+    disk.reports_syncs = order.reports_syncs
     kernel.on(events.Disk, disk.set_state)
     os.fsync = os.fdatasync = disk.sync  # type: ignore[assignment]
     os.sync = lambda: disk.sync_in_c(None, True)

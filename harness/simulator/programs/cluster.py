@@ -38,6 +38,7 @@ from stormcellar.harness.simulator.programs.clients import READY_S, ClientsHost,
 from stormcellar.harness.simulator.programs.fakes import place_fakes, stations_of
 from stormcellar.harness.simulator.programs.host import ProgramHost
 from stormcellar.harness.simulator.programs.one_core import on_one_core
+from stormcellar.harness.simulator.programs.peer_steps import PeerSteps
 from stormcellar.harness.simulator.programs.preparation import copy_prepared, prepare_node
 from stormcellar.harness.simulator.programs.process import until_ended
 from stormcellar.harness.simulator.programs.starts import Starts
@@ -45,9 +46,11 @@ from stormcellar.harness.simulator.programs.wires import Station, Wires
 from stormcellar.harness.simulator.programs.workers import SimulatedWorkers
 from stormcellar.harness.simulator.protocol import events
 from stormcellar.harness.simulator.world.conditions import USUAL, Conditions
+from stormcellar.harness.simulator.world.failpoints import Failpoints
 from stormcellar.harness.simulator.world.host_faults import SERVE_LIMIT_S, HostFaults
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions, Packet
 from stormcellar.harness.simulator.world.network_faults import NetworkFaults
+from stormcellar.harness.simulator.world.step_faults import StepFaults
 from stormcellar.harness.simulator.world.world import MS, SECOND, ShuffledWorld, World
 from stormcellar.harness.steps.helpers import skip_helpers
 from stormcellar.harness.steps.recording import Recording, ThreadStop
@@ -76,6 +79,7 @@ ALL_SET_UP_S: Final = 86_400.0
 """The time for all set-up steps together, each of which has a timeout of its own."""
 STOP_LIMIT_S: Final = 10.0
 """The time within which a node must exit after SIGTERM."""
+REOPEN_NS: Final = 300 * MS
 DOOM_NS: Final = 50 * MS
 CALLS_EXPONENT: Final = 4
 """A doomed process is killed after at most 2 to this power of system calls that change files."""
@@ -83,7 +87,7 @@ LINES_EXPONENT: Final = 14
 """A doomed process is killed after at most 2 to this power of lines of Python."""
 
 
-class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, SimulatedWorkers):
+class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, SimulatedWorkers, StepFaults):
     """Implements `Cluster`, `Kill`, `Stop`, `Pause`, `Partition`, `ClientPartition`, `Packets`, `Distances`,
     `Resets`, `Slowness`, `Disconnects`, `Cancellation`, `Clock`, `Strobe`, `Drift`, `Disk`, `Power`,
     `Workers` and `Roles`."""
@@ -122,6 +126,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         self._tears = self.world.random("tears")
         self._deaths = Deaths()
         self._first_start_s: dict[str, float] = {}
+        self._reopened_ns: dict[int, int] = {}
         self._out_of_room: set[str] = set()
         """The nodes that have exited while their disk was full."""
         self._scheduling = ExitStack()
@@ -233,12 +238,17 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             self.world, self._network, {s.address: s for s in stations.values()}, self._traces, self.steps
         )
         self._wires = wires
+        self.failpoints = Failpoints(self.world, self._network, self.nodes, self._halt)
+        if self.needs_steps or not self.database.queried:
+            peers = [node for node in self.nodes if node not in self.database.queried]
+            wires.peers = PeerSteps(self.failpoints, peers)
         common = self.world, wires, addresses, self._died
         for node in nodes:
             kept = str(self._synced / node.name) if Power in self.abilities else ""
             programs = partial(self._starts.programs, node)
             self._hosts[node.name] = ProgramHost(*common, stations[node.name], programs, node.home, kept)
             self._hosts[node.name].lag_ms = self._conditions.lag
+            self._hosts[node.name].reports_syncs = self.needs_steps
             if self.is_calm:
                 self._hosts[node.name].calm_down()
         self._clients = ClientsHost(*common, stations[CLIENTS], lambda: (), os.getcwd())
@@ -263,6 +273,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         for host in self._hosts.values() if op.final else ():
             host.calm_down()
         try:
+            await self._return_to_own_node(thread)
             completion: Op = await self._clients.ask(
                 "perform", thread, op, timeout_s, self.steps.run, timeout_s=timeout_s + GRACE_S
             )
@@ -271,6 +282,14 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             return replace(
                 op, type="info", error=f"indeterminate: no answer within {timeout_s + GRACE_S:g} s"
             )
+
+    async def _return_to_own_node(self, thread: int) -> None:
+        """A `Client` that follows the leader would never meet a second one. So once a step has failed, it is
+        opened anew now and then."""
+        is_due = self.world.now >= self._reopened_ns.get(thread, 0) + REOPEN_NS
+        if self.failpoints.struck and is_due and self.database.traits.functions is None:
+            self._reopened_ns[thread] = self.world.now
+            await self._clients.ask("reopen", thread)
 
     @property
     def is_calm(self) -> bool:
@@ -450,6 +469,18 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             bool(lost) and refusing == list(lost),
             f"without power: {listed(lost)}; {amount} bytes lost",
         )
+
+    def _end_at_once(self, node: str, loses_power: bool) -> None:
+        self._deaths.strike([node])
+        if loses_power:
+            self._hosts[node].lose_power(self._surviving)
+        else:
+            self._hosts[node].kill()
+
+    async def _start_at_once(self, node: str) -> None:
+        if self._state(node) == "down":
+            self._hosts[node].start()
+            self._hosts[node].resume()  # which skips the time for loading
 
     def _surviving(self, length: int) -> int:
         """How many of the bytes written since the last sync survive."""

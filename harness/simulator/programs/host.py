@@ -60,6 +60,7 @@ class ProgramHost:
         self.station = station
         self.lag_ms = 0.0
         """The most by which its processes wake up late."""
+        self.reports_syncs = False
         self.held_up_s = 0.0
         """The time that its processes have lost to preemption and lag."""
         self.stops: list[tuple[int, events.Stop]] = []
@@ -112,6 +113,7 @@ class ProgramHost:
             kept=self._kept,
             isolation=self.isolation,
             lag_ms=self.lag_ms,
+            reports_syncs=self.reports_syncs,
         )
         name = self.name if program.name == "" else f"{self.name} ({program.name})"
         process = Process(self._world, program.server, self, name, self.for_new_process(order))
@@ -143,6 +145,9 @@ class ProgramHost:
                 self.held_up_s += action.duration_s
                 if action.stop is not None:
                     self.stops.append((at, events.Stop(*action.stop)))
+            case actions.Sync():
+                if wires.peers is not None:
+                    wires.peers.sync(self.name, at, action)
             case actions.Connect():
                 wires.connect(station, process, at, *action)
             case actions.Close():

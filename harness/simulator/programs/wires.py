@@ -19,10 +19,13 @@ from stormcellar.harness.cluster.interference import CLIENTS, Conversation, Inte
 from stormcellar.harness.script.gate import Gate
 from stormcellar.harness.script.traffic import Traffic
 from stormcellar.harness.simulator.inside.endpoints import TIME_WAIT_NS
+from stormcellar.harness.simulator.programs.peer_steps import LastRequest, PeerSteps
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.protocol import actions, events
 from stormcellar.harness.simulator.world.network import Network, Packet
 from stormcellar.harness.simulator.world.world import MS, SECOND, US, World
+from stormcellar.harness.steps.node_steps import NodeStep
+from stormcellar.harness.steps.peer_wire import Written
 from stormcellar.harness.steps.step import Dialogue, Origin, Step, StepMishap, Steps
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import OpenSpan
@@ -111,6 +114,9 @@ class End:
     """Its host knows nothing of it any more, after a power failure or a timeout."""
     patience: Patience = field(default_factory=Patience)
     heard_at: int = 0
+    last_request: LastRequest = field(default_factory=LastRequest)
+    unwritten: list[NodeStep] = field(default_factory=list)
+    """Its messages to another node that have no packet yet."""
     held: list[Callable[[int], None]] | None = None
     """While a script holds one of its writes, that write and whatever the process has done with the
     connection since. Each takes the time."""
@@ -130,6 +136,7 @@ class Segment:
     span: OpenSpan | None = None
     steps: Sequence[Step] = ()
     """The steps whose requests or responses have arrived when this packet has."""
+    message: NodeStep | None = None
     arrived: bool = False
     tries: int = 0
 
@@ -151,6 +158,7 @@ class Wires:
         self.steps = steps or Steps()
         self.gate: Gate | None = None
         self.traffic = Traffic(world)
+        self.peers: PeerSteps | None = None
         self._traces = traces
         self._world = world
         self._network = network
@@ -184,8 +192,23 @@ class Wires:
         """Sends data from a process. The last arguments are those of `actions.Send`."""
         if (end := self._ends.get((process, number))) is None:
             return
-        write = partial(self._admit, end, data, cause, self._record(end, at, data, cause, origins))
-        self._in_order(end, at, write)
+        peers, ends = self.peers, (end.station.name, end.other.station.name)
+        if peers is not None and end.station.name in peers.failpoints.crashed:
+            return
+        steps = self._record(end, at, data, cause, origins)
+        if peers is not None and peers.are_peers(*ends):
+            message = NodeStep("message", *ends, _written(end, data, steps), at, origins)
+            if (delay_ns := peers.failpoints.take(message)) is None:
+                self._reset(end, at)  # a connection that lasts loses nothing
+                return
+            end.unwritten.append(message)
+            at += delay_ns
+        self._in_order(end, at, partial(self._admit, end, data, cause, steps))
+
+    def _reset(self, end: End, at: int) -> None:
+        for each in (end, end.other):
+            each.is_forgotten = True
+            self._world.at(at + RESET_NS, self._abort, each, events.Reset)
 
     def _in_order(self, end: End, at: int, act: Callable[[int], None]) -> None:
         if end.held is None:
@@ -236,9 +259,7 @@ class Wires:
             case ("slow", delay_s):
                 self._write(end, at + int(delay_s * SECOND), data, cause, steps)
             case ("reset", _):
-                for each in (end, end.other):
-                    each.is_forgotten = True
-                    self._world.at(at + RESET_NS, self._abort, each, events.Reset)
+                self._reset(end, at)
             case ("disconnect", 0):
                 _, stop = next(self._pieces(len(data), is_loopback=False))
                 self._write(end, at, data[:stop], cause, steps if stop == len(data) else ())
@@ -275,8 +296,16 @@ class Wires:
             cause = span.traceparent  # never another trace, or traces would change the steps' operations
         for start, stop in self._pieces(len(data), end.station is end.other.station):
             noted, ended = (span, steps) if stop == len(data) else (None, ())
+            message = end.unwritten.pop(0) if end.unwritten and stop == len(data) else None
             self._send(
-                end, at + start * BYTE_NS, events.Data, data[start:stop], cause, span=noted, steps=ended
+                end,
+                at + start * BYTE_NS,
+                events.Data,
+                data[start:stop],
+                cause,
+                span=noted,
+                steps=ended,
+                message=message,
             )
 
     def _pieces(self, size: int, is_loopback: bool) -> Iterator[tuple[int, int]]:
@@ -324,7 +353,12 @@ class Wires:
         self, station: Station, at: int, sender: tuple[str, int], address: str, port: int, data: bytes
     ) -> None:
         if target := self._stations.get(address):
-            arrive = partial(self._receive, station, target, port, data, sender)
+            message = NodeStep("message", station.name, target.name, Written(data), at)
+            if self.peers is not None and self.peers.are_peers(station.name, target.name):
+                if (delay_ns := self.peers.failpoints.take(message)) is None:
+                    return
+                at += delay_ns
+            arrive = partial(self._receive, station, target, port, data, sender, message)
             self._carry(station, target, at, Packet(HEADER_BYTES + len(data), arrive))
 
     # Silent peers ------------------------------------------------------------------------------------
@@ -384,8 +418,9 @@ class Wires:
         *values: *Fields,
         span: OpenSpan | None = None,
         steps: Sequence[Step] = (),
+        message: NodeStep | None = None,
     ) -> None:
-        segment = Segment(end.other, end.sent, kind, values, at, span, steps)
+        segment = Segment(end.other, end.sent, kind, values, at, span, steps, message)
         end.sent += 1
         self._transmit(segment, at, RESEND_NS)
 
@@ -438,6 +473,8 @@ class Wires:
     def _take(self, end: End, segment: Segment) -> None:
         if self._traces and segment.span:
             self._traces.arrived(segment.span, lost=segment.tries - 1)
+        if segment.message is not None and end.process is not None:
+            segment.message.arrived_ns = self._world.now
         for step in segment.steps if end.process is not None else ():
             if end.is_server:
                 step.arrived_ns = self._world.now
@@ -471,10 +508,13 @@ class Wires:
         if end.process is not None:
             end.process.post(kind(end.number, *values))
 
-    def _receive(self, source: Station, target: Station, port: int, data: bytes, sender: Any) -> None:
+    def _receive(
+        self, source: Station, target: Station, port: int, data: bytes, sender: Any, message: NodeStep
+    ) -> None:
         if not target.is_on:
             return
         if port in target.receivers:
+            message.arrived_ns = self._world.now
             target.receivers[port].post(events.Datagram(port, data, sender))
         else:
             arrive = partial(self._unreachable, source, sender[1], (target.address, port))
@@ -483,3 +523,9 @@ class Wires:
     def _unreachable(self, source: Station, port: int, target: tuple[str, int]) -> None:
         if port in source.receivers:
             source.receivers[port].post(events.Unreachable(port, target))
+
+
+def _written(end: End, data: bytes, steps: Sequence[Step]) -> Written:
+    if end.is_server:
+        return Written(data, end.dialogue.number, end.other.last_request.write)
+    return end.last_request.next(data, end.dialogue.number, steps)

@@ -92,6 +92,14 @@ class SendDatagram(NamedTuple):
     data: bytes
 
 
+class Sync(NamedTuple):
+    """The sync of a file begins, or `is_done`. `origins` are as for `Send`."""
+
+    file: str
+    is_done: bool
+    origins: tuple[tuple[str, int, str], ...]
+
+
 class HeldUp(NamedTuple):
     """Preemption or lag has set the process back by `duration_s`."""
 
@@ -213,7 +221,7 @@ class NewSession(NamedTuple):
 
 
 ConnectionAction = Connect | Send | GiveRoom | SetPatience | Shut | Close | Abort
-HostAction = ConnectionAction | Listen | Take | Unlisten | Receive | Unreceive | SendDatagram | HeldUp
+HostAction = ConnectionAction | Listen | Take | Unlisten | Receive | Unreceive | SendDatagram | Sync | HeldUp
 Call = NewPid | Fork | Spawn | IsRouted | Kill | GetGroup | SetGroup | GetSession | NewSession
 Action = HostAction | Loaded | Share | Watch | Reap | Exec | Refuse | Exit | Killed | Call
 

@@ -41,6 +41,9 @@ class Order(NamedTuple):
     disk: tuple[bool, float] = (False, 1.0)
     """The fields of the event `Disk`."""
 
+    reports_syncs: bool = False
+    """Whether a fault may strike at a sync. That costs two turns for each."""
+
 
 class Inheritance(NamedTuple):
     """What a program keeps across an `exec`."""

@@ -82,6 +82,8 @@ class Network:
         self._size_of: Callable[[Any], int] = size_of
         self.messages = 0
         """The number of messages between nodes."""
+        self.blocked: set[tuple[str, str]] = set()
+        """The links on which nothing more leaves. Unlike a cut, this spares what is already under way."""
         self._delay = _Delay(world.random("network"), options.delay_min_us, options.delay_mean_us)
         self._client_delay = _Delay(
             world.random("client network"), options.client_delay_min_us, options.client_delay_mean_us
@@ -102,6 +104,8 @@ class Network:
     def send(self, source: str, target: str, message: object) -> None:
         """`target` is the name of a node, which is also its address."""
         self.messages += 1
+        if self.blocked and (source, target) in self.blocked:
+            return
         link = self._links[source, target]
         shaper = self._shapers.get(source)
         if shaper is None:
