@@ -30,6 +30,8 @@ jobs:
           - {cluster: sim, workload: register, level: linearizable, faults: "membership,kill", limit: 300}
           - {cluster: sim, workload: register, level: linearizable, faults: "strobe,drift,rot", limit: 300}
           - {cluster: sim, workload: register, level: linearizable, faults: "clients,restart", limit: 300}
+          - {cluster: sim, workload: register, level: linearizable, faults: "step", limit: 300}
+          - {cluster: sim, workload: kv, level: quorum, faults: "power-step", limit: 300}
           - {cluster: sim, workload: kv, level: quorum, faults: "partition,kill,pause", limit: 300}
           - {cluster: sim, workload: kv, level: "quorum,sloppy", faults: "partition,kill,pause", limit: 300}
           - {cluster: sim, workload: kv, level: quorum, faults: "membership,packets", limit: 300}

@@ -33,6 +33,9 @@ class Bare:
     def states(self) -> dict[str, NodeState]:
         return dict.fromkeys(FIVE, "up")
 
+    def step_names(self) -> list[str]:
+        return ["vote"]
+
 
 class Recording(Bare):
     """A cluster with all capabilities, which records its calls."""
@@ -75,6 +78,12 @@ class Recording(Bare):
 
     async def unshape(self) -> Evidence:
         return self._tell("unshape", None)
+
+    async def fail_steps(self, *values):
+        return self._tell("fail_steps", values)
+
+    async def end_step_faults(self):
+        return self._tell("end_step_faults", None)
 
     async def reset_connections(self, *values):
         return self._tell("reset_connections", values)

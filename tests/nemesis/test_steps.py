@@ -12,7 +12,14 @@ from stormcellar.harness.one_run.trial import summarized
 from stormcellar.harness.planning.plan import PlanError
 from tests.support.command import call_harness
 
-BRIEF = {"cluster": "sim", "nodes": ("n1", "n2", "n3"), "time_limit_s": 2.0, "rate": 15.0, "concurrency": 3, "seed": 1}
+BRIEF = {
+    "cluster": "sim",
+    "nodes": ("n1", "n2", "n3"),
+    "time_limit_s": 2.0,
+    "rate": 15.0,
+    "concurrency": 3,
+    "seed": 1,
+}
 
 
 def played(fault, **more):
@@ -65,7 +72,9 @@ def test_wrong_choices_are_refused(choice):
     [("crash-before=sync.log", False), ("crash-after=sync.log", True), ("lose=append-reply", False)],
 )
 def test_program_fails_at_its_step(choice, happens):
-    steps, struck, _ = played(f"power-step:{choice}", system="tests.support.programs.raft:Raft", time_limit_s=4.0)
+    steps, struck, _ = played(
+        f"power-step:{choice}", system="tests.support.programs.raft:Raft", time_limit_s=4.0
+    )
     assert (struck.arrived_ns is not None) == happens
     if struck.kind == "sync":  # it had no time to tell anybody
         later = [step for step in steps[steps.index(struck) + 1 :] if step.sender == struck.sender]
@@ -76,6 +85,10 @@ def test_program_fails_at_its_step(choice, happens):
 @pytest.mark.parametrize("failure", ["lose", "crash-before"])
 def test_maelstrom_shows_the_lost_copy(failure, tmp_path):
     node = str(Path(__file__).parents[1] / "support" / "maelstrom_node.py")
-    options = f"--workload broadcast --nodes 2 --time-limit 2 --rate 20 --faults step:{failure}=gossip".split()
-    done = call_harness(tmp_path, "run", "--system", "maelstrom", *options, "--bin", sys.executable, "--", node, "gossip-once")
+    options = (
+        f"--workload broadcast --nodes 2 --time-limit 2 --rate 20 --faults step:{failure}=gossip".split()
+    )
+    done = call_harness(
+        tmp_path, "run", "--system", "maelstrom", *options, "--bin", sys.executable, "--", node, "gossip-once"
+    )
     assert (done.returncode, "gossip {messages:[" in done.stdout) == (1, True), done.stdout

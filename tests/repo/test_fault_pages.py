@@ -21,7 +21,9 @@ FIVE = ("n1", "n2", "n3", "n4", "n5")
 
 def links() -> list[tuple[str, str, str]]:
     """The name, the page and the anchor in each row of the index."""
-    return re.findall(r"^\| \[(\w+)\]\((\w+\.md)#(\w+)\) \|", (PAGES / "README.md").read_text(), re.MULTILINE)
+    return re.findall(
+        r"^\| \[([\w-]+)\]\((\w+\.md)#([\w-]+)\) \|", (PAGES / "README.md").read_text(), re.MULTILINE
+    )
 
 
 def section(name: str) -> str:

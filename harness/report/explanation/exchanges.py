@@ -72,7 +72,9 @@ def about(operation: OpPair, exchanges: Sequence[Exchange]) -> list[Exchange]:
     with_key = [exchange for exchange in later if keys & exchange.words]
     with_value = [exchange for exchange in with_key or later if values & exchange.words]
     during = [exchange for exchange in with_key if exchange.step.sent_ns <= end_ns(operation)]
-    during.sort(key=lambda exchange: (exchange.step.sender != operation.server, not values & exchange.words))
+    # What other nodes send about the key meanwhile is mostly for other operations.
+    during = [exchange for exchange in during if exchange.step.sender == operation.server] or during
+    during.sort(key=lambda exchange: not values & exchange.words)
     firsts: dict[tuple[str, str, str], Exchange] = {}
     for exchange in (*during, *with_value):
         step = exchange.step

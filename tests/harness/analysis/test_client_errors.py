@@ -199,3 +199,9 @@ def test_forbidden_exception_is_a_violation():
     found = client_errors(history(BUG, BUG), [], "", forbidden=["ValueError"])
     assert found.violation is None
     assert found.failures
+
+
+def test_error_of_node_comes_first():
+    [failure] = client_errors(history(BUG, BUG), [], "", of_nodes=["AttributeError at n1"]).failures
+    assert failure.index("AttributeError") < failure.index("KeyError")
+    assert "the client is broken" not in failure

@@ -40,11 +40,11 @@ def test_replay_of_seed_shows_messages(stale: RunDir, capsys: pytest.CaptureFixt
     again = find_run_dir(Path("runs"), "latest")
     assert again.path != stale.path
     assert again.history.read_bytes() == stale.history.read_bytes()
-    ways = {tuple(line.split()[1:4]) for line in capsys.readouterr().out.splitlines() if " -> " in line}
+    ways = {tuple(line.split()[1:5]) for line in capsys.readouterr().out.splitlines() if " -> " in line}
     verdict = stale.read_verdict()
     assert verdict is not None
     for step in next(counterexamples(verdict)).steps:
-        assert ("clients", "->", step.node) in ways
+        assert ("client", str(step.process), "->", step.node) in ways
 
 
 @pytest.mark.slow

@@ -4,6 +4,7 @@ Comments below each answer name its evidence: a claim of a demo, or a test of th
 
 from __future__ import annotations
 
+import html
 import re
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -145,6 +146,17 @@ def test_overlap_is_not_enough(run):
     runs = [run(4, nth) for nth in range(3)]
     assert [each.status for each in runs] == ["invalid", "valid", "invalid"]
     assert any(each.f == "write" and each.outcome == "info" for each in runs[2].operations)
+
+
+@pytest.mark.slow
+def test_page_shows_disjoint_quorums(run):
+    page = html.unescape(re.sub("<[^>]*>", "", (run(4, 3).path / "report.html").read_text()))
+    value = re.search(r"had acknowledged the write of (\d+)", page)[1]
+    stored = set(re.findall(rf"-> (n\d)  Store \w+ value={value}\b.* ⇒ Stored", page))
+    answered = set(re.findall(r"-> (n\d)  Fetch \w+ ⇒ Fetched", page))
+    assert stored
+    assert answered
+    assert stored.isdisjoint(answered)
 
 
 @pytest.mark.slow

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import chdir
 from pathlib import Path
 from typing import Any
 
@@ -141,7 +142,10 @@ def test_mutants_fit_the_source(path: Path) -> None:
 @pytest.mark.real
 def test_table_tells_found_from_equivalent(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "store.toml").write_text(STORE)
-    assert cli.main(["fuzz", "--mutants", str(tmp_path / "store.toml"), "--runs", "2", "--jobs", "1"]) == 1
+    with chdir(tmp_path):
+        assert cli.main(["fuzz", "--mutants", "store.toml", "--runs", "2", "--jobs", "1"]) == 1
+    (kept,) = tmp_path.glob("runs/mutants/*Z/reproduction.txt")
+    assert "accepted=" in kept.read_text()
     rows = [line.split(" | ") for line in capfd.readouterr().out.splitlines()]
     broken, equivalent, known = (row for row in rows if row[0] in ("| broken", "| equivalent", "| known"))
     assert broken[1:3] == ["linearizable", "1"]

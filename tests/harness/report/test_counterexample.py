@@ -191,3 +191,11 @@ def test_panel_draws_dependencies(width):
 
 def test_page_draws_dependencies():
     assert "data:image/svg+xml" in page(summary(missed_append()))
+
+
+def test_several_keys_get_a_column():
+    read = {"process": 1, "f": "read", "value": 1, "outcome": "ok", "start": 0, "end": 1}
+    details = {"operations": [read | {"key": key} for key in ("apples", "pears")]}
+    assert {"key", "apples", "pears"} <= set(
+        drawn(Verdict("last-reads", Status.INVALID, "x", details)).split()
+    )
