@@ -28,7 +28,9 @@ class Rank(IntEnum):
     IDLE = 7
     AT_ONCE = 8
     """These two are late because they need a fresh start."""
-    VARIATION = 9
+    BACKGROUND = 9
+    """The starts, polls and timers of workers, and the further attempts of jobs."""
+    VARIATION = 10
     """A second fault. The plan counts as finished without these."""
 
 

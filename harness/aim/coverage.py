@@ -31,7 +31,7 @@ def covered(
         parts.append(f"{len(failed)} of {len(kinds)} {failures}")
     if any(attempt.digest in done and attempt.rank == Rank.AT_ONCE for attempt in planned):
         parts.append("each operation twice at once")
-    if idle := [attempt for attempt in planned if attempt.part == "idle" and attempt.digest in done]:
+    if idle := [attempt for attempt in planned if attempt.rank == Rank.IDLE and attempt.digest in done]:
         idle_ns = sum(turn.pause_ns for attempt in idle for turn in attempt.draft.turns)
         parts.append(f"{idle_ns / 1e9:.0f} s of idle time")
     return " and ".join(filter(None, [", ".join(parts[:-1]), *parts[-1:]]))

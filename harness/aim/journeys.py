@@ -20,6 +20,7 @@ from stormcellar.checkers.serial.findings import Finding, Harm
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.aim import holds
 from stormcellar.harness.aim.attempts import Attempt, Rank
+from stormcellar.harness.aim.background import BackgroundTries
 from stormcellar.harness.aim.observations import (
     CLIENTS,
     SLACK_NS,
@@ -52,6 +53,8 @@ EARLY_HOLDS: Final = 2
 LATE: Final = {True: Rank.PAIR, False: Rank.LONG_HOLD}
 """The rank of the other holds, of twins and of pairs."""
 LAST_PLACE: Final = 1_000
+CRASHES_MAX: Final = 2
+"""The most attempts of one job that are interrupted. A correct queue may give a job up after three."""
 
 
 class JourneyPlanner(Planner):
@@ -64,6 +67,7 @@ class JourneyPlanner(Planner):
         self._is_simulated = is_simulated
         self._survey = Survey([], 0.0, False, [], [])
         self._alone: dict[int, Observation] = {}
+        self._of_workers = BackgroundTries(self, CRASHES_MAX)
         self._near: list[Sequence[Op]] = []
         self._paths: set[Hashable] = set()
         """What has been planned, by its statements alone."""
@@ -119,6 +123,9 @@ class JourneyPlanner(Planner):
         if len(own) == 2:
             self._add_holds(look, *own)
 
+    def follow_up(self, task: Look | Attempt, tried: Tried) -> None:
+        self._of_workers.follow_up(task, tried)
+
     def plan_ends(self) -> None:
         """Plans each pair that conflicts, the neighbors first, and a restart after the whole journey."""
         pairs = combinations(sorted(self._alone), 2) if "holds" in self.allowed.parts else ()
@@ -153,6 +160,8 @@ class JourneyPlanner(Planner):
         """Plans what needs no other request."""
         seen, request = own[0], self._request(number_of(own[0].op))
         if request.works or (request.writes and not request.is_read):
+            if self._is_simulated:  # the restart of a real worker only ends once it has sent something
+                self._of_workers.learn(seen)
             crashes = step_faults(seen, self.allowed.faults, is_retried=False)
             self._add_each(look, [crash._replace(rank=self._rank_of_crash(crash)) for crash in crashes])
             self._add_each(look, [*holds.overtaking_jobs(seen), *holds.repeated_jobs(seen)])

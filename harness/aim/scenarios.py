@@ -10,6 +10,7 @@ from typing import Final, Self
 from stormcellar.checkers.history import Op
 from stormcellar.harness.aim import holds
 from stormcellar.harness.aim.attempts import Attempt, Rank
+from stormcellar.harness.aim.background import BackgroundTries
 from stormcellar.harness.aim.observations import (
     FINISH_NS,
     SLACK_NS,
@@ -47,6 +48,8 @@ IDLE_NS: Final = 240_000_000_000
 IDLE_STEPS_MAX: Final = 3000
 """A service that polls a lot is left idle for less than `IDLE_NS`, so that it sends about this many steps."""
 NEAR_MAX: Final = 6
+CRASHES_MAX: Final = 5
+"""The most attempts of one job that are interrupted."""
 
 
 class ScenarioPlanner(Planner):
@@ -56,6 +59,7 @@ class ScenarioPlanner(Planner):
         self.random = Random(f"aims of {seed}")
         self.operations = [name for name, each in declared.items() if each.kind == "operation"]
         self.invariants = [name for name, each in declared.items() if each.kind == "invariant"]
+        self._of_workers = BackgroundTries(self, CRASHES_MAX)
         self._second_faults = SecondFaults(self)
         self._first_id = self.new_id()
         self._idle_ns = 0
@@ -124,6 +128,7 @@ class ScenarioPlanner(Planner):
         for each in own:
             self._seen.setdefault(each.op.f, []).append(each)
             if (declared := self.declared[each.op.f]).kind == "operation":
+                self._of_workers.learn(each)
                 self.add_all(holds.overtaking_jobs(each), look)
                 self.add_all(step_faults(each, self.allowed.faults, declared.retry), look)
         for position, (first, second) in enumerate(pairwise(own)):
@@ -133,6 +138,9 @@ class ScenarioPlanner(Planner):
 
     def follow_up(self, task: Look | Attempt, tried: Tried) -> None:
         self._second_faults.note(task, tried)
+        self._of_workers.follow_up(task, tried)
+        if task.rank == Rank.IDLE:
+            self._of_workers.aim_at_routine(tried)
 
     def excuse(self, task: Look | Attempt, tried: Tried) -> str:
         """If a sequence that uses a result twice breaks a rule, its beginning is observed instead."""

@@ -11,7 +11,7 @@ from typing import Final, Literal, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
-from stormcellar.checkers.notes import Accepted, LeftScript, NodeExited, Note, Remark
+from stormcellar.checkers.notes import Accepted, LeftScript, NodeExited, Note, NotJudged, Remark
 from stormcellar.harness.aim.attempts import Attempt, Rank
 from stormcellar.harness.aim.coverage import covered
 from stormcellar.harness.aim.observations import observations_of, one_by_one
@@ -86,6 +86,8 @@ class AimedTries(Phase[Tried | None]):
         self._in_vain: list[tuple[Doubt, str]] = []
         """The reasons for the fresh starts that made no difference."""
         self._unjudged: list[str] = []
+        self._advice: list[NotJudged] = []
+        """What would settle the tries that could not be judged."""
         self._remarks: dict[object, Note] = {}
         """By their topics, so that each kind is only made once."""
 
@@ -183,6 +185,7 @@ class AimedTries(Phase[Tried | None]):
             if self._gets_fresh_start(played, result, "unjudged", result.trial.summary):
                 return None
             self._unjudged.append(result.trial.summary)
+            self._advice += [note for note in result.trial.evidence.notes if isinstance(note, NotJudged)]
         elif isinstance(played.task, Attempt):
             self._cover(played, played.task, result)
         self._learn(played.task, result)
@@ -301,7 +304,7 @@ class AimedTries(Phase[Tried | None]):
         unseen = [task.subject for task in left if isinstance(task, Look) and task.subject]
         what = covered(planner.attempts.values(), planner.covered, unseen)
         earlier = len(self._earlier & planner.attempts.keys())
-        notes: list[Note] = [
+        notes: list[Note | str] = [
             Covered(self._observed, what or "no conflict, and no failure of a step", earlier)
         ]
         if not self.is_finished:
@@ -310,7 +313,11 @@ class AimedTries(Phase[Tried | None]):
             notes.append(Uncovered(uncovered))
         if self._unrepeated:
             notes.append(Unrepeated(self._unrepeated))
-        return [*notes, *planner.notes(), *self.remarks[:REMARKS_MAX]]
+        remarks = [note for note in self.remarks if not isinstance(note, NotJudged)]
+        notes += [*dict.fromkeys(self._advice), *planner.notes(), *remarks[:REMARKS_MAX]]
+        if len(remarks) > REMARKS_MAX:
+            notes.append(f"{len(remarks) - REMARKS_MAX:,} more of these notes are not shown")
+        return notes
 
     def _is_done(self, task: Look | Attempt) -> bool:
         return bool(self._earlier) and isinstance(task, Attempt) and task.digest in self._earlier

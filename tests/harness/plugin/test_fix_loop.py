@@ -105,6 +105,7 @@ def test_findings_of_workers_are_accepted(command, monkeypatch):
     (file := Path("accepted.txt")).write_text("# no end of line")
     command("racy", "--chaos-accept-all", failed=1)
     assert file.read_text().startswith("# no end of line\nrace: ")
+    file.write_text(file.read_text().upper())
     assert "is fixed" not in command("racy", passed=1)
 
 
