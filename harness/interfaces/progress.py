@@ -32,11 +32,16 @@ class Progress:
         self._clock = clock
         self._began_s = self._shown_s = clock()
         self._has_line = self._has_concluded = False
-        self._text = ""
+        self._text = self._task = ""
         self._pid = getpid()
 
     def show(self, text: str) -> None:
-        self._text = text
+        self._text = self._task = text
+        self.tick()
+
+    def detail(self, text: str) -> None:
+        """Shows a part of the present task in its place, until it is called without a text."""
+        self._text = text or self._task
         self.tick()
 
     def tick(self) -> None:
@@ -80,9 +85,14 @@ def showing(progress: Progress) -> Iterator[None]:
 
 
 def show(text: str) -> None:
-    """Says what is happening now, such as "starting app". It may be called any number of times."""
+    """Says what is happening now, such as "aimed try 7". It may be called any number of times."""
     if (progress := _current.get()) is not None:
         progress.show(text)
+
+
+def detail(text: str) -> None:
+    if (progress := _current.get()) is not None:
+        progress.detail(text)
 
 
 def tick() -> None:

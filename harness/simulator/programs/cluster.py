@@ -188,7 +188,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             await self._clients.ask("serve_fakes", self._logs, timeout_s=ALL_SET_UP_S)
 
     async def _prepare(self, node: Node) -> None:
-        progress.show(f"preparing {node.name}")
+        progress.detail(f"preparing {node.name}")
         await prepare_node(self.world, self._starts, self._hosts[node.name], node)
 
     def _make_template(self, homes: Path) -> int:
@@ -216,9 +216,10 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
     async def _start_first(self, nodes: tuple[str, ...]) -> None:
         """Starts nodes at the beginning of the run. Raises `ClusterError` unless they all serve."""
         began = self.world.now
-        progress.show(f"starting {listed(nodes)}")
+        progress.detail(f"starting {listed(nodes)}")
         await self.start(nodes)
         waiting = [name for name in nodes if not await self._answers(name, self._ready_s)]
+        progress.detail("")
         self._first_start_s = dict.fromkeys(nodes, (self.world.now - began) / SECOND) | self._first_start_s
         if self._deaths:
             raise ClusterError(next(iter(self._deaths.values())))
