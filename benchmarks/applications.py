@@ -76,7 +76,7 @@ class Bench:
         return self._python(self._site, "-m", "pytest", "--chaos", *flags, "measured.py")[0]
 
     def shop(self, bug: str = "") -> tuple[float, str]:
-        words = "-m", "pytest", "--chaos", "--chaos-sim", "--chaos-jobs=1", "-rA", "test_shop.py"
+        words = "-m", "pytest", "--chaos", "--chaos-sim", "--chaos-jobs=1", "-x", "-rA", "test_shop.py"
         return self._python(self._shop, *words, status=int(bool(bug)), SHOP_BUG=bug)
 
 

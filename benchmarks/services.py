@@ -114,7 +114,7 @@ class Bench:
 
     def whole_command_s(self) -> float:
         """It forgets the failure afterwards, or the next command would not have to search."""
-        words = (sys.executable, "-m", "pytest", "--chaos", "--chaos-sim", "test_bank.py")
+        words = (sys.executable, "-m", "pytest", "--chaos", "--chaos-sim", "-x", "test_bank.py")
         seconds, output = self._run(*words, status=1)
         assert "Shrunk from" in output, output
         self._run("rm", "-r", "runs")

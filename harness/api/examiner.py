@@ -105,7 +105,10 @@ class RecordingExaminer:
             abandonment.check()
             if summary is None:
                 continue
-            result = replace(Result.of(summary, self.definition, self.caller), runs=Counter([summary.status]))
+            result = replace(
+                Result.of(summary, self.definition, self.caller),
+                runs=Counter([] if suspect.is_known else [summary.status]),
+            )
             if case is suspect.smallest:
                 return replace(result, smallest=replace(result, _is_smallest=True))
             return shrunk(result, self.shrink_s)

@@ -73,14 +73,14 @@ class Counter(Scenario):
         return os.environ.get("ONLY_THERE"), os.environ[os.environ["SHOWN"]]
 
 def main():
-    options = {"faults": [], "time_limit": 0.1, "runs": 4, "shrink": False, "jobs": 1}
+    options = {"faults": [], "time_limit": 0.1, "runs": 4, "shrink": False, "jobs": 1, "keep_going": False}
     result = run(Service(Counter), cluster="sim", dask=sys.argv[1], **options)
     doubts = [note for note in result.notes if "determin" in note]
     print(result.status, dict(result.runs), result.failures, doubts)
 """
 SEARCH = """
-from stormcellar.harness.api import search
-search.Aiming.failures = lambda *_: (each for each in ())  # so that only the workers can find the bug
+from stormcellar.harness.aim.search import AimedTries
+AimedTries.propose = lambda self: None  # so that only the workers can find the bug
 import counter
 counter.main()
 """
