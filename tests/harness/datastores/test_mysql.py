@@ -8,7 +8,7 @@ import httpx
 import pymysql
 import pytest
 
-from stormcellar import MySQL, Service, journey, run
+from stormcellar import MySQL, Scenario, Service, invariant, journey, operation, run, set_up
 from stormcellar.harness.steps.footprints import footprint
 from stormcellar.harness.steps.recording import read_recording
 from tests.support import programs
@@ -127,3 +127,37 @@ def test_journey_needs_the_lock(cluster, lock, tmp_path, monkeypatch):
         read = next(step for step in steps if step.origin and "name = 'book'" in step.text)
         assert Path(read.origin.file).stem == "book_shop"
         assert cluster == "sim" or read.result.endswith(", NULL, 9.50, '2020-01-02 03:04:05')")
+
+
+def count_rows(node, password, statement):
+    login = {"user": "root", "password": password, "database": "app", "ssl_disabled": True}
+    with pymysql.connect(host=node.host, port=node.port, autocommit=True, **login) as db:
+        return db.query(statement)
+
+
+class Inserts(Scenario):
+    @set_up
+    def create(self, node, db_password):
+        count_rows(node, db_password, "CREATE TABLE t (id serial)")
+
+    @operation
+    def add(self, node, db_password):
+        count_rows(node, db_password, "INSERT INTO t VALUES ()")
+
+    @invariant
+    def none_is_lost(self, node, db_password, history):
+        acknowledged = len(history.ok("add"))
+        assert count_rows(node, db_password, "SELECT * FROM t") >= acknowledged
+
+
+@pytest.mark.needs("cc")
+@pytest.mark.parametrize(
+    ("fault", "flush", "status"), [("kill", 1, "valid"), ("power", 1, "valid"), ("power", 0, "invalid")]
+)
+def test_only_unsynced_commits_are_lost(fault, flush, status, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    service = Service({"db": MySQL(innodb_flush_log_at_trx_commit=flush)})
+    result = run(
+        service, Inserts, cluster="sim", faults=[fault], seed=1, time_limit=4, rate=10, concurrency=2
+    )
+    assert result.status == status, result.text

@@ -5,7 +5,8 @@
 #include <sys/timerfd.h>
 
 #define FREE_READINGS 100000 /* after this many in one turn, readings take time, so that a busy loop ends */
-#define READING_NS 1000
+/* Not a round number, because MariaDB reads the clock in pairs until a millisecond ends within one of them. */
+#define READING_NS 1009
 #define WALL_FROM_S 100000000 /* no monotonic clock gets this far, and no wall clock is this early */
 
 uint64_t random_state, clock_readings;
