@@ -157,6 +157,8 @@ class Result:
         rests_on = [f"{ended['ok']:,} of {ended['invoke']:,} operations succeeded"]
         if verdict.parts and not has_random_runs(self._definition.workload):
             rests_on = [verdict.parts[0].summary if verdict.status is Status.VALID else verdict.summary]
+        if failures := _unseen(self).failures:
+            rests_on = [failures[0].partition("\n")[0]]
         injected = Counter(entry.asked or entry.fault for entry in self.ledger)
         effective = Counter(entry.asked or entry.fault for entry in self.ledger if entry.observed)
         rests_on += [f"{name} took effect {effective[name]} of {injected[name]} times" for name in injected]

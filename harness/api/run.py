@@ -25,6 +25,7 @@ from stormcellar.harness.api.search import RecordedSearch, searched_near
 from stormcellar.harness.assembly.catalog import has_random_runs
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.interfaces import progress
 from stormcellar.harness.interfaces.progress import showing
 from stormcellar.harness.one_run.repetition import first_difference
 from stormcellar.harness.one_run.run_plan import prepare, run_plan
@@ -79,6 +80,7 @@ def _run(system: System | None, operations: Operations | None, options: dict[str
     examiner = RecordingExaminer(definition, caller, record, shrink_s)
     with warm_starts(), showing(caller.progress()):
         if request is None:
+            progress.show("a single run")
             result = record(plan, not options.get("plan"))
             result = shrunk(searched_near(result, examiner), shrink_s)
             result = with_notes(result, *_never_chosen(result))

@@ -120,6 +120,7 @@ def test_assertion_in_step_is_no_finding():
     result = run(site(), Doubts, cluster="sim", runs=3, jobs=1)
     assert result.status == "failed"
     assert "assert 'app' == 'shop'" in result.text
+    assert result.failures[0].splitlines()[0] in result.summary
 
 
 class Breaks(LogsIn):
