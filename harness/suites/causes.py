@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Facts
@@ -23,6 +23,8 @@ from stormcellar.harness.steps.recording import Recording
 from stormcellar.harness.steps.step import Step
 from stormcellar.harness.suites.meetings import Alone
 from stormcellar.harness.suites.results import Found, Kind, Party
+
+TITLE_CHARS: Final = 60
 
 
 class Played(NamedTuple):
@@ -51,26 +53,29 @@ class Blamed:
         elif self.kind == "error" and played.flights[0].status < 500:
             self._at = 1
         self.route = played.requests[self._at].sighting.route
-        self._table = (
-            self._stale.read.access.name if self._stale else next(iter(finding.tables), "the response")
-        )
+        self._table = "the response"
+        if finding.tables:
+            self._table = self._stale.read.access.name if self._stale else finding.tables[0]
         subject = f"{self._table} in {self.route}" if self.kind == "race" else self.route
         self.name = " ".join(f"{self.kind}: {subject}".replace("#", "").split())
 
     def explained(self) -> Found:
         finding, played, stale = self._finding, self._played, self._stale
         explanation = _explanation(finding, played)
-        cause, headline, remedy = self.name, finding.sentence, ""
+        cause, headline = self.name, finding.sentence
         steps = [flight.held for flight in played.flights]
         if stale:
             steps[self._at], steps[1 - self._at] = (stale.own or stale.read).step, stale.change.step
+        if stale and finding.tables:
             cause, headline, remedy = self._of_stale_read(stale)
         elif explanation.diagnosis:
             remedy = explanation.diagnosis.remedy
         elif self.kind == "crash":
             remedy = "Make all changes of the request in one transaction."
+        else:
+            remedy = remedies.in_users_words(remedies.LOCK_SHARED_ROW, played.steps)
         parties = [
-            Party(flight.replay.request.title, flight.status, alone.sighting.id.test, _place(step))
+            Party(_title(alone), flight.status, alone.sighting.id.test, _place(step))
             for alone, flight, step in zip(played.requests, played.flights, steps, strict=True)
         ]
         details = headline, tuple(parties), self._difference(), remedy, explanation
@@ -107,7 +112,7 @@ class Blamed:
         differences.sort(key=lambda line: not re.match(rf"{re.escape(self._table)}\b", line))
         if len(differences) > 1:
             return f"{differences[0]}, among other differences"
-        return differences[0] if differences else self._finding.sentence
+        return differences[0] if differences else "; ".join(self._finding.lines)
 
 
 def _kind_of(finding: Finding, facts: Facts) -> Kind:
@@ -158,6 +163,11 @@ def _explanation(finding: Finding, played: Played) -> Explanation:
     recording = Recording(played.steps, start_ns=first.began_ns)
     made = explain(finding.sentence, recording, requests, faults, spoiled=finding.tables)
     return replace(made, assertion=tuple(finding.lines))
+
+
+def _title(alone: Alone) -> str:
+    title = alone.flight.replay.request.title
+    return title if len(title) <= TITLE_CHARS else alone.sighting.route
 
 
 def _place(step: Step | None) -> str:

@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.excuses import SESSIONS
+from stormcellar.checkers.serial.facts import READS
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.harness.aim.observations import Observation, Pace, Seen, with_commits
 from stormcellar.harness.cluster.in_process.messages import REPLAYS, Capture, Site
@@ -84,6 +85,14 @@ class Alone:
     @property
     def tables(self) -> frozenset[str]:
         return frozenset(change.table for change in self.changes)
+
+    @cached_property
+    def commits(self) -> bool:
+        """Whether any of its writes has lasted, even if it has only written the old values."""
+        return bool(self.changes) or any(
+            seen.changes and not (seen.step.is_in_transaction or seen.step.has_failed)
+            for seen in self.observation.own
+        )
 
     @property
     def works(self) -> bool:
@@ -161,6 +170,13 @@ class Meetings:
         if first.flight.status != sighting.status:
             error = f" ({ended.error})" if ended.error else ""
             return f"its replay got {first.flight.status} instead of {sighting.status}{error}"
+        if (
+            sighting.writes
+            and sighting.status < 400
+            and sighting.id.method not in READS
+            and not first.commits
+        ):
+            return "its replay committed none of its writes"
         second = self._alone(sighting, replay, contents)
         if (second.flight.status, second.effects) != (first.flight.status, first.effects):
             self.use_fresh_workers(sighting)

@@ -14,7 +14,7 @@ from stormcellar.harness.report.html.findings import Listed, findings_page
 from stormcellar.harness.suites.results import Found, Kind
 from stormcellar.harness.suites.search import ACCEPTED, FOLDER, SuiteResult
 
-BLOCK_LINES_MAX: Final = 44
+BLOCK_LINES_MAX: Final = 42
 """The causes that do not fit into these lines get one line each."""
 HEADLINES_MIN: Final = 12
 NAMED_MAX: Final = 4
@@ -56,7 +56,7 @@ class Output:
             place = f" at {party.place}" if party.place else ""
             lines.append(f"{letter}: {party.title} ({party.status or 'killed'}){place}, from {party.test}")
         lines.append(f"result: {worst.difference}")
-        if callers := [found.route for found in alike[1:]]:
+        if callers := list(dict.fromkeys(found.route for found in alike))[1:]:
             lines.append(f"also in: {_some(callers, 2 * NAMED_MAX)}")
         if worst.remedy:
             lines.append(f"fix: {worst.remedy}")
@@ -180,10 +180,13 @@ class Output:
 
 
 def by_cause(findings: Sequence[Found]) -> list[list[Found]]:
-    """The worst comes first, and of equally bad ones the one with the most callers."""
+    """The worst comes first, and of equally bad ones the one with the most callers. A race without a known
+    cause, such as a wrong status, joins the worst cause of its view."""
     groups: dict[str, list[Found]] = {}
-    for found in findings:
-        groups.setdefault(found.cause, []).append(found)
+    of_views: dict[tuple[Kind, str], str] = {}
+    for found in sorted(findings, key=lambda found: not found.has_known_cause):
+        of_view = of_views.setdefault((found.kind, found.route), found.cause)
+        groups.setdefault(found.cause if found.has_known_cause else of_view, []).append(found)
     return sorted(groups.values(), key=lambda alike: (alike[0].kind != "race", alike[0].harm, -len(alike)))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import combinations, groupby
+from itertools import combinations, groupby, product
 from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
@@ -14,6 +14,8 @@ from stormcellar.harness.suites.sightings import RequestId, Sighting, Suite
 
 COPIES_MAX: Final = 96
 """The requests of one batch. Each is a sleeping process while its batch is searched."""
+LATE_ROUND: Final = 3
+"""When the pairs within one view are searched, and those that write no common table."""
 PARTNERS_MAX: Final = 40
 """A conflicting pair is left out if both of its requests already have this many partners in nearer tests."""
 
@@ -51,16 +53,29 @@ def pairs_of(suite: Suite) -> Pairs:
     for first, *others in alike.values():  # the same path, but probably with other values
         if others and _may_collide(first, first):
             chosen.append(Pair("other", first, others[0]))
+    conflicting = []
     partners, left_out = Counter[int](), 0
     for one, two in sorted(combinations(range(len(distinct)), 2), key=lambda pair: pair[1] - pair[0]):
         if not _may_collide(distinct[one], distinct[two]):
             continue
         if min(partners[one], partners[two]) < PARTNERS_MAX:
             partners.update((one, two))
-            chosen.append(Pair("other", distinct[one], distinct[two]))
+            conflicting.append(Pair("other", distinct[one], distinct[two]))
         else:
             left_out += 1
-    return Pairs(chosen, left_out)
+    return Pairs([*chosen, *_broadest_first(conflicting)], left_out)
+
+
+def _broadest_first(pairs: Sequence[Pair]) -> list[Pair]:
+    """Each view meets one other view at each table that both write, before any meets its second one."""
+    turns, rounds = Counter[tuple[str, str]](), []
+    for pair in pairs:
+        routes = {pair.first.route, pair.second.route}
+        tables = pair.first.writes & pair.second.writes if len(routes) > 1 else ()
+        contests = list(product(routes, tables))
+        rounds.append(min([turns[contest] for contest in contests], default=LATE_ROUND))
+        turns.update(contests)
+    return [pairs[number] for number in sorted(range(len(pairs)), key=rounds.__getitem__)]
 
 
 def _followers(sightings: Sequence[Sighting]) -> Iterator[Pair]:

@@ -39,6 +39,11 @@ class Found(Struct, frozen=True):
     remedy: str
     explanation: Explanation
 
+    @property
+    def has_known_cause(self) -> bool:
+        """Otherwise its name stands for its cause."""
+        return self.cause != self.name
+
 
 class Searched(Struct):
     """The result for the pair with this `digest`.

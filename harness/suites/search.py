@@ -35,6 +35,7 @@ from stormcellar.harness.suites.sightings import Suite
 ACCEPTED: Final = "races-accepted.txt"
 FOLDER: Final = "runs/races"
 TIME_LIMIT: Final = "10m"
+PROGRESS_S: Final = 120.0
 VENDORS: Final = {"sqlite": "SQLite", "mysql": "MySQL", "mariadb": "MariaDB"}
 
 
@@ -115,7 +116,7 @@ class SuiteResult:
 
 
 def search_suite(suite: Suite, options: Options, say: Callable[[str], None]) -> SuiteResult:
-    """`say` gets the lines that must be read before the search. After Ctrl-C, the next command continues."""
+    """`say` gets the warnings and the progress. After Ctrl-C, the next command continues."""
     result = SuiteResult(options, suite, pairs_of(suite))
     if not (pairs := result.pairs.chosen):
         return result
@@ -153,6 +154,7 @@ def _search(pairs: Sequence[Pair], result: SuiteResult, say: Callable[[str], Non
             "cannot write files, start programs or use the network through Python, but NOTHING PROTECTS your "
             "files and servers from libraries in C, such as a database driver that is used without the ORM."
         )
+    said_s = time.monotonic()
     for batch in batches(pairs, suite):
         files = {suite.tests.get(id.test) for id in requests_of(batch)}
         assignment = Assignment(
@@ -169,6 +171,9 @@ def _search(pairs: Sequence[Pair], result: SuiteResult, say: Callable[[str], Non
         with closing(_carry_out(assignment, options)) as results:
             for searched in results:
                 result.results[searched.digest] = searched
+                if time.monotonic() > said_s + PROGRESS_S:
+                    said_s, done = time.monotonic(), len(result.results) - result.remembered
+                    say(f"Searched {done:,} of {counted(len(pairs), 'pair')}.")
         if time.monotonic() > end_s:
             return
 

@@ -6,6 +6,7 @@ import re
 import time
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import partial
+from itertools import chain
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -72,12 +73,12 @@ class PairSearch:
                     raise
 
     def _search(self, pair: Pair, result: Searched) -> None:
-        if pair.kind == "other":
-            one, two = (self._meetings.at_home(sighting).host for sighting in (pair.first, pair.second))
-            if not (
-                any(self._new_holds(pair, one, two, result)) or any(self._new_holds(pair, two, one, result))
-            ):
-                return
+        one, two = (self._meetings.at_home(sighting).host for sighting in (pair.first, pair.second))
+        if not one.commits or (pair.kind == "other" and not two.commits):  # it has rolled back its writes
+            return
+        untried = chain(self._new_holds(pair, one, two, result), self._new_holds(pair, two, one, result))
+        if pair.kind == "other" and not any(untried):
+            return
         if (meeting := self._meetings.of(pair)) is None:
             result.is_apart = True
             return

@@ -14,7 +14,7 @@ from stormcellar.harness.service import servers
 from stormcellar.harness.suites.code import unit_of
 from stormcellar.harness.suites.meetings import moved_path
 from stormcellar.harness.suites.memory import Memory
-from stormcellar.harness.suites.output import Output
+from stormcellar.harness.suites.output import Output, by_cause
 from stormcellar.harness.suites.pairs import COPIES_MAX, PARTNERS_MAX, batches, pairs_of, requests_of
 from stormcellar.harness.suites.rerun import Command
 from stormcellar.harness.suites.results import Found, Party, Searched
@@ -129,15 +129,23 @@ def test_output_fits_one_screen(tmp_path: Path, causes: int) -> None:
     suite = suite_of(sighting("test", "buy", "UPDATE a SET n = 1"))
     details = (Party("POST /<b>", 200, "test"),) * 2, "two\nlines", "Lock it.", Explanation("<b>")
     found = [
-        Found("race", str(at), str(at), "buy", Harm.BOOKKEEPING, "slight", *details) for at in range(causes)
+        Found("race", str(at), f"cause {at}", "buy", Harm.BOOKKEEPING, "slight", *details)
+        for at in range(causes)
     ]
-    found.append(Found("race", "z", "z", "buy", Harm.LOST_CHANGE, "the worst", *details))
+    found.append(Found("race", "z", "cause", "buy", Harm.LOST_CHANGE, "the worst", *details))
     searched = Searched("pair", 1, found, {str(at): "it cannot" for at in range(causes)})
     result = SuiteResult(Options(tmp_path, COMMAND, {}, 1), suite, pairs_of(suite), {"pair": searched})
     lines = "\n".join(Output(result, "pytest").lines()).splitlines()
     assert lines[0] == "RACE 1: the worst"
     assert len(lines) <= 56
     assert "<b>" not in (tmp_path / "runs/races/report.html").read_text()
+
+
+def test_wrong_status_joins_its_view() -> None:
+    details = Harm.DUPLICATE, "", (), "", "", Explanation("")
+    status, other = (Found("race", route, route, route, *details) for route in ("buy", "pay"))
+    data = Found("race", "seats in buy", "stale read", "buy", *details)
+    assert by_cause([status, other, data]) == [[data, status], [other]]
 
 
 def test_missing_postgres_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
