@@ -66,6 +66,7 @@ nav:
           - how-to/fastapi.md
       - Your test:
           - how-to/journeys.md
+          - how-to/any-language.md
           - how-to/scenarios.md
       - The result:
           - concepts/verdicts.md

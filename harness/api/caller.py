@@ -34,6 +34,10 @@ class Caller:
     write: Callable[[str], object] | None = None
     """Writes to the user's terminal or log, even if a test runner captures the output."""
     is_terminal: bool = False
+    identity: str = ""
+    """Tells the searches of a command apart, as `test` does for those of pytest."""
+    replay_with: Callable[[str], tuple[str, ...]] | None = None
+    """Returns the command that repeats the run in a directory, if that is not `harness replay`."""
 
     def progress(self) -> Progress:
         """Outside of pytest, it uses stderr if that is a terminal or the log of a CI job."""
@@ -55,6 +59,7 @@ class Caller:
         )
         if not self.command:  # the fixtures do it only for the runs that they keep
             point_latest(self.root, run)
+        run.replay_with = self.replay_with
         self.directories.append(run.path)
         return run
 

@@ -32,7 +32,12 @@ class Memory:
         only count outside of pytest."""
         settings = sorted((name, value) for name, value in given.items() if name != "seed")
         identity = msgspec.json.encode(
-            (caller.test or (sys.argv[0], plan.system), plan.workload, plan.nodes, settings)
+            (
+                caller.test or (caller.identity or sys.argv[0], plan.system),
+                plan.workload,
+                plan.nodes,
+                settings,
+            )
         )
         name = f"{caller.name_for(plan)}-{hashlib.sha256(identity).hexdigest()[:12]}"
         self.ledger = Ledger(caller.root / "failures" / name)

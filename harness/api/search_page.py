@@ -15,8 +15,7 @@ def with_search_page(
     result: Result, requests: Sequence[str], notes: Sequence[str], name_of: Callable[[Cause], str]
 ) -> Result:
     """The other findings keep the reports of their own runs."""
-    failed = [each.smallest or each for each in (result, *result.others) if each.cause or each.failures]
-    findings = [_listed(each, name_of) for each in failed]
+    findings = findings_of(result, name_of)
     title = result.plan.workload.rpartition(":")[2]
     reason = result.summary if result.valid else result.verdict.summary
     page = findings_page(title, result.status, findings, requests, notes, reason)
@@ -26,6 +25,11 @@ def with_search_page(
     except ArtifactsError as error:
         return with_notes(result, str(error))
     return with_notes(result)  # a copy, so that our own reading does not count as the program's
+
+
+def findings_of(result: Result, name_of: Callable[[Cause], str]) -> list[Listed]:
+    failed = [each.smallest or each for each in (result, *result.others) if each.cause or each.failures]
+    return [_listed(each, name_of) for each in failed]
 
 
 def _listed(result: Result, name_of: Callable[[Cause], str]) -> Listed:

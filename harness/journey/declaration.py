@@ -26,6 +26,8 @@ class Options:
     settle_s: float | None = None
     strict: bool = False
     rules: type[Scenario] | None = None
+    skips_idle_reads: bool = False
+    """For a script that may drive a browser, and so cannot choose its requests."""
 
 
 @dataclass(frozen=True, repr=False)

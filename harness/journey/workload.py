@@ -115,7 +115,7 @@ class JourneyWorkload(Workload):
         stage = Stage(SocketTransport(node), states, compared, node.is_simulated, parts.workers, self.steer)
         self._stage = stage
         _check_ignored(self.journey.options.ignore, stage)
-        self._recorder = Recorder(stage)
+        self._recorder = Recorder(stage, self.journey.options.skips_idle_reads)
         self._proxy = Proxy(node, self._recorder.forward)
         self.steer(Traffic.watch, parts.workers, parts.compared)
         if parts.workers:  # nothing shows when a worker is ready

@@ -24,7 +24,7 @@ Files that are not appended to are replaced atomically.
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -79,6 +79,8 @@ class RunDir:
         self.shortages = path / "processors.jsonl"
         self.unused = path / "unused.jsonl"
         self.nodes = path / "nodes"
+        self.replay_with: Callable[[str], tuple[str, ...]] | None = None
+        """As in `Caller`."""
 
     def write_plan(self, plan: Plan) -> None:
         recorded_plan.save(plan, self.plan)
@@ -86,6 +88,8 @@ class RunDir:
     def replay_argv(self, plan: Plan) -> tuple[str, ...]:
         """The command that repeats this run of a test, for a run that the test's seed alone does not give."""
         path = os.path.relpath(self.path) if self.path.is_relative_to(Path.cwd()) else str(self.path)
+        if self.replay_with is not None:
+            return self.replay_with(path)
         return ("harness", "replay", path) if plan.test else ()
 
     def write_faults(self, entries: Sequence[Any]) -> None:

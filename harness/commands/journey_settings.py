@@ -1,0 +1,118 @@
+"""The settings of `harness journey`, and the service that they describe."""
+
+from __future__ import annotations
+
+import shlex
+import tomllib
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+import stormcellar
+from stormcellar.duration import positive_seconds
+from stormcellar.harness.journey.declaration import Options
+from stormcellar.harness.planning.plan import PlanError
+from stormcellar.harness.service.description import Service
+
+APP: Final = "app"
+ACCEPTED_FILE: Final = "accepted-findings.txt"
+SHELL_WORDS: Final = frozenset({"&&", "||", "|", ";", "<", ">", ">>", "&"})
+
+
+class Database(NamedTuple):
+    """`server` is a public name of the package. The `variable` gets the URL of the `node`."""
+
+    server: str
+    node: str
+    variable: str
+
+
+DATABASES: Final = {
+    "postgres": Database("Postgres", "db", "DATABASE_URL"),
+    "mysql": Database("MySQL", "db", "DATABASE_URL"),
+    "redis": Database("Redis", "redis", "REDIS_URL"),
+}
+
+
+class Settings(msgspec.Struct, forbid_unknown_fields=True, rename="kebab"):
+    """The fields of the TOML file. Each is the option of the same name, and `start` is what follows `--`."""
+
+    start: str = ""
+    script: str = ""
+    set_up: str = ""
+    db: list[str] = []
+    prepare: list[str] = []
+    worker: list[str] = []
+    env: list[str] = []
+    ready: str | None = None
+    outside: list[str] = []
+    ignore: list[str] = []
+    compare: list[str] = []
+    accepted: str = ACCEPTED_FILE
+    settle: str | float | None = None
+    strict: bool = False
+
+    @property
+    def urls(self) -> dict[str, str]:
+        """The placeholder of each database's URL, by its variable."""
+        return {DATABASES[name].variable: f"{DATABASES[name].node}_url" for name in self.db}
+
+    def service(self, cwd: Path) -> Service:
+        """Raises ValueError."""
+        programs: dict[str, Any] = {APP: _words("start", self.start)}
+        for number, worker in enumerate(self.worker, 1):
+            programs[f"worker{number}"] = _words("--worker", worker)
+        for name in self.db:
+            programs[DATABASES[name].node] = getattr(stormcellar, DATABASES[name].server)()
+        env = {"HOST": "{host}", "PORT": "{port}"}
+        env |= {variable: f"{{{placeholder}}}" for variable, placeholder in self.urls.items()}
+        for assignment in self.env:
+            variable, equals, value = assignment.partition("=")
+            if not (variable and equals):
+                raise ValueError(f"--env is {assignment!r}; allowed: NAME=VALUE")
+            env[variable] = value
+        prepare = [_words("--prepare", command) for command in self.prepare]
+        return Service(
+            programs,
+            clients=[APP],
+            env=env,
+            prepare={APP: prepare} if prepare else (),
+            cwd=cwd,
+            ready=self.ready,
+            outside=[int(name) if name.isdecimal() else name for name in self.outside],
+        )
+
+    def options(self, cwd: Path) -> Options:
+        """Raises ValueError."""
+        settle_s = None if self.settle is None else positive_seconds("--settle", self.settle)
+        return Options(tuple(self.ignore), tuple(self.compare), cwd / self.accepted, settle_s, self.strict)
+
+
+def read_settings(file: Path | None, given: Mapping[str, Any]) -> Settings:
+    """What the command line has `given` replaces the field of the file. Raises `PlanError`."""
+    try:
+        fields = tomllib.loads(file.read_text("utf-8-sig")) if file else {}
+        settings = msgspec.structs.replace(msgspec.convert(fields, Settings), **given)
+    except (OSError, ValueError) as error:
+        raise PlanError(f"--config: {file} cannot be read: {getattr(error, 'strerror', error)}") from None
+    if not settings.start.strip():
+        raise PlanError("the command that starts your application is missing; add it after --")
+    if not settings.script.strip():
+        raise PlanError("--script is missing; it is a shell command that sends requests to $BASE_URL")
+    if not settings.db or not set(settings.db) <= DATABASES.keys():
+        raise PlanError(f"--db is {', '.join(settings.db) or 'missing'}; allowed: {', '.join(DATABASES)}")
+    if len(settings.urls) < len(settings.db):
+        raise PlanError("--db allows one SQL database and one Redis; a test in Python can have more")
+    return settings
+
+
+def _words(option: str, command: str) -> list[str]:
+    try:
+        words = shlex.split(command)
+    except ValueError as error:
+        raise ValueError(f"{option} is {command!r}: {error}") from None
+    if not SHELL_WORDS.isdisjoint(words):
+        raise ValueError(f"{option} runs without a shell, so write: sh -c {shlex.quote(command)}")
+    return words
