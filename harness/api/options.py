@@ -15,6 +15,7 @@ from stormcellar.harness.assembly.catalog import FAULTS
 from stormcellar.harness.assembly.definition import Definition, is_own_client
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.planning.plan_file import FIELDS, read_plan_file, read_settings
 from stormcellar.harness.scenario.declarations import Scenario, class_of
@@ -29,7 +30,7 @@ Time = float | str
 File = str | os.PathLike[str]
 Names = str | Sequence[str]
 """A list, or a text with commas between the names."""
-Operations = Mapping[str, Function] | Scenario | type[Scenario]
+Operations = Mapping[str, Function] | Journey | Scenario | type[Scenario]
 
 
 class _OldOptions(TypedDict, total=False):
