@@ -50,16 +50,26 @@ def race_cause(
     scene = Scene(steps, ())
     stale = list(stale_reads(scene))
     spoiled = spoiled or {touch.access.name for touch in scene.touches if touch.step.has_failed}
+    # A worker's connection serves many jobs, so what it has read for one only seems stale in the next.
+    certain = [each for each in stale if each.read.step.operation is not None or each.own is not None]
+    stale = certain or stale
     if is_bookkeeping:
         return frozenset(RaceCause(each.read.access.name) for each in stale) or None
     telling = [each for each in stale if each.read.access.name in spoiled]
     if telling and {each.read.access.name for each in telling} == set(spoiled):
         stale = telling
-    elif not telling and any(
-        first.access.name in spoiled and first.access.use != "insert" for first, _ in scene.contests()
-    ):
+    elif not telling and not _changed_by_both(scene).isdisjoint(spoiled):
         return None  # they have competed for the wrong data in another way, as in a deadlock
     return frozenset(each.cause for each in stale) or None
+
+
+def _changed_by_both(scene: Scene) -> set[str]:
+    """The tables in which two actors have changed or locked the same existing rows."""
+    return {
+        first.access.name
+        for first, second in scene.contests()
+        if {first.access.use, second.access.use} <= {"update", "delete", "lock"}
+    }
 
 
 def stale_reads(scene: Scene) -> Iterator[StaleRead]:

@@ -118,3 +118,9 @@ def test_session_explains_no_deadlock():
 @pytest.mark.parametrize(("column", "remedy"), [("mail", "unique index"), ("order_id", "Lock a row")])
 def test_rows_of_a_parent_may_repeat(column, remedy):
     assert remedy in explained(CHECK_THEN_INSERT.replace("mail", column)).diagnosis.remedy
+
+
+def test_later_job_changes_no_cause():
+    job = "W SELECT id FROM orders => (1)\nW INSERT INTO payments VALUES (1) => 1 row\n"
+    oversold = race("items.stock", then=f"{job}A INSERT INTO orders VALUES (2) => 1 row\n{job}")
+    assert race_cause(oversold, ["orders", "payments"]) == race_cause(race("items.stock"), ["items"])
