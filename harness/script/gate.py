@@ -40,7 +40,8 @@ class Gate:
         self.on_cue: Callable[[], None] = lambda: None
         self.on_start: Callable[[int, Sequence[Turn]], None] = lambda position, stops: None
         self.stops = [turn for turn in turns if turn.turn == "stop"]
-        self._turns = [turn for turn in turns if turn.turn != "stop"]
+        self.watches_variables = any(turn.turn == "watch" for turn in turns)
+        self._turns = [turn for turn in turns if turn.turn not in ("stop", "watch")]
         self._places = {turn.key: place for place, turn in enumerate(self._turns)}
         self._place = 0
         self._since_ns = 0

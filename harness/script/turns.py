@@ -15,11 +15,12 @@ from stormcellar.checkers.notes import LeftScript
 WAIT_NS: Final = 2_000_000_000
 EITHER: Final = " or "
 
-Moment = Literal["start", "end", "sent", "request", "answered", "response", "pause", "stop"]
+Moment = Literal["start", "end", "sent", "request", "answered", "response", "pause", "stop", "watch"]
 """The `start` and the `end` of an operation or a fault, or one of the four moments of a step. Its request is
 `sent`, the `request` is let through, the receiver has `answered`, and the `response` is let through. A script
 holds `start`, `request` and `response` until their turn, and it waits for the others. A `pause` only
-lets time pass. A `stop` is a thread's loss of the processor, which has no place in the order."""
+lets time pass. A `stop` is a thread's loss of the processor, which has no place in the order. Neither
+has a `watch`, which makes the simulator record the variables that threads share."""
 
 
 class StepName(msgspec.Struct, frozen=True, omit_defaults=True):

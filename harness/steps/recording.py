@@ -31,6 +31,21 @@ class ThreadStop(NamedTuple):
     call: int = 0
 
 
+class VariableUse(NamedTuple):
+    """A thread was at a place, as in `ThreadStop`, whose line uses a variable that threads share. `variable`
+    is unique within the node."""
+
+    node: str
+    operation: int | None
+    thread: int
+    time_ns: int
+    file: str
+    line: int
+    call: int
+    variable: tuple[int, int]
+    changes: bool
+
+
 @dataclass(frozen=True, slots=True)
 class Recording:
     """The steps and the stops of threads. The history began at `start_ns` on their clock. `sources` has the
@@ -40,6 +55,8 @@ class Recording:
     stops: Sequence[ThreadStop] = ()
     start_ns: int = 0
     sources: Mapping[str, str] = field(default_factory=dict)
+    uses: Sequence[VariableUse] = ()
+    """Only a script with a `watch` has these, and they are not stored."""
 
     def source(self, file: str, line: int) -> str:
         """The text of a line, which is empty if its file cannot be read."""

@@ -23,6 +23,7 @@ from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.known_libraries import KNOWN_LIBRARIES
 from stormcellar.harness.simulator.inside.priority import SPAN_NS, priorities, priority_of
 from stormcellar.harness.simulator.inside.scheduler import Strand, scheduler
+from stormcellar.harness.simulator.inside.shared_variables import Watcher
 from stormcellar.harness.simulator.protocol import events
 from stormcellar.trace_context import parse, traceparent
 
@@ -73,6 +74,7 @@ _LIBRARIES = (sysconfig.get_path("purelib"), sysconfig.get_path("platlib"))
 
 _ordered: list[events.Stop] = []
 """The stops that the harness has asked for, and that no thread has reached yet."""
+_watcher: Watcher | None = None
 
 
 def begin() -> None:
@@ -84,7 +86,8 @@ def begin() -> None:
 
 def choose_from(seed: int) -> None:
     """Lets the seed choose the order of threads and their stops. With 0, the process is calm."""
-    priorities.seed = seed
+    global _watcher
+    priorities.seed, _watcher = seed, None
     _ordered.clear()
     _refresh()
 
@@ -102,8 +105,15 @@ def order_stop(*fields: Any) -> None:
     _refresh()
 
 
+def watch_variables() -> None:
+    """Handles the event `WatchVariables`."""
+    global _watcher
+    _watcher = Watcher()
+    _refresh()
+
+
 def _refresh() -> None:
-    scheduler.may_preempt = bool(priorities.seed or _ordered)
+    scheduler.may_preempt = bool(priorities.seed or _ordered or _watcher)
     lines.until = 0
 
 
@@ -144,9 +154,12 @@ def places_in(frame: FrameType) -> dict[int, int] | None:
     module = f"{frame.f_globals.get('__name__')}."
     if module.startswith(_PER_REQUEST):
         return None
-    if module.partition(".")[0] in KNOWN_LIBRARIES or module.startswith(_BY_LINES):
-        return {}
-    return _calls(frame.f_code)
+    return {} if _is_widespread(module) else _calls(frame.f_code)
+
+
+def _is_widespread(module: str) -> bool:
+    """`module` ends with a dot."""
+    return module.partition(".")[0] in KNOWN_LIBRARIES or module.startswith(_BY_LINES)
 
 
 def _calls(code: CodeType) -> dict[int, int]:
@@ -174,7 +187,7 @@ class Lines(dict[int, bool]):
     until = 0
 
     def __missing__(self, line: int) -> bool:
-        is_chosen = priority_of(_LINES + line, kernel.now) % LINES_ONE_IN == 1
+        is_chosen = _watcher is not None or priority_of(_LINES + line, kernel.now) % LINES_ONE_IN == 1
         self[line] = may_stop = is_chosen or any(stop.line == line for stop in _ordered)
         return may_stop
 
@@ -209,6 +222,9 @@ def reach(where: FrameType | CodeType, place: int) -> None:
     if kernel.now >= lines.until:
         lines.clear()
         lines.until = (span + 1) * SPAN_NS
+    if _watcher is not None:
+        _show(_watcher, where, place)
+        return
     if _ordered and _stop_as_ordered(where, place):
         return
     if me.stopped_in == span:
@@ -218,6 +234,15 @@ def reach(where: FrameType | CodeType, place: int) -> None:
         me.stopped_in = span
         if not _is_importing():
             scheduler.stop(STOP_MAX_S * draw / (1 << 32), *_named(where, place))
+
+
+def _show(watcher: Watcher, where: FrameType | CodeType, place: int) -> None:
+    """Widespread libraries are left to the random stops, because every service would get the same tries."""
+    frame = where if isinstance(where, FrameType) else sys._getframe()
+    while frame is not where and frame.f_code is not where and frame.f_back is not None:
+        frame = frame.f_back
+    if not _is_widespread(f"{frame.f_globals.get('__name__')}.") and not _is_importing():
+        watcher.see(frame, place % _CALL, place // _CALL)
 
 
 def _named(where: FrameType | CodeType, place: int) -> tuple[str, int, int]:

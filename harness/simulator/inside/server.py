@@ -128,6 +128,7 @@ def _take_over(order: Order, fds: list[int]) -> None:
     kernel.on(events.Calm, lambda: preemption.choose_from(0))
     kernel.on(events.Spare, preemption.spare)
     kernel.on(events.Stop, preemption.order_stop)
+    kernel.on(events.WatchVariables, preemption.watch_variables)
     scheduler.lag_ns = round(order.lag_ms * 1e6)
     coverage.begin()
     files.begin(order)

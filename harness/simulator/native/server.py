@@ -74,6 +74,7 @@ class Server:
             events.Doom: self._doom,
             events.Calm: lambda: None,  # its threads are never held up
             events.Spare: lambda is_spared: None,
+            events.WatchVariables: lambda: None,
             events.Stop: lambda *_: None,
             events.Stacks: lambda: None,  # only Python programs can show theirs
         }

@@ -53,7 +53,7 @@ from stormcellar.harness.simulator.world.network_faults import NetworkFaults
 from stormcellar.harness.simulator.world.step_faults import StepFaults
 from stormcellar.harness.simulator.world.world import MS, SECOND, ShuffledWorld, World
 from stormcellar.harness.steps.helpers import skip_helpers
-from stormcellar.harness.steps.recording import Recording, ThreadStop
+from stormcellar.harness.steps.recording import Recording, ThreadStop, VariableUse
 from stormcellar.harness.steps.step import Steps
 from stormcellar.harness.systems.database import Database
 from stormcellar.harness.systems.fakes.serving import failures_of
@@ -301,6 +301,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         self._wires.gate, gate.on_start = gate, self._order_stops
         gate.begin(self.world)
         self._order_stops(None, [stop for stop in gate.stops if stop.operation is None])
+        if gate.watches_variables:
+            for host in self._hosts.values():
+                host.watch_variables()
 
     def _order_stops(self, position: int | None, stops: Sequence[Turn]) -> None:
         """`position` is that of the invocation whose thread is to stop, or None for any thread."""
@@ -323,7 +326,13 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         ]
         steps = [step for step in self.steps.recorded if (step.answered_ns or step.sent_ns) >= start_ns]
         skip_helpers(steps)
-        return Recording(steps, stops, start_ns)
+        uses = [
+            VariableUse(name, self.steps.operation_of(use.traceparent), *use[1:])
+            for name, host in self._hosts.items()
+            for use in host.uses
+            if use.time_ns >= start_ns
+        ]
+        return Recording(steps, stops, start_ns, uses=uses)
 
     def held_up_s(self) -> float:
         return max(host.held_up_s for host in self._hosts.values())

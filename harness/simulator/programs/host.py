@@ -63,6 +63,7 @@ class ProgramHost:
         self.reports_syncs = False
         self.held_up_s = 0.0
         """The time that its processes have lost to preemption and lag."""
+        self.uses: list[actions.Used] = []
         self.stops: list[tuple[int, events.Stop]] = []
         """Each preemption with its virtual time. `stop_at` repeats one."""
         self.isolation = ""
@@ -148,6 +149,8 @@ class ProgramHost:
             case actions.Sync():
                 if wires.peers is not None:
                     wires.peers.sync(self.name, at, action)
+            case actions.Used():
+                self.uses.append(action)
             case actions.Connect():
                 wires.connect(station, process, at, *action)
             case actions.Close():
@@ -220,6 +223,12 @@ class ProgramHost:
         self._has_ordered_stops = True
         for process in self.processes.values():
             process.post(stop)
+
+    def watch_variables(self) -> None:
+        """Fills `uses` until `calm_down` is called."""
+        self._has_ordered_stops = True
+        for process in self.processes.values():
+            process.post(events.WatchVariables())
 
     def log(self, text: str) -> None:
         """Does nothing, because the host's programs write their own logs."""

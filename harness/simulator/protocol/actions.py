@@ -108,6 +108,20 @@ class HeldUp(NamedTuple):
     """For a preemption, the fields of the `events.Stop` that would repeat it."""
 
 
+class Used(NamedTuple):
+    """A thread was at this place, as in `events.Stop`, and the line uses a variable that threads share."""
+
+    traceparent: str
+    thread: int
+    time_ns: int
+    file: str
+    line: int
+    call: int
+    variable: tuple[int, int]
+    """The id of the process, and a number within it."""
+    changes: bool
+
+
 # For the program that the process belongs to -----------------------------------------------------------
 
 
@@ -221,7 +235,7 @@ class NewSession(NamedTuple):
 
 
 ConnectionAction = Connect | Send | GiveRoom | SetPatience | Shut | Close | Abort
-HostAction = ConnectionAction | Listen | Take | Unlisten | Receive | Unreceive | SendDatagram | Sync | HeldUp
+HostAction = ConnectionAction | Listen | Take | Unlisten | Receive | Unreceive | SendDatagram | Sync | HeldUp | Used
 Call = NewPid | Fork | Spawn | IsRouted | Kill | GetGroup | SetGroup | GetSession | NewSession
 Action = HostAction | Loaded | Share | Watch | Reap | Exec | Refuse | Exit | Killed | Call
 

@@ -93,6 +93,10 @@ class Stop(NamedTuple):
     duration_s: float
 
 
+class WatchVariables(NamedTuple):
+    """Until the next `Calm`, the process reports with `actions.Used` which variables its threads share."""
+
+
 class Stacks(NamedTuple):
     """The process writes the stacks of its threads to its log."""
 
@@ -150,6 +154,7 @@ Event = (
     | Calm
     | Spare
     | Stop
+    | WatchVariables
     | Stacks
     | Signal
     | Doom
