@@ -30,7 +30,9 @@ class Rank(IntEnum):
     """These two are late because they need a fresh start."""
     BACKGROUND = 9
     """The starts, polls and timers of workers, and the further attempts of jobs."""
-    VARIATION = 10
+    THREADS = 10
+    """The stops of threads, each of which needs a fresh start."""
+    VARIATION = 11
     """A second fault. The plan counts as finished without these."""
 
 
@@ -50,6 +52,9 @@ class Attempt(NamedTuple):
     or a failure between two lasting changes."""
     later_seed: int = 0
     """What is added to the test's seed, if it is not calm."""
+    needs_fresh_start: bool = False
+    only_observes: bool = False
+    """Whether it only serves to plan other attempts, so that each command has to play it again."""
 
     @property
     def digest(self) -> str:

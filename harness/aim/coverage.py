@@ -13,7 +13,8 @@ def covered(
 ) -> str:
     """For example, `3 of 3 conflicting pairs (14 holds) and 52 of 60 failures of single steps`. It is empty
     if nothing was planned. `unseen` are the pairs whose holds have not been planned yet."""
-    planned = [attempt for attempt in attempts if attempt.rank < Rank.VARIATION]
+    attempts = list(attempts)
+    planned = [attempt for attempt in attempts if attempt.rank < Rank.THREADS]
     held = [attempt for attempt in planned if attempt.part in ("twins", "holds") and attempt.subject]
     steps = [attempt for attempt in planned if attempt.part == "steps"]
     parts = []
@@ -31,6 +32,10 @@ def covered(
         parts.append(f"{len(failed)} of {len(kinds)} {failures}")
     if any(attempt.digest in done and attempt.rank == Rank.AT_ONCE for attempt in planned):
         parts.append("each operation twice at once")
+    if stops := [attempt for attempt in attempts if attempt.rank == Rank.THREADS and attempt.subject]:
+        lines = {attempt.subject for attempt in stops}
+        stopped = {attempt.subject for attempt in stops if attempt.digest in done}
+        parts.append(f"{len(stopped)} of {counted(len(lines), 'line')} where threads share a variable")
     if idle := [attempt for attempt in planned if attempt.rank == Rank.IDLE and attempt.digest in done]:
         idle_ns = sum(turn.pause_ns for attempt in idle for turn in attempt.draft.turns)
         parts.append(f"{idle_ns / 1e9:.0f} s of idle time")

@@ -7,6 +7,8 @@ from itertools import pairwise, permutations
 from random import Random
 from typing import Final, Self
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.history import Op
 from stormcellar.harness.aim import holds
 from stormcellar.harness.aim.attempts import Attempt, Rank
@@ -24,6 +26,7 @@ from stormcellar.harness.aim.planner import Allowed, Look, Planner
 from stormcellar.harness.aim.second_faults import SecondFaults
 from stormcellar.harness.aim.sequences import IDS_APART, joined, reuses_result, sequence_of
 from stormcellar.harness.aim.step_faults import step_faults
+from stormcellar.harness.aim.thread_stops import ThreadStops
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.draft import Draft
@@ -62,6 +65,7 @@ class ScenarioPlanner(Planner):
         self._of_workers = BackgroundTries(self, CRASHES_MAX)
         self._second_faults = SecondFaults(self)
         self._first_id = self.new_id()
+        self._thread_stops = ThreadStops([], 0, [])
         self._idle_ns = 0
         self._seen: dict[str, list[Observation]] = {}
         self._pairs: set[tuple[str, str]] = set()
@@ -137,6 +141,11 @@ class ScenarioPlanner(Planner):
         self._add_pairs()
 
     def follow_up(self, task: Look | Attempt, tried: Tried) -> None:
+        if isinstance(task, Attempt) and task.rank == Rank.THREADS:
+            if task.only_observes:
+                for attempt in self._thread_stops.attempts(tried):
+                    self.add(attempt)
+            return
         self._second_faults.note(task, tried)
         self._of_workers.follow_up(task, tried)
         if task.rank == Rank.IDLE:
@@ -153,6 +162,8 @@ class ScenarioPlanner(Planner):
             self._single_use.add(operations[position].f)
             self.add(task._replace(operations=task.operations[:position]))
             return f"{operations[position].f} got the same result twice in a row"
+        if task.only_observes:
+            return "watching the variables of threads keeps their objects alive"
         if cause is None or cause.checker != "rules":
             return ""
         if position is not None and all(kind in self.operations for kind in cause.kinds):
@@ -174,6 +185,21 @@ class ScenarioPlanner(Planner):
         has_rivals = len({kind[1:] for kind in kinds}) < len(kinds)
         for more in range(RIVAL_SEEDS if has_rivals else 1):
             self.add(Attempt("idle", Rank.IDLE, (more,), draft, is_calm=False, later_seed=more))
+        idle_ns = self._idle_ns // IDLE_ROUNDS + WATCH_NS if "idle" in self.allowed.parts else 0
+        self._thread_stops = self._new_thread_stops()
+        self.add(self._thread_stops.watch(idle_ns))
+
+    def _new_thread_stops(self) -> ThreadStops:
+        repeated = [name for name in self.operations if name not in self._single_use] * REPEATS
+        single = [name for name in self.operations if name in self._single_use]
+        repeated.sort(key=self.operations.index)
+        look = self.look([*repeated, *single, *repeated])
+        own = [
+            replace(op, key=str(id))  # there may be more of them than a sequence has ids
+            for id, op in enumerate(look.operations[look.needed :], self._first_id + IDS_APART)
+        ]
+        first = len(repeated) + len(single)
+        return ThreadStops([*look.operations[: look.needed], *own[:first]], look.needed, own[first:])
 
     def _add_pairs(self) -> None:
         """Observes two operations in turn as soon as they are known to conflict."""

@@ -108,7 +108,9 @@ class AimedTries(Phase[Tried | None]):
         self._begun.append(chosen)
         self.count += 1
         self._workers = self._workers or self._useful_workers()
-        is_fresh = chosen.doubt is not None
+        is_fresh = chosen.doubt is not None or (
+            isinstance(chosen.task, Attempt) and chosen.task.needs_fresh_start
+        )
         return Job(partial(_play, self._case_of(chosen.task), is_fresh, self._restores), self._workers)
 
     def _continue_watch(self, tries: Tries) -> Tried | None:
@@ -239,6 +241,9 @@ class AimedTries(Phase[Tried | None]):
     def _cover(self, played: Try, attempt: Attempt, tried: Tried) -> None:
         """If an operation does not even reach the step that it had sent before, the past of the cluster may
         have misled it, for example because its login has expired."""
+        if any(turn.turn == "stop" for turn in attempt.draft.turns) and not tried.recording.stops:
+            self._unreached += 1
+            return
         first = next((turn for turn in attempt.draft.turns if turn.step), None)
         if first is None or first not in tried.missed:
             self.planner.covered.add(attempt.digest)
@@ -320,7 +325,9 @@ class AimedTries(Phase[Tried | None]):
         return notes
 
     def _is_done(self, task: Look | Attempt) -> bool:
-        return bool(self._earlier) and isinstance(task, Attempt) and task.digest in self._earlier
+        if isinstance(task, Look) or task.only_observes:
+            return False
+        return bool(self._earlier) and task.digest in self._earlier
 
     def _left(self) -> list[Look | Attempt]:
         waiting = [task for task in self.planner.waiting() if not self._is_done(task)]

@@ -5,7 +5,9 @@ from __future__ import annotations
 import ast
 from typing import Final, NamedTuple
 
-READING_METHODS: Final = frozenset({"copy", "count", "get", "index", "items", "keys", "most_common", "values"})
+READING_METHODS: Final = frozenset(
+    {"copy", "count", "get", "index", "items", "keys", "most_common", "values"}
+)
 """Any other method of a list, a dictionary or a set counts as a change."""
 CHANGING_FUNCTIONS: Final = ("heap", "insort", "shuffle")
 """The beginnings of the standard library's functions that change their first argument."""
@@ -40,7 +42,9 @@ def _mutated_by(node: ast.AST) -> ast.expr | None:
             return node.value
         case ast.AugAssign():
             return node.target
-        case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name), args=[first, *_]) if name.startswith(CHANGING_FUNCTIONS):
+        case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name), args=[first, *_]) if name.startswith(
+            CHANGING_FUNCTIONS
+        ):
             return first
         case ast.Call(func=ast.Attribute(value=owner, attr=name)) if name not in READING_METHODS:
             return owner

@@ -54,7 +54,9 @@ class Watcher:
             return
         for access in self._accesses_in(file).get(line, ()):
             for owner, name, changes in _variables_of(access, frame):
-                variable = self._variables.setdefault((id(owner), name), _Variable(owner, len(self._variables)))
+                variable = self._variables.setdefault(
+                    (id(owner), name), _Variable(owner, len(self._variables))
+                )
                 key = (kernel.pid, variable.number)
                 _report(variable, actions.Used(context, number, kernel.now, file, line, call, key, changes))
 

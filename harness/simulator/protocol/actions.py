@@ -235,7 +235,9 @@ class NewSession(NamedTuple):
 
 
 ConnectionAction = Connect | Send | GiveRoom | SetPatience | Shut | Close | Abort
-HostAction = ConnectionAction | Listen | Take | Unlisten | Receive | Unreceive | SendDatagram | Sync | HeldUp | Used
+HostAction = (
+    ConnectionAction | Listen | Take | Unlisten | Receive | Unreceive | SendDatagram | Sync | HeldUp | Used
+)
 Call = NewPid | Fork | Spawn | IsRouted | Kill | GetGroup | SetGroup | GetSession | NewSession
 Action = HostAction | Loaded | Share | Watch | Reap | Exec | Refuse | Exit | Killed | Call
 
