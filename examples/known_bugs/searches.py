@@ -9,12 +9,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from releases import Problem, pytest
+from releases import HERE, Problem, pytest
 
 from stormcellar.harness.one_run.processor_time import processor_time_s
 
 DEFAULT_LIMIT_S = 120
 """A default search is stopped after this much processor time, which is twice what it may need for a bug."""
+JOURNEY_S = 90
+"""A journey would run its whole plan, and an interrupted search has no outcome, so it gets a time instead."""
 STOPPED = "stopped"
 
 
@@ -47,13 +49,18 @@ def search(requirements, test, *, seed, runs, shrink_s, replay=""):
     the outcome does not depend on the load of the machine. `replay` is the directory of a run to repeat that
     many times instead."""
     options = [f"--shrink-time={shrink_s}", f"--chaos-seed={seed}", f"--chaos-runs={runs}", "--chaos-jobs=1"]
+    options.append("--exitfirst")
     return _measured(requirements, test, *options, *[f"--replay={replay}"] * bool(replay))
 
 
 def default_search(requirements, test, folder):
-    """What `pytest --chaos --chaos-sim` does the first time, with a random seed, but without shrinking. The
-    runs are kept in `folder`."""
-    return _measured(requirements, test, f"--keep={folder}", limit_s=DEFAULT_LIMIT_S)
+    """What `pytest --chaos --chaos-sim` does the first time, with a random seed, but without shrinking. A
+    scenario stops at its first failure. The runs are kept in `folder`."""
+    if "@journey" in (HERE / test.partition("::")[0]).read_text():
+        return _measured(
+            requirements, test, f"--keep={folder}", f"--chaos-time={JOURNEY_S}", "--chaos-jobs=1"
+        )
+    return _measured(requirements, test, f"--keep={folder}", "--exitfirst", limit_s=DEFAULT_LIMIT_S)
 
 
 def _measured(requirements, test, *options, limit_s=math.inf):
