@@ -63,6 +63,7 @@ test-versions: setup
 	touch .venv/$(VERSIONS)/newest.txt
 	sed -n 's/^    "\(.*\)>=\(.*\)",.*/\1==\2/p' pyproject.toml >.venv/$(VERSIONS)/lowest.txt
 	.venv/$(VERSIONS)/bin/python -m pip install --quiet --group dev -e . -c .venv/$(VERSIONS)/$(VERSIONS).txt
+	.venv/$(VERSIONS)/bin/python -m pip install --quiet --no-deps -r tests/queues.lock
 	$(call both_passes,.venv/$(VERSIONS)/bin/python)
 ifeq ($(VERSIONS),lowest)
 	.venv/lowest/bin/python -m pip install --quiet "pytest==$$(sed -n 's/^pytest = \["pytest>=\(.*\)"\]/\1/p' pyproject.toml)"
@@ -145,8 +146,9 @@ EDITABLE := $(if $(wildcard src/stormcellar/harness/__init__.py),-e)
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation $(EDITABLE) .
 	touch $@
 
-.venv/dev.stamp: .venv/run.stamp requirements-dev.lock
+.venv/dev.stamp: .venv/run.stamp requirements-dev.lock tests/queues.lock
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r requirements-dev.lock
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps -r tests/queues.lock
 	touch $@
 
 .venv/check.stamp: .venv/dev.stamp requirements-check.lock

@@ -13,11 +13,12 @@ from stormcellar.checkers.serial import excuses
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
 from stormcellar.checkers.serial.findings import LINES_MAX, Finding, Harm, Undecided, about_rows, listed
-from stormcellar.checkers.serial.model import Difference, has_written
+from stormcellar.checkers.serial.model import Difference, Sample, has_written
 from stormcellar.checkers.serial.references import Reference, References
 from stormcellar.checkers.serial.renaming import Renaming
 from stormcellar.checkers.serial.times import TIME
 
+TRY_LATER: Final = (429, 503)
 _BOOKKEEPING: Final = re.compile(
     r"(?<![a-z])(history|historical\w*|audit|logs?|versions?|revisions?|stats|views|hits|count|num)(?![a-z])"
 )
@@ -211,13 +212,24 @@ class Rows:
     def _after_retry(self) -> tuple[Reference, Compared]:
         """How the data differ from those of a single request, once the client has sent it again. If that
         fails, the crashed request may still hold a lock, so the client tries again when that has expired."""
-        order = tuple([span.position for span in self._unanswered])
-        [retry] = self._references.play(Experiment(self._facts.base, order, manner="continued"))
+        retry = self._retry()
         once, compared = self._like_once(retry.outcome)
         if compared.wrong and any(reply.has_failed for reply in retry.outcome.replies):
             [retry] = self._references.play(replace(retry.experiment, manner="expired"))
             return self._like_once(retry.outcome)
         return once, compared
+
+    def _retry(self) -> Sample:
+        order = tuple([span.position for span in self._unanswered])
+        return self._references.play(Experiment(self._facts.base, order, manner="continued"))[0]
+
+    def _is_put_off(self) -> bool:
+        """Whether the retry was told to come back later, as by a rate limit, and has changed nothing."""
+        retry, references = self._retry().outcome, self._references
+        if not all(status in TRY_LATER for status in retry.statuses):
+            return False
+        compare = partial(self._compare, retry, retry.replies * 2)
+        return not compare(references.nearest(references.allowed, lambda own: (compare(own).size,))).wrong
 
     def _like_once(self, outcome: Outcome) -> tuple[Reference, Compared]:
         """Compares an outcome in which the unanswered requests were sent twice."""
@@ -231,7 +243,7 @@ class Rows:
         if not self._unanswered:
             return []
         once, after_retry = self._after_retry()
-        if not after_retry.wrong:
+        if not after_retry.wrong or self._is_put_off():
             return []
         order = (*once.candidate.experiment.order, *(span.position for span in self._unanswered))
         [twice] = self._references.play(Experiment(self._facts.base, order))

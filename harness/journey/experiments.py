@@ -79,13 +79,16 @@ class Experiments:
             stage.pass_time(NEXT_SECOND_S)
         elif experiment.manner == "delayed":
             stage.steer(Traffic.repeat_waits, True)
-        with stage.jobs_deferred():
-            reply = stage.send(self._recording.stops[experiment.order[step]].request)
         remaining = len(experiment.order) - 1 - step
-        if experiment.jobs == "each" or remaining > 1:
+        jobs_wait = experiment.jobs != "each" and remaining <= 1
+        with stage.jobs_deferred(also_threads=jobs_wait):
+            reply = stage.send(self._recording.stops[experiment.order[step]].request, is_traced=jobs_wait)
+        if not jobs_wait:
             stage.run_jobs()
         elif not remaining:
             stage.run_jobs(are_several=True, is_last_first=experiment.jobs == "opposite")
-        if experiment.manner == "delayed" and stage.workers and not remaining:
-            stage.sleep(stage.steer(Traffic.longest_wait_s) or 0.0)
+        elif not stage.workers:  # a thread's job must have arrived, or it may look like the next request
+            stage.sleep(stage.pause_s)
+        if experiment.manner == "delayed" and (stage.workers or reply.is_error):
+            stage.settle(stage.steer(Traffic.longest_wait_s))
         return reply

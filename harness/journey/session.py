@@ -51,6 +51,7 @@ class Session:
         self._when_broken: Sequence[Change] = ()
         self._crash: Crash | None = None
         self._was_held = False
+        self._known = setting.recording.known
         self._changed_s = 0.0
         self._stage.restore(self._before)
         self._stage.steer(Traffic.begin_try)
@@ -73,6 +74,9 @@ class Session:
         """Waits for the jobs. If no serial order is known to give the data then, a job may still be on its
         way, such as one that is retried, so the wait continues up to the horizon."""
         self._was_held = bool(self._stage.steer(Traffic.end_try))
+        if self._stage.steer(Traffic.has_held_job) and not any(known.has_job for known in self._known):
+            # The job is so quick that the survey has taken it for a part of its request.
+            self._known = tuple([replace(known, has_job=not known.is_read) for known in self._known])
         if has_crashed:
             acknowledged = self._stage.changes(self._setting.recording.before(0), self._before)
             self._crash = Crash(tuple(self._when_broken), tuple(acknowledged))
@@ -133,7 +137,7 @@ class Session:
         replies = tuple([self._replies[span] for span in spans])
         got = Outcome(replies, tuple(self._stage.changes(self._before, contents)), self._began_s, time.time())
         return Facts(
-            setting.recording.known,
+            self._known,
             self._base,
             tuple(spans),
             got,

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -73,29 +73,30 @@ class Stage:
 
     # Requests and jobs -------------------------------------------------------------------------------
 
-    def send(self, request: Request) -> Reply:
+    def send(self, request: Request, is_traced: bool = False) -> Reply:
+        """If it `is_traced`, its steps can be told from those of a job in the same process."""
         began_s = time.monotonic()
         try:
-            with for_no_operation():
+            with nullcontext() if is_traced else for_no_operation():
                 return reply_of(self.transport.send(request), began_s)
         except OSError:
             return reply_of(None, began_s)
 
     @contextmanager
-    def jobs_deferred(self) -> Iterator[None]:
+    def jobs_deferred(self, also_threads: bool = False) -> Iterator[None]:
         """The jobs of a request within the block wait for `run_jobs`."""
-        if self.workers:
-            self.steer(Traffic.hold_workers, OWN_JOB_S)
+        if self.workers or also_threads:
+            self.steer(Traffic.hold_workers, OWN_JOB_S, also_threads)
         yield
-        if self.workers:
-            self.steer(Traffic.hold_workers, OWN_JOB_S + WAITS_MAX * self.pause_s)
+        if self.workers or also_threads:
+            self.steer(Traffic.hold_workers, OWN_JOB_S + WAITS_MAX * self.pause_s, also_threads)
 
     def run_jobs(self, are_several: bool = False, is_last_first: bool = False) -> None:
         """Lets the workers run one after another, each until it has nothing left to do. Several workers or
         jobs must all have arrived first, because a latecomer would run beside the others."""
         if are_several or len(self.workers) > 1:
             self.sleep(self.pause_s)
-        while self.workers and self.steer(Traffic.release_worker, is_last_first):
+        while (self.workers or are_several) and self.steer(Traffic.release_worker, is_last_first):
             self.settle()
         self.settle()
 

@@ -103,7 +103,7 @@ def surveyed(stage: Stage, stops: Sequence[Stop], horizon_s: float) -> Recording
         tuple(of_any), tuple([change for play in refused for change in play.own]), tuple(stage.when_idle)
     )
     summaries = [_summary(stop, play, of_any) for stop, play in zip(stops, plays, strict=True)]
-    has_jobs = bool(stage.workers) and any(summary.has_job for summary in summaries)
+    has_jobs = any(summary.has_job for summary in summaries)
     known = [
         Known(summary.title, summary.route, tuple(sorted(stop.tables)), has_jobs and _may_queue(summary))
         for stop, summary in zip(stops, summaries, strict=True)

@@ -254,3 +254,15 @@ def test_retry_may_choose_another_row(seed):
         return 201, ""
 
     assert not judge(ModelService(raffle, seed=seed).crash(1)).findings
+
+
+@pytest.mark.parametrize(("status", "found"), [(429, []), (423, ["retry: missing row in comments"])])
+def test_retry_meets_a_limit(status, found):
+    def comment(db, user):
+        if db.rows("limits"):
+            return status, ""
+        yield db.insert("limits", user, None)
+        db.insert("comments", user, None)
+        return 201, ""
+
+    assert failures(service(comment, ignored=("limits",)).crash(1)) == found
