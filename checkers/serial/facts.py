@@ -58,7 +58,7 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
     - `shifted` moves the sequences first, or only those of `table`.
     - `spaced` lets more than a second pass before each request.
     - `delayed` makes the statements wait that had to wait in the try.
-    - `latest` is played after the try, and in round 0, it gives jobs as much time as they had there.
+    - `latest` is played after the try, and gives jobs as much time as they had there.
 
     Three more manners use the contents that the try has left. `continued` begins with them, and so does
     `expired`, but without the new keys that have a time to live. `grafted` puts their rows in place just

@@ -5,7 +5,8 @@ This is linearizability with the application as its own model (Burckhardt and ot
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from stormcellar.checkers.serial.model import Difference
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -35,14 +36,20 @@ def completed(facts: Facts, play: Callable[[Experiment], Outcome]) -> Facts:
     return facts
 
 
-def has_serial_data(facts: Facts) -> bool:
-    """Whether the experiments among the facts are enough to explain the try's data."""
+def has_serial_data(facts: Facts, of_jobs: Collection[str] | None = None) -> bool:
+    """Whether the experiments among the facts are enough to explain the try's data. With `of_jobs`, it only
+    matters whether some work is still missing in these tables."""
+
+    def counts(difference: Difference) -> bool:
+        return of_jobs is None or (difference.table in of_jobs and not difference.is_extra_new_row)
+
     references = References(facts)
     rows = Rows(facts, references)
     for candidate in references.whole + references.partial(references.failed):
         with suppress(Missing):
             for depth in range(QUICK + 2):
-                if any(not rows.compare(reference).wrong for reference in references.of(candidate, depth)):
+                compared = map(rows.compare, references.of(candidate, depth))
+                if any(not any(map(counts, each.wrong)) for each in compared):
                     return True
     return False
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import combinations
+from itertools import combinations, filterfalse
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -130,7 +130,7 @@ class References:
             best[candidate], depths[candidate] = min(measured, key=lambda pair: pair[0]), depth
             return not any(best[candidate][0])
 
-        for candidate in candidates():
+        for candidate in filterfalse(self._is_redundant, candidates()):
             if is_explained_by(candidate, 0) or is_explained_by(candidate, QUICK):
                 return best[candidate][1]
         for candidate in sorted(best, key=lambda candidate: best[candidate][0]):
@@ -162,6 +162,14 @@ class References:
         """The plays of an order that differ in nothing that we control."""
         rounds = [replace(experiment, round=number) for number in range(ROUNDS + 1)]
         return self.play(*rounds, replace(experiment, manner="latest"))
+
+    def _is_redundant(self, candidate: Candidate) -> bool:
+        """Whether it makes no difference that the jobs come later."""
+        if candidate.experiment.jobs == "each":
+            return False
+        [late] = self.play(candidate.experiment)
+        usual = self.of(Candidate(candidate.spans, replace(candidate.experiment, jobs="each")), QUICK)[0].model
+        return late.is_like(usual.samples[0]) and not _mismatches(usual, late)
 
     def _models(self, experiment: Experiment, depth: int) -> list[Model]:
         samples = self.play(experiment)
@@ -224,15 +232,21 @@ class References:
 def _with_durations(model: Model, delayed: Sample) -> Model:
     """Adds the delayed play if waiting has only made numbers larger. Anything else may be the try's own bug
     again, such as that of a thread which starts before the commit."""
-    if not delayed.is_like(model.samples[0]):
-        return model
-    differences, _ = model.compare(delayed.outcome)
-    mismatches = [mismatch for difference in differences for mismatch in difference.mismatches]
-    matcher = matcher_of(delayed.outcome, model.samples)
-    for at, reply in enumerate(delayed.outcome.replies):
+    if delayed.is_like(model.samples[0]) and all(map(_has_grown, _mismatches(model, delayed))):
+        return Model([*model.samples, delayed])
+    return model
+
+
+def _mismatches(model: Model, play: Sample) -> list[Mismatch]:
+    """Those of the rows and the replies of another play of the same requests."""
+    found: list[Mismatch] = []
+    for difference in model.compare(play.outcome)[0]:
+        found += difference.mismatches or [Mismatch((difference.table,), difference.kind, "")]
+    matcher = matcher_of(play.outcome, model.samples)
+    for at, reply in enumerate(play.outcome.replies):
         bodies = [sample.outcome.replies[at].body for sample in model.samples]
-        mismatches += matcher.match((), reply.body, bodies).mismatches
-    return Model([*model.samples, delayed]) if all(map(_has_grown, mismatches)) else model
+        found += matcher.match((), reply.body, bodies).mismatches
+    return found
 
 
 def _has_grown(mismatch: Mismatch) -> bool:

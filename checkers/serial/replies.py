@@ -218,10 +218,16 @@ class Replies:
     # Reads afterwards --------------------------------------------------------------------------------
 
     def _with_same_data(self) -> Iterator[Reference]:
+        """More plays cannot help an order that has more or fewer new rows."""
         for candidate in self._references.allowed():
-            for reference in self._references.of(candidate, THOROUGH):
-                if not self._rows.compare(reference).wrong:
-                    yield reference
+            for depth in range(THOROUGH + 1):
+                references = self._references.of(candidate, depth)
+                wrong = [self._rows.compare(reference).wrong for reference in references]
+                if depth > QUICK and [] in wrong:
+                    yield references[wrong.index([])]
+                    break
+                if any(difference.kind != "other" and not difference.key for difference in wrong[0]):
+                    break
 
     def _against_caches(self, position: int, candidate: Candidate) -> list[Mismatch]:
         samples: list[Sample] = []

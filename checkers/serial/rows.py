@@ -14,7 +14,7 @@ from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
 from stormcellar.checkers.serial.findings import LINES_MAX, Finding, Harm, Undecided, about_rows, listed
 from stormcellar.checkers.serial.model import Difference, Sample, has_written
-from stormcellar.checkers.serial.references import Reference, References
+from stormcellar.checkers.serial.references import ROUNDS, Reference, References
 from stormcellar.checkers.serial.renaming import Renaming
 from stormcellar.checkers.serial.times import TIME
 
@@ -258,8 +258,8 @@ class Rows:
     def _forgotten(self, position: int) -> set[str]:
         """The tables that a request changed in the journey, but no longer changes after a restore. An
         application that keeps its rows in memory finds the work already done, and may still answer 200."""
-        alone = Experiment(position, (position,), manner="latest", round=1)
-        plays = self._references.play(alone, replace(alone, round=2))
+        alone = Experiment(position, (position,), round=ROUNDS + 1)
+        plays = self._references.play(alone, replace(alone, round=ROUNDS + 2))
         partly_ignored = {name.rpartition(".")[0] for name in self._facts.ignored}
         tables = set(self._facts.requests[position].tables) - partly_ignored - set(self._facts.ignored)
         return tables - tables.intersection(*({table for table, _ in play.sizes} for play in plays))

@@ -65,7 +65,7 @@ class Experiments:
         replies = [self._send(experiment, step) for step in range(len(experiment.order))]
         if manner == "delayed":
             stage.steer(Traffic.repeat_waits, False)
-        elif manner == "latest" and not experiment.round:
+        elif manner == "latest":
             stage.sleep(left.waited_s)
         changes, ended_s = stage.changes(base), time.time()
         if manner == "grafted":

@@ -71,8 +71,7 @@ class Session:
                 self._when_broken = self._stage.changes(self._before)
 
     def settle(self, has_crashed: bool = False) -> None:
-        """Waits for the jobs. If no serial order is known to give the data then, a job may still be on its
-        way, such as one that is retried, so the wait continues up to the horizon."""
+        """Waits for the jobs. If some of their work seems to be missing then, a job may still be on its way, such as one that is retried, so the wait continues up to the horizon. After a crash, a worker may repair any table."""
         self._was_held = bool(self._stage.steer(Traffic.end_try))
         if self._stage.steer(Traffic.has_held_job) and not any(known.has_job for known in self._known):
             # The job is so quick that the survey has taken it for a part of its request.
@@ -119,11 +118,12 @@ class Session:
         horizon_s, known = self._setting.horizon_s, tuple(self._setting.experiments.kept.items())
         waited_s, pause_s, has_held, is_explained = 0.0, 0.05, False, False
         changes: Sequence[Change] | None = None
+        of_jobs = None if self._crash else self._setting.recording.of_jobs
         while waited_s < horizon_s:
             facts = self._so_far(self._stage.read())
             if facts.got.changes != changes:
                 changes, self._changed_s = facts.got.changes, waited_s
-                is_explained = has_serial_data(replace(facts, serial=known))
+                is_explained = has_serial_data(replace(facts, serial=known), of_jobs)
             if is_explained and (has_held or not holds_s):
                 return
             has_held, pause_s = is_explained, min(2 * pause_s, max(HOLDS_S, horizon_s / 10))

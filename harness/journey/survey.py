@@ -70,6 +70,8 @@ class Recording(NamedTuple):
     known: tuple[Known, ...]
     habits: Habits
     survey: Survey
+    of_jobs: frozenset[str] = frozenset()
+    """The tables that jobs write."""
 
     def before(self, position: int) -> Contents:
         return self.stops[position].before if position < len(self.stops) else self.end
@@ -111,7 +113,10 @@ def surveyed(stage: Stage, stops: Sequence[Stop], horizon_s: float) -> Recording
     falling = _falling([change for play in plays for change in play.with_jobs])
     bookkeeping = sorted({change.table for change in of_any})
     survey = Survey(summaries, stage.pause_s, bool(stage.workers), bookkeeping, falling, rest_s)
-    return Recording(stops, end, tuple(known), habits, survey)
+    of_jobs: set[str] = set()
+    for play in plays:
+        of_jobs.update(change.table for change in play.with_jobs if change not in play.own)
+    return Recording(stops, end, tuple(known), habits, survey, frozenset(of_jobs))
 
 
 def _may_queue(request: RequestSummary) -> bool:
