@@ -92,9 +92,9 @@ def _is_counted_refusal(
 def of_restart(
     differences: Sequence[Difference], facts: Facts, usual: Sequence[Change], is_in_job: bool
 ) -> list[Difference]:
-    """Many applications write when they start, and no serial order has a restart. These are the rows that only
-    changed after the crash, and that the requests never write. A job that runs again may choose other rows, so
-    with `is_in_job`, its tables count as written."""
+    """Many applications write when they start, and no serial order has a restart. These are the rows that
+    only changed after the crash, and that the requests never write. A job that runs again may choose other
+    rows, so with `is_in_job`, its tables count as written."""
     assert facts.crash is not None
     written = {change.place for change in (*facts.crash.when_answered, *usual)}
     tables = {change.table for change in usual} if is_in_job else set()

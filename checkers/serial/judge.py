@@ -6,13 +6,13 @@ This is linearizability with the application as its own model (Burckhardt and ot
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from stormcellar.checkers.serial.model import Difference
 from contextlib import suppress
 
 from msgspec.structs import replace
 
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome
 from stormcellar.checkers.serial.findings import Finding, Judged, Needs, Undecided
+from stormcellar.checkers.serial.model import Difference
 from stormcellar.checkers.serial.references import QUICK, Missing, References
 from stormcellar.checkers.serial.replies import Replies
 from stormcellar.checkers.serial.rows import CannotTell, Rows

@@ -168,7 +168,9 @@ class References:
         if candidate.experiment.jobs == "each":
             return False
         [late] = self.play(candidate.experiment)
-        usual = self.of(Candidate(candidate.spans, replace(candidate.experiment, jobs="each")), QUICK)[0].model
+        usual = self.of(Candidate(candidate.spans, replace(candidate.experiment, jobs="each")), QUICK)[
+            0
+        ].model
         return late.is_like(usual.samples[0]) and not _mismatches(usual, late)
 
     def _models(self, experiment: Experiment, depth: int) -> list[Model]:

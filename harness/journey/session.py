@@ -71,7 +71,9 @@ class Session:
                 self._when_broken = self._stage.changes(self._before)
 
     def settle(self, has_crashed: bool = False) -> None:
-        """Waits for the jobs. If some of their work seems to be missing then, a job may still be on its way, such as one that is retried, so the wait continues up to the horizon. After a crash, a worker may repair any table."""
+        """Waits for the jobs. If some of their work seems to be missing then, a job may still be on its way,
+        such as one that is retried, so the wait continues up to the horizon. After a crash, a worker may
+        repair any table."""
         self._was_held = bool(self._stage.steer(Traffic.end_try))
         if self._stage.steer(Traffic.has_held_job) and not any(known.has_job for known in self._known):
             # The job is so quick that the survey has taken it for a part of its request.

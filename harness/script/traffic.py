@@ -71,7 +71,8 @@ class Traffic:
 
     def hold_workers(self, limit_s: float, also_threads: bool = False) -> None:
         """A worker is never held within a transaction, because a request may need its locks. The limit is for
-        a request that waits for its own job. `also_threads` includes the background work of nodes that serve requests."""
+        a request that waits for its own job. `also_threads` includes the background work of nodes that serve
+        requests."""
         self._holds_threads = also_threads
         self._held_until_ns = self._clock.now + round(limit_s * 1e9)
         self._clock.at(self._held_until_ns, partial(self._expire, self._held_until_ns))
@@ -113,7 +114,8 @@ class Traffic:
         return max(self._waits.values(), default=0) / 1e9
 
     def _is_job(self, step: Step) -> bool:
-        """A node that serves requests works on a job if it has no request, or if the step is not that one's."""
+        """A node that serves requests works on a job if it has no request, or if the step is not that
+        one's."""
         if step.sender in self._workers:
             return True
         if not self._holds_threads or (request := self._request) is None:

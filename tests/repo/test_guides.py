@@ -40,7 +40,10 @@ def follow(guide, folder, conftest, *, is_broken):
 @on_each
 def test_search_finds_planted_bug(guide, tmp_path):
     page, done = follow(
-        guide, tmp_path, SHORT.format("seed=1, runs=30, jobs=1, keep_going=False, shrink=False"), is_broken=True
+        guide,
+        tmp_path,
+        SHORT.format("seed=1, runs=30, jobs=1, keep_going=False, shrink=False"),
+        is_broken=True,
     )
     (rule,) = re.findall(r"^```text\n(\w+) ", page, re.M)
     assert done.returncode == 1, done.stdout + done.stderr
