@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from itertools import pairwise
 from typing import Final, Literal
 
 from stormcellar.harness.aim.attempts import Attempt, Rank
@@ -22,9 +23,11 @@ def step_faults(seen: Observation, faults: Collection[str], is_retried: bool) ->
     # A read that mistakes an error for a missing value only does harm once something has been written.
     is_read = not any(step.changes for step in steps if not step.is_job and step not in seen.requests)
     context = next((op.f for op in reversed(seen.before) if op.f != seen.op.f), "") if is_read else ""
+    claimed = _after_claims(seen)
     for failure in FAULTS:
         for step in sorted(steps, key=lambda step: (not _is_decisive(step), step.name.finds)):
-            if FAULTS[failure] in faults and failure in failures_of(step, step in seen.requests):
+            is_distinct = failure in failures_of(step, step in seen.requests)
+            if FAULTS[failure] in faults and (is_distinct or (failure == "crash" and step in claimed)):
                 draft = seen.prepared()
                 own = draft.start(seen.op)
                 fail(draft, step.of(own), failure, step.wait_ns)
@@ -52,6 +55,16 @@ def fail(draft: Draft, step: Named, failure: Failure, wait_ns: int) -> None:
         draft.crash_after(step, wait_ns)
     else:
         draft.lose(step, failure, wait_ns)
+
+
+def _after_claims(seen: Observation) -> list[Seen]:
+    """The first step of each job that a poll has taken within a transaction. That commit looks like those of
+    idle polls, so a script cannot name it, and the crash comes one step later."""
+    return [
+        step
+        for poll, step in pairwise(seen.of_jobs)
+        if poll.name.finds and poll.changes and poll.step.is_in_transaction
+    ]
 
 
 def _rank(step: Seen, failure: Failure) -> Rank:
