@@ -94,7 +94,7 @@ def test_next_command_continues():
     first, notes = covered()
     assert "s more" in notes
     second, notes = covered()
-    assert second > first
+    assert second > first, notes
     assert "earlier commands" in notes
 
 
