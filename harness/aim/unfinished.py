@@ -89,6 +89,9 @@ def _words(plan: Plan, definition: Definition) -> list[str]:
     with suppress(ClusterError):  # which a run reports
         for node in nodes:
             words += [f"{name}={value}" for name, value in describe(system.environment, node).items()]
+    for server in getattr(system, "servers", {}).values():
+        if password := getattr(server, "random_password", ""):  # which differs in each command
+            words = [word.replace(password, "") for word in words]
     return words
 
 

@@ -135,7 +135,7 @@ class SqlServer(Server):
         if not password.isprintable():
             raise ValueError(f"{type(self).__name__}: the password must be one line of printable characters")
         self.driver, self.database, self.user = driver, database, user
-        self._random_password = token_hex(16)
+        self.random_password = token_hex(16)
         if password:
             self.password = password
 
@@ -143,14 +143,14 @@ class SqlServer(Server):
     def password(self) -> str:
         """The password that you gave, or else a random one."""
         is_in_simulation = "stormcellar.harness.simulator.inside.start" in sys.modules
-        return SIMULATED_PASSWORD if is_in_simulation else self._random_password
+        return SIMULATED_PASSWORD if is_in_simulation else self.random_password
 
     def _password_at(self, node: Node) -> str:
         """A simulated server opens no port of the machine, and its prepared data can be kept only if the
         password stays the same. But once the test has read the random password, that one has to work."""
         if "password" in vars(self):
             return self.password
-        return SIMULATED_PASSWORD if node.is_simulated else self._random_password
+        return SIMULATED_PASSWORD if node.is_simulated else self.random_password
 
     def url(self, node: Node) -> str:
         scheme = f"{self.scheme}+{self.driver}" if self.driver else self.scheme
