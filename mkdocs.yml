@@ -15,7 +15,7 @@ validation:
 theme:
   name: material
   font: false  # no requests to other sites
-  features: [navigation.tabs, navigation.footer, content.code.copy, search.highlight]
+  features: [navigation.tabs, navigation.sections, navigation.footer, content.code.copy, search.highlight]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default, primary: blue grey}
     - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: blue grey}
@@ -46,59 +46,65 @@ plugins:
             show_source: false
 
 nav:
-  - Home:
-      - Contents: README.md
-      - Overview: overview.md
-  - Test your application:
-      - how-to/existing-tests.md
-      - Tutorial:
-          - tutorial/1-first-failure.md
-          - tutorial/2-read-the-report.md
-          - tutorial/3-faults.md
-          - tutorial/4-search-and-shrink.md
-          - tutorial/5-ci.md
-      - Your service:
-          - how-to/pytest.md
-          - how-to/databases.md
-          - how-to/fakes.md
+  - The manual:
+      - Start:
+          - Contents: README.md
+          - Overview: overview.md
+          - how-to/existing-tests.md
+          - tutorial/first-race.md
+          - tutorial/crashes-and-rules.md
+          - changelog.md
+      - Test your application:
           - how-to/django.md
           - how-to/flask.md
           - how-to/fastapi.md
-      - Your test:
-          - how-to/journeys.md
           - how-to/any-language.md
-          - how-to/scenarios.md
-      - The result:
-          - concepts/verdicts.md
+          - how-to/service.md
+          - how-to/journeys.md
           - concepts/passing.md
+          - how-to/scenarios.md
+          - how-to/fakes.md
           - how-to/fix-races.md
-          - concepts/simulator.md
-  - Test a database:
-      - Concepts:
-          - concepts/histories.md
+          - how-to/ci.md
+      - Test a database:
           - concepts/consistency.md
-          - concepts/faults.md
-      - Your database:
           - how-to/systems.md
           - how-to/containers.md
           - how-to/hosts.md
           - vagrant.md
-          - how-to/maelstrom.md
-      - Finding bugs:
           - how-to/fuzzing.md
-          - how-to/shrinking.md
-          - how-to/traces.md
-          - how-to/mutants.md
-          - how-to/ci.md
-      - Recorded histories:
+          - reference/faults/steps.md
           - how-to/histories.md
-          - how-to/own-model.md
-  - The store:
-      - store/README.md
-      - store/transactions.md
-      - store/coordination.md
-      - store/security.md
-      - Design:
+          - how-to/maelstrom.md
+      - Reference:
+          - reference/api.md
+          - reference/options.md
+          - reference/search.md
+          - reference/simulation.md
+          - reference/faults/README.md
+          - reference/workloads.md
+          - reference/checkers/README.md
+          - reference/checkers/transactions.md
+          - reference/report.md
+          - reference/history-format.md
+          - reference/older-styles.md
+          - reference/glossary.md
+      - Evidence:
+          - evidence.md
+          - known-bugs.md
+          - benchmarks.md
+          - alternatives.md
+  - The store and the course:
+      - The store:
+          - store/README.md
+          - store/transactions.md
+          - store/coordination.md
+          - store/security.md
+      - The course:
+          - course/README.md
+          - course/demos.md
+      - The store's design:
+          - design/store.md
           - design/caspaxos.md
           - design/transactions.md
           - design/watches.md
@@ -107,51 +113,15 @@ nav:
           - design/swim.md
           - design/ownership.md
           - design/repair.md
-  - The course:
-      - course/README.md
-      - course/demos.md
-  - Reference:
-      - reference/keywords.md
-      - reference/service.md
-      - reference/scenarios.md
-      - reference/pytest.md
-      - reference/api.md
-      - reference/older-styles.md
-      - reference/commands.md
-      - reference/search.md
-      - reference/simulation.md
-      - Faults:
-          - All faults: reference/faults/README.md
-          - reference/faults/processes.md
-          - reference/faults/requests.md
-          - reference/faults/network.md
-          - reference/faults/disks.md
-          - reference/faults/clocks.md
-          - reference/faults/steps.md
-          - Safety on hosts: reference/faults/safety.md
-      - reference/workloads.md
-      - Checkers:
-          - Consistency of registers: reference/checkers/README.md
-          - reference/checkers/transactions.md
-          - reference/checkers/collections.md
-          - reference/checkers/durability.md
-          - reference/checkers/recovery.md
-      - reference/report.md
-      - reference/history-format.md
-      - concepts/glossary.md
-  - Evidence:
-      - evidence/blind-trial.md
-      - evidence/known-bugs.md
-      - evidence/findings.md
-      - benchmarks.md
-      - alternatives.md
   - Internals:
       - ARCHITECTURE.md
       - contributing.md
       - tests.md
-      - design/simulator.md
-      - design/search.md
-      - design/journeys.md
+      - how-to/mutants.md
+      - The harness:
+          - design/simulator.md
+          - design/search.md
+          - design/journeys.md
       - The checkers:
           - design/linearizability.md
           - design/unique-values.md

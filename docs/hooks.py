@@ -27,7 +27,9 @@ from stormcellar.store.cli.main import _parser as kv_parser
 ROOT: Final = Path(__file__).resolve().parents[1]
 OUTSIDE: Final = {
     "README.md": "overview.md",
+    "CHANGELOG.md": "changelog.md",
     "CONTRIBUTING.md": "contributing.md",
+    "examples/known_bugs/README.md": "known-bugs.md",
     "benchmarks/README.md": "benchmarks.md",
     "tests/README.md": "tests.md",
     "vagrant/README.md": "vagrant.md",

@@ -1,4 +1,4 @@
-"""The options `pytest --chaos` and `pytest --races`. See docs/reference/pytest.md.
+"""The options `pytest --chaos` and `pytest --races`. See docs/reference/options.md.
 
 Every pytest in the environment loads this module, so it imports nothing of stormcellar. With `--chaos` or
 `--chaos-sim` it loads `harness/plugin/`; without them, tests with `chaos_cluster` or `chaos_run` are skipped.

@@ -1,4 +1,4 @@
-"""Tests releases of other projects in the simulator. See docs/evidence/known-bugs.md."""
+"""Tests releases of other projects in the simulator. See examples/known_bugs/README.md."""
 
 import argparse
 import sys

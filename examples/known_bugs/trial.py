@@ -1,5 +1,5 @@
 """Gives both releases of each bug the search that a user gets by default. See
-docs/evidence/blind-trial.md."""
+docs/evidence.md."""
 
 import json
 import shutil

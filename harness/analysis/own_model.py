@@ -36,7 +36,7 @@ def model_of(spec: ModelSpec) -> Model:
         raise HistoryError(f"{spec} cannot be imported: {_described(error)}") from None
     kind: Any = type(given) if isinstance(given, Model) else given
     if not isclass(kind) or not issubclass(kind, Model):
-        raise HistoryError(f"{_named(spec)} is not a subclass of Model (docs/how-to/own-model.md)")
+        raise HistoryError(f"{_named(spec)} is not a subclass of Model (docs/how-to/histories.md)")
     with blamed_on(spec):
         kind.name = getattr(kind, "name", kind.__name__)
         kind.summary = getattr(kind, "summary", "")

@@ -46,7 +46,7 @@ class _OldOptions(TypedDict, total=False):
 
 class RunOptions(_OldOptions, total=False):
     """The keyword arguments of `run` and `chaos_run`, except those for the place of the nodes. See
-    docs/reference/keywords.md."""
+    docs/reference/options.md."""
 
     # What is tested, and how it is judged
     workload: str | Workload | Scenario | type[Scenario]

@@ -44,7 +44,7 @@ def run(
 
     `system` is a `Service`, a `Database` or its class, a class whose instance lives inside a node, or a name
     as for `harness run --system`. `operations` is a `Scenario`, or client functions by the name of their
-    operation. The keywords are the options of `harness run`, and a few more (docs/reference/keywords.md):
+    operation. The keywords are the options of `harness run`, and a few more (docs/reference/options.md):
 
         result = run(Service(["python", "shop.py", "{port}"], nodes=1), Shop, faults=["kill"])
         assert result, result.text

@@ -18,7 +18,7 @@ from stormcellar.harness.records.run_dir import RunDir, start_run_dir
 from stormcellar.harness.shrink.smallest import PAGE_FILE, TEST_FILE, Shrinking, shrink, size_of
 
 EPILOG: Final = """The exit code is 0 if a small run was found. Its directory contains a report,
-the schedule and a regression test for pytest. See docs/how-to/shrinking.md.
+the schedule and a regression test for pytest. See docs/how-to/fuzzing.md.
 """
 
 

@@ -1,4 +1,4 @@
-"""The pytest plugin, a thin layer over `stormcellar.run`. See docs/reference/pytest.md.
+"""The pytest plugin, a thin layer over `stormcellar.run`. See docs/reference/options.md.
 
 fixtures            `chaos_cluster` and `chaos_run`
 clusters            the arguments of `chaos_cluster`, as those of `run`

@@ -59,7 +59,7 @@ LIMITS: Final = frozenset({"runs", "search_time"})
 class MakeRun:
     """`chaos_run(cluster, operations, ...)` is `stormcellar.run` with pytest's options as defaults. `cluster`
     is the result of `chaos_cluster`, or a `Service`, a `Database` or a class. A result that is not valid
-    fails the test, unless the test looks at its outcome. See docs/reference/pytest.md."""
+    fails the test, unless the test looks at its outcome. See docs/reference/options.md."""
 
     def __init__(self, item: pytest.Item) -> None:
         self._config = config = item.config

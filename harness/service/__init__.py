@@ -1,4 +1,4 @@
-"""A user's service, described by command lines or by classes. See docs/how-to/pytest.md.
+"""A user's service, described by command lines or by classes. See docs/how-to/service.md.
 
 description    `Service`
 arguments      the checks of its arguments

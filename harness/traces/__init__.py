@@ -1,1 +1,1 @@
-"""Traces: what every node did for each operation. See docs/how-to/traces.md."""
+"""Traces: what every node did for each operation. See docs/how-to/fuzzing.md."""

@@ -1,5 +1,5 @@
 """Statements inside the program under test: `sometimes` marks a rare path (docs/how-to/fuzzing.md), and
-`always` a condition that must hold (docs/reference/checkers/recovery.md)."""
+`always` a condition that must hold (docs/reference/checkers/README.md)."""
 
 from __future__ import annotations
 

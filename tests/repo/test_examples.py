@@ -30,7 +30,11 @@ HARNESS = (sys.executable, "-m", "stormcellar.harness")
 
 
 def examples(page: str, language: str) -> list[str]:
-    text = (DOCS / page).read_text()
+    """The code blocks of a page. For `PAGE#HEADING`, they begin at that heading."""
+    file, _, heading = page.partition("#")
+    text = (DOCS / file).read_text()
+    if heading:
+        text = text[text.index(f"## {heading}\n") :]
     return re.findall(rf"^```{language}\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
 
 
@@ -104,8 +108,8 @@ def test_checker_examples_run(page: str, nth: int, tmp_path: Path) -> None:
     ("page", "nth", "checker", "status"),
     [
         ("transactions.md", 0, "isolation", "valid"),
-        ("durability.md", 0, "isolation", "invalid"),
-        ("durability.md", 1, "carts", "valid"),
+        ("README.md#Durability", 0, "isolation", "invalid"),
+        ("README.md#Durability", 1, "carts", "valid"),
     ],
 )
 def test_example_history(page: str, nth: int, checker: str, status: str, tmp_path: Path) -> None:
@@ -115,11 +119,11 @@ def test_example_history(page: str, nth: int, checker: str, status: str, tmp_pat
 
 
 def test_database_that_may_lose_data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (example,) = python_examples("reference/checkers/durability.md")
+    (example,) = python_examples("reference/checkers/README.md#Durability")
     (tmp_path / "cache_example.py").write_text(f"from stormcellar.systems import Database\n{example}")
     monkeypatch.syspath_prepend(tmp_path)
     database = import_module("cache_example").Memcached
-    (tmp_path / "history.jsonl").write_text(examples("reference/checkers/durability.md", "json")[0])
+    (tmp_path / "history.jsonl").write_text(examples("reference/checkers/README.md#Durability", "json")[0])
     checker = Durability(database.may_lose, level=next(iter(database.levels)))
     verdict = checker.check(read_history(tmp_path / "history.jsonl"))
     assert (verdict.status, len(verdict.details["may_be_lost"])) == (Status.VALID, 1)
@@ -238,7 +242,7 @@ def test_commands_give_their_answers(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_plan_file_of_manual(tmp_path: Path) -> None:
-    (tmp_path / "nightly.toml").write_text(examples("reference/commands.md", "toml")[0])
+    (tmp_path / "nightly.toml").write_text(examples("reference/options.md", "toml")[0])
     words = ("run", "--plan", "nightly.toml", "--time-limit", "4s", "--seed", "1", "--json")
     plan = result_of(call_harness(tmp_path, *words))["plan"]
     assert (plan["workload"], plan["level"], plan["faults"]) == (
@@ -303,7 +307,9 @@ def test_history_with_stale_read(options: tuple[str, ...], code: int, tmp_path: 
     )
 
 
-@pytest.mark.parametrize(("page", "checker"), [("collections.md", "set"), ("README.md", "lost-updates")])
+@pytest.mark.parametrize(
+    ("page", "checker"), [("README.md#Collections", "set"), ("README.md", "lost-updates")]
+)
 def test_history_breaks_its_checker(page: str, checker: str, tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text(examples(f"reference/checkers/{page}", "json")[0])
     assert call_harness(tmp_path, "check", "history.jsonl", "--checker", checker).returncode == 1

@@ -22,13 +22,14 @@ FIVE = ("n1", "n2", "n3", "n4", "n5")
 def links() -> list[tuple[str, str, str]]:
     """The name, the page and the anchor in each row of the index."""
     return re.findall(
-        r"^\| \[([\w-]+)\]\((\w+\.md)#([\w-]+)\) \|", (PAGES / "README.md").read_text(), re.MULTILINE
+        r"^\| \[([\w-]+)\]\((\w+\.md|)#([\w-]+)\) \|", (PAGES / "README.md").read_text(), re.MULTILINE
     )
 
 
 def section(name: str) -> str:
     (page,) = [page for fault, page, _ in links() if fault == name]
-    return (PAGES / page).read_text().partition(f"\n## {name}\n")[2].partition("\n## ")[0]
+    text = (PAGES / (page or "README.md")).read_text()
+    return text.partition(f"## {name}\n")[2].partition("\n##")[0]
 
 
 def test_index_has_order_of_healing() -> None:

@@ -1,4 +1,4 @@
-"""docs/reference/keywords.md has every keyword of `run`, with the default that the code has.
+"""docs/reference/options.md has every keyword of `run`, with the default that the code has.
 
 A cell of the column "default" is `none` or a Python value, which "; store:" and the value for the bundled
 store may follow. Only the keywords in `DESCRIBED` have other words there.
@@ -21,7 +21,7 @@ from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.planning.plan_file import FIELDS
 from stormcellar.old_names import KEYWORDS
 
-PAGE = (ROOT / "docs/reference/keywords.md").read_text()
+PAGE = (ROOT / "docs/reference/options.md").read_text().partition("## The pytest plugin")[0]
 ROW = re.compile(r"^\| `(\w+)` \| (.*?) \|", re.MULTILINE)
 DESCRIBED = {"search_time", "keep_going", "seed", "jobs", "workload", "level", "nodes", "clients"}
 """Their defaults depend on the test, the system or the machine."""

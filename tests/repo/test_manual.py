@@ -33,7 +33,7 @@ def test_reference_has_all_names() -> None:
 
 
 def test_reference_has_all_commands() -> None:
-    rows = re.findall(r"^\| `harness (\w+)`", (DOCS / "reference/commands.md").read_text(), re.MULTILINE)
+    rows = re.findall(r"^\| `harness (\w+)`", (DOCS / "reference/options.md").read_text(), re.MULTILINE)
     assert rows == list(COMMANDS)
 
 
@@ -68,11 +68,11 @@ def test_site_builds_strictly(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "mkdocs", "build", "--strict", "--site-dir", str(tmp_path)]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    assert "--fault-interval" in (tmp_path / "reference/commands.html").read_text()
+    assert "--fault-interval" in (tmp_path / "reference/options.html").read_text()
     interface = (tmp_path / "reference/api.html").read_text()
     assert "Marks a rule that must hold at any time" in interface
     assert [
         name for name in stormcellar.Result.__slots__ if name[0] == "_" and f">{name}<" in interface
     ] == []
     index = json.loads((tmp_path / "search/search_index.json").read_text())
-    assert "concepts/verdicts.html#vacuous" in {entry["location"] for entry in index["docs"]}
+    assert "how-to/fix-races.html#vacuous" in {entry["location"] for entry in index["docs"]}

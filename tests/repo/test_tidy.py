@@ -64,4 +64,4 @@ def test_files_in_documents_exist() -> None:
 
 def test_readme_repeats_the_blind_figure() -> None:
     (figure,) = re.findall(r"\*\*(\d+ of \d+) closed bugs\*\*", (ROOT / "README.md").read_text())
-    assert f"**The search found {figure} bugs.**" in (ROOT / "docs/evidence/blind-trial.md").read_text()
+    assert f"**The search found {figure} bugs.**" in (ROOT / "docs/evidence.md").read_text()

@@ -24,8 +24,8 @@ SEEDED = "--chaos-seed=1 --chaos-runs={} --chaos-jobs=1 -x"
 
 def steps():
     """The commands without those for the set-up and for long searches, and the line that keeps a failure."""
-    for page in sorted((ROOT / "docs/tutorial").glob("*.md")):
-        for line in page.read_text().splitlines():
+    for page in ("tutorial/first-race.md", "tutorial/crashes-and-rules.md", "how-to/ci.md"):
+        for line in (ROOT / "docs" / page).read_text().splitlines():
             if re.match(rf"    (?:{OURS})", line) and not re.search(LONG, line):
                 yield line.strip()
             elif line.startswith("chaos_run(") and "plan=" in line:
