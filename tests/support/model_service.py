@@ -1,7 +1,7 @@
 """A service whose tables are in memory, which gives the judge of journeys its facts without a server.
 
 A handler is a generator that takes the tables and a user's name, yields between its statements, and returns a
-status and a body (see `programs/parts.py`).
+status and a body (see `programs/generated_service.py`).
 """
 
 import random
@@ -11,7 +11,7 @@ from functools import partial
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Crash, Facts, Known, Outcome, Reply, Span
 from stormcellar.checkers.serial.judge import completed, judge
-from tests.support.programs.parts import LOCK, OLD_ROWS
+from tests.support.programs.generated_service import LOCK, OLD_ROWS
 
 USERS = ("ann", "bob")
 HOLD_S = 0.3

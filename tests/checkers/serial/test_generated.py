@@ -12,7 +12,7 @@ from stormcellar.checkers.serial.facts import Facts, Reply, Span
 from stormcellar.checkers.serial.findings import Judged, Needs
 from stormcellar.checkers.serial.judge import judge
 from tests.support.model_service import USERS, ModelService, failures
-from tests.support.programs.parts import BREAKABLE, assembled
+from tests.support.programs.generated_service import BREAKABLE, assembled
 from tests.support.seeds import seeds
 
 HOLDS = (1, 2, 4, 7, 8)

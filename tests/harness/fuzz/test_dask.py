@@ -109,7 +109,7 @@ def test_worker_elsewhere_makes_the_same_runs(tmp_path: Path, monkeypatch: pytes
             done = subprocess.run(
                 words, cwd=project, env=home | env, capture_output=True, text=True, check=False
             )
-            return (done.stdout + done.stderr).splitlines()[-1]
+            return (done.stdout or done.stderr).splitlines()[-1]
 
         assert output(BUG="lost", SHOWN="BUG").startswith("invalid {'invalid': 1} () []")
         refusal = output(SHOWN="LOGNAME", LOGNAME="home")
