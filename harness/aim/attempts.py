@@ -7,6 +7,7 @@ from hashlib import sha256
 from typing import Final, Literal, NamedTuple, get_args
 
 from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.planning.plan import Plan
 
 Part = Literal["twins", "holds", "steps", "idle", "variations"]
 PARTS: Final[tuple[Part, ...]] = get_args(Part)
@@ -55,6 +56,8 @@ class Attempt(NamedTuple):
     needs_fresh_start: bool = False
     only_observes: bool = False
     """Whether it only serves to plan other attempts, so that each command has to play it again."""
+    run: Plan | None = None
+    """A run with the random operations of its seed, which is played instead of the `draft`."""
 
     @property
     def digest(self) -> str:

@@ -16,7 +16,7 @@ def covered(
     attempts = list(attempts)
     planned = [attempt for attempt in attempts if attempt.rank < Rank.THREADS]
     held = [attempt for attempt in planned if attempt.part in ("twins", "holds") and attempt.subject]
-    steps = [attempt for attempt in planned if attempt.part == "steps"]
+    steps = [attempt for attempt in planned if attempt.part == "steps" and attempt.subject]
     parts = []
     if held or unseen:
         pairs = {*unseen, *(attempt.subject for attempt in held)}

@@ -92,6 +92,10 @@ class Planner(ABC):
         failure counts."""
         return ""
 
+    def done(self) -> Collection[str]:
+        """What the next command gets as `covered`, if it continues this plan."""
+        return self.covered
+
     def notes(self) -> Sequence[Note | str]:
         """What the user should know about the reach of the plan."""
         return []
@@ -143,7 +147,11 @@ class Planner(ABC):
                 *self.allowed.faults
             }
             threads = {op.process for op in task.draft.operations if isinstance(op.process, int)}
-            if task.digest in self.attempts or not is_allowed or max(threads) >= self.allowed.threads:
+            if (
+                task.digest in self.attempts
+                or not is_allowed
+                or max(threads, default=0) >= self.allowed.threads
+            ):
                 return
             self.attempts[task.digest] = task
         heappush(self._waiting, (task.rank, place, next(self._numbers), task))

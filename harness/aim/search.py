@@ -108,6 +108,9 @@ class AimedTries(Phase[Tried | None]):
         self._begun.append(chosen)
         self.count += 1
         self._workers = self._workers or self._useful_workers()
+        if isinstance(chosen.task, Attempt) and (run := chosen.task.run) is not None:
+            whole = Case(replace(run, accept=(*run.accept, *self.passed_over)), ())
+            return Job(partial(Tries.play_afresh, case=whole), self._workers)
         is_fresh = chosen.doubt is not None or (
             isinstance(chosen.task, Attempt) and chosen.task.needs_fresh_start
         )
@@ -199,7 +202,7 @@ class AimedTries(Phase[Tried | None]):
         return Suspect(
             trial,
             tried.case.plan,
-            tried,
+            tried if tried.case.operations else None,
             planner.origin(tried),
             planner.rank(tried),
             planner.family(tried),
@@ -241,6 +244,9 @@ class AimedTries(Phase[Tried | None]):
     def _cover(self, played: Try, attempt: Attempt, tried: Tried) -> None:
         """If an operation does not even reach the step that it had sent before, the past of the cluster may
         have misled it, for example because its login has expired."""
+        if attempt.run is not None and tried.trial.status == "vacuous":
+            self._unreached += 1
+            return
         if any(turn.turn == "stop" for turn in attempt.draft.turns) and not tried.recording.stops:
             self._unreached += 1
             return

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from typing import Final
 
 from stormcellar.checkers.notes import PatternTested
 from stormcellar.checkers.verdict import Cause
@@ -17,11 +18,14 @@ from stormcellar.harness.one_run.case import is_without_chance
 from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.runner.signals import abandonment
 from stormcellar.harness.search.phase import Suspect
 from stormcellar.harness.shrink.serializing import has_patterns, tested_patterns
 from stormcellar.harness.shrink.smallest import Reason, Shrinking, has_crashed, record_case, smallest_script
+
+REPEATS_IN_REAL_TIME: Final = 3
+"""The further chances of a run to end as it did in the search, where its seed does not decide the timing."""
 
 Record = Callable[[Plan, bool], Result]
 """Makes a run with a directory. The second argument says whether the test's seed alone would repeat it."""
@@ -82,6 +86,8 @@ class RecordingExaminer:
     def repeat_run(self, plan: Plan, trial: Trial) -> Result:
         """Records a random run, which must end as it did in the search."""
         result = self.record(plan, False)
+        if plan.cluster not in SIMULATED:
+            return self._repeat_in_real_time(result, plan, trial)
         if result.status == trial.status:
             note = (
                 f"seed {result.seed} had another history when it was repeated, so the test is not "
@@ -92,6 +98,19 @@ class RecordingExaminer:
             f"seed {result.seed} was {trial.status} in the search ({trial.summary}), "
             f"but {result.status} when it was repeated, so the test is not deterministic "
             "(docs/reference/simulation.md)"
+        )
+        return replace(result, failures=(*result.failures, differs))
+
+    def _repeat_in_real_time(self, result: Result, plan: Plan, trial: Trial) -> Result:
+        for _ in range(REPEATS_IN_REAL_TIME):
+            if result.status in (trial.status, "invalid"):
+                return result
+            result = self.record(plan, False)
+        if result.status in (trial.status, "invalid") or not trial.is_failure:
+            return result
+        differs = (
+            f"seed {plan.seed} was {trial.status} in the search ({trial.summary}), but not in "
+            f"{1 + REPEATS_IN_REAL_TIME} repetitions, so that failure depends on timing"
         )
         return replace(result, failures=(*result.failures, differs))
 

@@ -42,7 +42,7 @@ class Memory:
         name = f"{caller.name_for(plan)}-{hashlib.sha256(identity).hexdigest()[:12]}"
         self.ledger = Ledger(caller.root / "failures" / name)
         self.notes: list[str] = []
-        self._unfinished = caller.root / "failures" / f"{name}.unfinished.json"
+        self._stem = caller.root / "failures" / name
         self._fingerprint = partial(fingerprint_of, plan, definition, caller.root, time.time_ns())
 
     def keep_findings(self, search: Search[Result], name_of: Callable[[Cause], str]) -> None:
@@ -59,22 +59,26 @@ class Memory:
                 whole = suspect.tried.case if suspect.tried else suspect.plan
                 self.ledger.keep(entry, suspect.smallest or whole)
 
-    def done(self) -> Collection[str]:
-        """The digests of the attempts that earlier commands have covered with the same code."""
-        if (unfinished := read_unfinished(self._unfinished)) is None:
+    def done(self, part: str = "") -> Collection[str]:
+        """The digests of the attempts that earlier commands have covered with the same code. A test with
+        a second plan gives it a name in `part`."""
+        if (unfinished := read_unfinished(self._unfinished(part))) is None:
             return ()
         if unfinished.fingerprint == self._fingerprint():
             return unfinished.done
         self.notes.append("the unfinished plan of tries began again, because files or variables have changed")
         return ()
 
-    def keep_done(self, done: Collection[str]) -> None:
+    def keep_done(self, done: Collection[str], part: str = "") -> None:
         """With nothing `done`, the next command begins the plan again."""
         if done and (fingerprint := self._fingerprint()):
-            write_unfinished(self._unfinished, done, fingerprint)
+            write_unfinished(self._unfinished(part), done, fingerprint)
             self.notes.append("the next command continues the plan of tries, unless the code changes")
         else:
-            self._unfinished.unlink(missing_ok=True)
+            self._unfinished(part).unlink(missing_ok=True)
+
+    def _unfinished(self, part: str) -> Path:
+        return Path(f"{self._stem}{part}.unfinished.json")
 
 
 def append_lines(file: Path, lines: Sequence[str]) -> None:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from stormcellar.harness.api.options import seconds_of
-from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.planning.plan import SEARCHED, SIMULATED, Plan, PlanError
 from stormcellar.harness.search.phase import Budget
 
 SWITCHES: Final = ("only_earlier", "accept_all")
@@ -38,11 +38,13 @@ def request_of(plan: Plan, asked: Mapping[str, Any], has_seed: bool, has_random_
     """Returns None for a single run. A test without random runs is always searched, unless it repeats a
     schedule. Raises `PlanError`."""
     asked = {name: value for name, value in asked.items() if not (name in SWITCHES and value is False)}
-    is_possible = (plan.cluster in SIMULATED or not has_random_runs) and not plan.schedule
+    is_possible = (plan.cluster in SEARCHED or not has_random_runs) and not plan.schedule
     if asked and not is_possible:
         why = "a schedule is a single run" if plan.schedule else f"the cluster is {plan.cluster}"
         raise PlanError(f"{next(iter(asked))} is for a search in the simulator, but {why}")
     is_usual = is_possible and plan.objects and not (has_seed and has_random_runs)
+    if has_random_runs and plan.cluster not in SIMULATED:  # in real time, they take minutes
+        is_usual = False
     if not (asked or is_usual):
         return None
     _check(asked, has_random_runs)

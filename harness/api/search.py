@@ -32,7 +32,7 @@ from stormcellar.harness.api.result import Result, with_notes
 from stormcellar.harness.api.search_page import with_search_page
 from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.search import LongerRuns, RandomRuns
-from stormcellar.harness.fuzz.step_tries import StepTries
+from stormcellar.harness.fuzz.step_tries import step_tries
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.one_run.trial import FAILURES, NOT_COMPLETED, Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
@@ -52,6 +52,8 @@ FAILURES_MAX: Final = 10
 RUNS_ALONE: Final = 5
 """The first runs are made in this process, because many bugs are found before a worker would have started."""
 NEAR_S: Final = 30.0
+OF_NODES: Final = "-nodes"
+"""Names the plan for the steps between nodes, which a scenario has beside the plan for its operations."""
 FORBIDDING: Final = 'forbid_errors=["{}"]'
 START_METHOD: Final = "fork" if sys.platform == "linux" else "spawn"
 """Forked workers cost no imports, and a program need not guard its main code for them."""
@@ -126,7 +128,8 @@ class RecordedSearch:
             campaign = Campaign(folder, {**given, "seed": own.seed + 1}, definition)
             alone = sys.maxsize if request.random.jobs == 1 else RUNS_ALONE
             self._random = RandomRuns(campaign, request.random, alone=alone)
-            self._steps = StepTries(self._random.space, request.aimed)
+            done = self._memory.done(OF_NODES) if self._continues else ()
+            self._steps = step_tries(self._random.space, request.aimed, done)
             player, longer = self._random.player(START_METHOD), LongerRuns(self._random)
         self._own_run = OwnRun(own, self._examiner, self._random, self._needs_own_run)
         phases: list[Phase[Any] | None] = [
@@ -152,7 +155,9 @@ class RecordedSearch:
         is_planned_out = self._aimed is None or (self._aimed.is_finished and not self._aimed.unjudged)
         is_judged = result.status in ("valid", "invalid") and not self._search.has_enough
         self._remember(is_whole=is_planned_out and is_judged and not self._request.only_earlier)
-        result = with_notes(result, *self._earlier(), *self._memory.notes, *self._on_accepting())
+        result = with_notes(
+            result, *self._earlier(), *dict.fromkeys(self._memory.notes), *self._on_accepting()
+        )
         if self._aimed is None or not (requests := self._aimed.planner.requests()):
             return result
         sources = {finding.suspect.source for finding in self._search.findings}
@@ -212,11 +217,12 @@ class RecordedSearch:
             result = replace(result, verdict=_joined(lack, result.verdict))
         trials = self._random.trials if self._random else []
         remarks = [*result.typed_notes, *(note for trial in trials for note in trial.evidence.notes)]
-        if (aimed := self._aimed) is not None:
+        for aimed in filter(None, (self._aimed, self._steps)):
             remarks += aimed.remarks
             result = with_notes(result, *_on_exceptions(aimed, trials), *aimed.notes())
         # Only a whole plan can show that an acceptance is no longer needed.
-        if result.valid and not self._request.only_earlier and (aimed is None or aimed.is_finished):
+        is_planned_out = self._aimed is None or self._aimed.is_finished
+        if result.valid and not self._request.only_earlier and is_planned_out:
             result = with_notes(result, *needless(self._own.accept, remarks))
         return result
 
@@ -231,7 +237,6 @@ class RecordedSearch:
         if result.status in FAILURES:
             return result
         notes = random.evidence().notes(random.space.owed_faults)
-        notes += self._steps.notes() if self._steps else []
         notes += notes_of_search([trial.exceptions for trial in random.trials], FORBIDDING)
         if added := len(random.added):
             notes.append(
@@ -290,18 +295,20 @@ class RecordedSearch:
 
     def _remember(self, is_whole: bool) -> None:
         """Only a search without a failure is continued, because a failure means that the code will change."""
-        search, aimed = self._search, self._aimed
+        search = self._search
         if self._reuse is not None:
             unconfirmed = [suspect.cause for suspect in search.suspects]
             self._reuse.conclude([*self._shown(), *self._alike(), *unconfirmed], is_whole)
         self._memory.keep_findings(search, self._name_of)
-        if self._continues and aimed is not None:
-            is_over = aimed.is_finished or search.findings or search.suspects
-            self._memory.keep_done(() if is_over else aimed.planner.covered)
+        for part, aimed in (("", self._aimed), (OF_NODES, self._steps)):
+            if self._continues and aimed is not None:
+                is_over = aimed.is_finished or search.findings or search.suspects
+                self._memory.keep_done(() if is_over else aimed.planner.done(), part)
 
     def _so_far(self) -> list[str]:
         """What an interrupted search has done."""
         lines = _sentences([*self._earlier(), *(self._aimed.notes() if self._aimed else ())])
+        lines += _sentences(self._steps.notes() if self._steps else ())
         if runs := self._runs():
             statuses = ", ".join(f"{count:,} {status}" for status, count in runs.most_common())
             lines.append(f"{counted(runs.total(), 'random run')} ({statuses})")

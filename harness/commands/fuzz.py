@@ -17,14 +17,19 @@ from typing import Any, Final
 from stormcellar.checkers.verdict import Status
 from stormcellar.duration import parse_seconds
 from stormcellar.errors import Failed
+from stormcellar.harness.aim.search import AimedTries
 from stormcellar.harness.commands.run import USAGE, add_settings, given_settings
 from stormcellar.harness.fuzz.campaign import Campaign
-from stormcellar.harness.fuzz.draw import drawn
+from stormcellar.harness.fuzz.draw import drawn, space_of
 from stormcellar.harness.fuzz.search import RandomRuns
-from stormcellar.harness.fuzz.step_tries import StepTries, StepTry
+from stormcellar.harness.fuzz.step_tries import step_tries
+from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.one_run.tries import Tried
 from stormcellar.harness.planning.plan import PlanError
 from stormcellar.harness.records.run_dir import ROOT, create_run_dir
 from stormcellar.harness.report.checked_file import STYLES
+from stormcellar.harness.report.notes import in_words
+from stormcellar.harness.report.search_notes import Unfinished
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
 from stormcellar.terminal import Console, Text
@@ -68,7 +73,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         "--time",
         type=parse_seconds,
         metavar="TIME",
-        help="stop starting runs after this long (default: 1m, unless --runs is given)",
+        help="stop starting runs after this long (default without --runs: 1m, or 5m for Maelstrom)",
     )
     add(
         "--jobs",
@@ -106,20 +111,21 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         drawn(given, given["seed"])  # raises `PlanError` before anything is written
         campaign = Campaign(create_run_dir(ROOT, "fuzz", datetime.now(UTC)).path, given)
     if args.time is None:
-        args.time = math.inf if args.runs else 60.0
+        args.time = math.inf if args.runs else space_of(campaign.given).usual_s
     console = Console()
     try:
         runs = RandomRuns(campaign, Budget(args.runs, args.time, args.jobs, args.dask))
-        aimed = StepTries(runs.space, Budget(0 if args.resume else args.runs, AIMED_SHARE * args.time))
+        budget = Budget(args.runs, AIMED_SHARE * args.time, 1 if args.dask else args.jobs)
+        aimed = None if args.resume else step_tries(runs.space, budget)
         _play(aimed, runs, console)
     except BrokenExecutor:
         raise Failed(
             f"a worker process exited unexpectedly; continue with --resume {campaign.path}"
         ) from None
     statuses = {result.status for result in (*campaign.results.values(), *campaign.aimed)}
-    for note in aimed.notes():
-        console.print(Text(note), soft_wrap=True)
-    if runs.space.first_runs and not runs.has_failed:
+    if aimed is not None:
+        _print_coverage(aimed, console)
+    if runs.space.first_runs and not (runs.has_failed or campaign.aimed):
         for note in runs.evidence().notes(runs.space.owed_faults):
             console.print(Text(note), soft_wrap=True)
         if (judged := runs.verdict()).status is Status.VACUOUS:
@@ -129,6 +135,15 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
             statuses.discard("valid")
     _print_results(campaign, console)
     return next((code for status, code in CODES.items() if status in statuses), CODES["vacuous"])
+
+
+def _print_coverage(aimed: AimedTries, console: Console) -> None:
+    for note in aimed.notes():
+        if isinstance(note, Unfinished):
+            text = f"{note.left:,} more of the tries were planned; raise --time or --runs to make them"
+        else:
+            text = note if isinstance(note, str) else in_words(note)
+        console.print(Text(text), soft_wrap=True)
 
 
 def _print_results(campaign: Campaign, console: Console) -> None:
@@ -156,14 +171,14 @@ def _print_mutants(args: argparse.Namespace, given: Mapping[str, Any]) -> int:
     return print_table(args.mutants, given, effort._replace(keep_in=str(ROOT.absolute())), args.jobs)
 
 
-def _play(aimed: StepTries, runs: RandomRuns, console: Console) -> None:
+def _play(aimed: AimedTries | None, runs: RandomRuns, console: Console) -> None:
     """Shows the progress: on a terminal in one line that changes, else in a line now and then."""
     campaign, line_s = runs.campaign, 0.0
     with console.status("starting processes") as shown:
-        for result in Search([aimed, runs], runs.player()).play():
-            if isinstance(result, StepTry):
-                if result.trial.is_failure:
-                    campaign.keep_aimed(result.plan, result.trial)
+        for result in Search([aimed, runs] if aimed else [runs], runs.player()).play():
+            if isinstance(result, Tried) and result.trial.is_failure:
+                campaign.keep_aimed(result.case.plan, result.trial)
+            if aimed is not None and not isinstance(result, Trial):
                 shown.update(aimed.progress())
                 continue
             shown.update(_counts(campaign))

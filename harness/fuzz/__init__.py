@@ -6,4 +6,6 @@ single_run  the run of one seed
 draw        the plan of a seed
 space       what a search may try on a system
 services    what it tries on a user's programs
+maelstrom   what it tries on Maelstrom's programs
+step_tries  the settings of the aimed tries at a database
 """

@@ -14,7 +14,7 @@ from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.fuzz.services import ProgramSpace
 from stormcellar.harness.fuzz.space import Space
 from stormcellar.harness.generators.seeded import fork, uniform_int
-from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.planning.plan import SEARCHED, Plan, PlanError
 from stormcellar.harness.runner.run import Pieces
 from stormcellar.old_names import keep_attributes
 
@@ -28,10 +28,10 @@ NEW_ONE_IN: Final = 4
 def space_of(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> Space:
     """Asks the system what a search may try. One that does not say consists of programs. `given` has the
     settings that stay fixed, by the field of `Plan`. Raises `PlanError`."""
-    given = {"cluster": "sim", **given}
+    given = {"cluster": "maelstrom" if given.get("system") == "maelstrom" else "sim", **given}
     usual = complete(given, (), definition)
-    if usual.cluster not in SIMULATED:
-        raise PlanError(f"--cluster is {usual.cluster}; harness fuzz is only for {', '.join(SIMULATED)}")
+    if usual.cluster not in SEARCHED:
+        raise PlanError(f"--cluster is {usual.cluster}; harness fuzz is only for {' and '.join(SEARCHED)}")
     if definition.given:  # a program has chosen what to test
         given |= {"workload": usual.workload, "level": usual.level, "nodes": usual.nodes}
     cluster = catalog.cluster_for(usual, definition)

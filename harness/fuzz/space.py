@@ -59,6 +59,10 @@ class Space:
     first_runs: ClassVar[int] = 0
     """The number of runs that are not left to chance. If there are any, the search must also check each
     operation and each fault, because it makes too few runs to rely on their number."""
+    tries_per_run: ClassVar[float] = 1 / 4
+    """The aimed tries at the steps of the nodes, in a search that is limited by its number of runs."""
+    usual_s: ClassVar[float] = 60.0
+    """The time of `harness fuzz`, unless the user limits it."""
 
     def __init__(
         self, usual: Plan, given: Mapping[str, Any], supported: Sequence[str], definition: Definition

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from stormcellar.harness.steps.node_steps import REPLY, SYNC
+from stormcellar.harness.steps.node_steps import FROM_SERVICE, REPLY, SYNC, TO_SERVICE
 
 WATCH: Final = "watch"
 """In place of a failure: only lists the steps."""
@@ -28,6 +28,11 @@ OCCASIONS: Final[dict[str, tuple[str, ...]]] = {
 
 
 def failures_of(step: str) -> list[str]:
+    """Maelstrom's services never crash, and no partition cuts them off, so programs may rely on them."""
+    if step.startswith(FROM_SERVICE):
+        return ["hold"]
+    if step.startswith(TO_SERVICE):
+        return ["crash-after", "crash-before", "crash-all", "hold"]
     if step.startswith(SYNC):
         return ["crash-after", "crash-before", "crash-all"]
     return [failure for failure in FAILURES if not (failure == "forget" and step.endswith(REPLY))]

@@ -32,6 +32,7 @@ from stormcellar.harness.simulator.world.failpoints import Failpoints
 from stormcellar.harness.simulator.world.network import Network, NetworkOptions
 from stormcellar.harness.simulator.world.network_faults import NetworkFaults
 from stormcellar.harness.simulator.world.step_faults import StepFaults
+from stormcellar.harness.steps.node_steps import FROM_SERVICE, TO_SERVICE
 from stormcellar.harness.traces.messages import MessageTraces
 from stormcellar.harness.traces.recorder import CLIENTS, TraceRecorder
 from stormcellar.trace_context import traceparent
@@ -187,7 +188,8 @@ class MaelstromCluster(ProcessCluster, NetworkFaults, StepFaults):
                 self._write(node, line)
             elif message.dest in (*self.nodes, *self._services):
                 self._traces.sent(node, message.dest, message, line)
-                self.failpoints.send(node, message.dest, line, BodyPayload(message.body, line))
+                prefix = TO_SERVICE if message.dest in self._services else ""
+                self.failpoints.send(node, message.dest, line, BodyPayload(message.body, line, prefix))
             else:
                 raise Malformed(
                     f"is for {message.dest!r}. There are the nodes {', '.join(self.nodes)}, the services "
@@ -224,7 +226,7 @@ class MaelstromCluster(ProcessCluster, NetworkFaults, StepFaults):
         answer["in_reply_to"] = message.body.get("msg_id")
         line = encode(service, message.src, answer)
         self._traces.sent(service, sender, Message(service, message.src, answer), line)
-        self.failpoints.send(service, sender, line, BodyPayload(answer, line))
+        self.failpoints.send(service, sender, line, BodyPayload(answer, line, FROM_SERVICE))
 
     # Faults of the network -------------------------------------------------------------------------
 

@@ -22,7 +22,8 @@ _OF_PROTOCOL: Final = ("type", "msg_id", "in_reply_to")
 
 
 class BodyPayload(Payload):
-    def __init__(self, body: Body, line: bytes) -> None:
+    def __init__(self, body: Body, line: bytes, prefix: str = "") -> None:
+        self._prefix = prefix
         self._type = body.get("type")
         self._line = line[:LINE_MAX]
         self.is_reply = "in_reply_to" in body
@@ -30,14 +31,14 @@ class BodyPayload(Payload):
 
     @property
     def name(self) -> str:
-        return as_name(str(self._type))
+        return self._prefix + as_name(str(self._type))
 
     @property
     def text(self) -> str:
         if len(self._line) == LINE_MAX:
             return f"{self._line.decode(errors='replace')} ..."
         fields = {name: value for name, value in parse(self._line).body.items() if name not in _OF_PROTOCOL}
-        return f"{self.name} {json.dumps(fields)}" if fields else self.name
+        return f"{self._type} {json.dumps(fields)}" if fields else str(self._type)
 
 
 class MaelstromTraces:

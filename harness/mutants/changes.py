@@ -72,9 +72,11 @@ class Mutant(msgspec.Struct, frozen=True):
         """Makes `root` a copy of the folder with the changed file. Folders that lead neither to that file
         nor to the test are links. Modules are copied, as they may resolve links to find the files beside
         them."""
-        leading = [PurePath(self.file), *[PurePath(self.test.partition("::")[0])] * bool(self.test)]
+        leading = [PurePath(self.file)]
+        if self.test:
+            leading.append(PurePath(self.test.partition("::")[0]))
         parents = sorted(
-            {parent for path in leading for parent in path.parents}, key=lambda it: len(it.parts)
+            {parent for path in leading for parent in path.parents}, key=lambda path: len(path.parts)
         )
         for parent in parents:
             (root / parent).mkdir(exist_ok=True)

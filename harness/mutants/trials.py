@@ -3,6 +3,7 @@ run that fails."""
 
 from __future__ import annotations
 
+import math
 import os
 import pickle
 import subprocess
@@ -13,7 +14,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -24,7 +25,7 @@ from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.search import RandomRuns
-from stormcellar.harness.fuzz.step_tries import StepTries
+from stormcellar.harness.fuzz.step_tries import step_tries
 from stormcellar.harness.generators.recorded import invocations
 from stormcellar.harness.mutants.changes import Mutant
 from stormcellar.harness.one_run.processor_time import processor_time_s
@@ -38,7 +39,7 @@ from stormcellar.harness.records.run_dir import create_run_dir
 from stormcellar.harness.report.messages import reproduction
 from stormcellar.harness.script.turns import schedule_text
 from stormcellar.harness.search.loop import Search
-from stormcellar.harness.search.phase import Budget, Suspect
+from stormcellar.harness.search.phase import Budget, Phase, Suspect
 from stormcellar.harness.shrink import time_passes
 from stormcellar.harness.shrink.edits import Case
 from stormcellar.harness.shrink.smallest import (
@@ -51,15 +52,21 @@ from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 
 TRIES: Final = 5
 
+Way = Literal["random", "aimed"]
+WAYS: Final[tuple[Way, ...]] = ("random", "aimed")
+
 
 class Effort(NamedTuple):
     """The most `runs` of each search, the number of `searches`, and the processor time for finding a smaller
-    run. `keep_in` is the folder in which that run is recorded."""
+    run. `keep_in` is the folder in which that run is recorded. Each search goes through the `ways`, and
+    gives each at most `processor_s`."""
 
     runs: int = 300
     searches: int = 3
     shrink_s: float = 30
     keep_in: str = ""
+    ways: tuple[Way, ...] = WAYS
+    processor_s: float = math.inf
 
 
 class Small(msgspec.Struct, frozen=True):
@@ -105,16 +112,23 @@ class _Trusting:
         return suspect
 
 
-def search(given: Mapping[str, Any], runs: int, definition: Definition = NAMES_ONLY) -> Cost:
+def search(
+    given: Mapping[str, Any],
+    runs: int,
+    definition: Definition = NAMES_ONLY,
+    ways: tuple[Way, ...] = WAYS,
+    processor_s: float = math.inf,
+) -> Cost:
     """Runs the seeds from the given one on until one fails, at most `runs`. The aimed tries follow, for what
     these have missed."""
-    began_s = processor_time_s()
+    began_s, budget = processor_time_s(), Budget(runs, processor_s=processor_s)
     with TemporaryDirectory(prefix="stormcellar-") as folder:
-        random = RandomRuns(Campaign(Path(folder), given, definition), Budget(runs), alone=runs)
-        aimed = StepTries(random.space, Budget(runs))
-        made = Search([random, aimed], random.player(), _Trusting())
+        random = RandomRuns(Campaign(Path(folder), given, definition), budget, alone=runs)
+        aimed = step_tries(random.space, budget)
+        phases: dict[Way, Phase[Any] | None] = {"random": random, "aimed": aimed}
+        made = Search(list(filter(None, map(phases.get, ways))), random.player(), _Trusting())
         made.run()
-    count, took_s = len(random.trials) + aimed.spent.jobs, processor_time_s() - began_s
+    count, took_s = len(random.trials) + (aimed.count if aimed else 0), processor_time_s() - began_s
     if not made.findings:
         return Cost(count, took_s, None)
     failure = made.findings[0].record
@@ -127,7 +141,9 @@ def search_all(given: dict[str, Any], effort: Effort, definition: Definition = N
     searches: list[Cost] = []
     seed = given["seed"]
     for _ in range(effort.searches):
-        searches.append(search({**given, "seed": seed}, effort.runs, definition))
+        searches.append(
+            search({**given, "seed": seed}, effort.runs, definition, effort.ways, effort.processor_s)
+        )
         if searches[-1].failure is None:
             break
         seed = searches[-1].failure.seed + 1

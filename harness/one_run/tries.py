@@ -6,7 +6,7 @@ failure must first repeat it from a fresh start (docs/design/simulator.md).
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -25,6 +25,7 @@ from stormcellar.harness.runner.run import Pieces, RecordedRun, execute
 from stormcellar.harness.runner.signals import abandonment
 from stormcellar.harness.script.naming import Names
 from stormcellar.harness.script.turns import Turn
+from stormcellar.harness.simulator.world.step_faults import StepFaults
 from stormcellar.harness.steps.recording import Recording
 from stormcellar.old_names import keep_attributes
 
@@ -35,7 +36,8 @@ BEFORE_MAX: Final = 30
 
 class Tried(NamedTuple):
     """`names` are those of the steps in `recording`, and `missed` has the turns whose steps were never sent.
-    `before` lists the last cases that the same cluster has played earlier."""
+    `before` lists the last cases that the same cluster has played earlier. `node_steps` counts the messages
+    and syncs that the fault `step` has seen, by their names."""
 
     case: Case
     trial: Trial
@@ -44,6 +46,7 @@ class Tried(NamedTuple):
     names: Names
     missed: Sequence[Turn]
     before: Sequence[Case] = ()
+    node_steps: Mapping[str, int] = {}
 
 
 class Tries:
@@ -109,7 +112,10 @@ class Tries:
         self._played.append(case)
         if self._kept is None or not trial.operations:
             self.close()
-        return Tried(case, trial, recorded.history, recorded.recording, gate.names, gate.missed(), before)
+        tried = Tried(case, trial, recorded.history, recorded.recording, gate.names, gate.missed(), before)
+        if isinstance(pieces.cluster, StepFaults) and trial.operations:
+            return tried._replace(node_steps=pieces.cluster.failpoints.seen)
+        return tried
 
     def _placed(self, case: Case, pieces: Pieces) -> Pieces:
         """Gives the pieces the restored cluster, or else a new one."""

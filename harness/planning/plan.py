@@ -34,6 +34,8 @@ DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
 SERVICE: Final = "service"
 """The cluster in the plans that the pytest plugin of earlier releases recorded."""
 
+SEARCHED: Final = ("sim", "maelstrom")
+"""The clusters on which a search makes random runs. All messages between their nodes pass through us."""
 SIMULATED: Final = frozenset({"sim"})
 """The clusters that run in virtual time, and where a seed fixes the whole history."""
 

@@ -22,6 +22,9 @@ from stormcellar.harness.steps.step import Origin
 SYNC: Final = "sync."
 """The start of the name of a sync."""
 REPLY: Final = "-reply"
+TO_SERVICE: Final = "to-service."
+FROM_SERVICE: Final = "from-service."
+"""The starts of the names of the messages to and from Maelstrom's services."""
 
 Kind = Literal["message", "sync", "fault"]
 

@@ -99,10 +99,7 @@ class Failpoints:
     def _is_due(self, step: NodeStep, point: Failpoint) -> bool:
         if step.payload.name != point.step or (step.sender, step.receiver) in self._network.blocked:
             return False
-        if step.kind == "sync":
-            return point.failure == "crash-before"
-        victim = step.receiver if point.failure == "forget" else step.sender
-        return victim in self._nodes or point.failure in ("lose", "hold")  # Maelstrom's services cannot crash
+        return step.kind != "sync" or point.failure == "crash-before"
 
     def _strike(self, step: NodeStep, at: int) -> int | None:
         failure = self.armed[0].failure

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from stormcellar.harness.systems.traits import Traits
 from stormcellar.systems import Client, Database, Node
+
+if TYPE_CHECKING:
+    from stormcellar.harness.fuzz.space import Space
 
 Isolation = Literal["read-uncommitted", "read-committed", "serializable", "strict-serializable"]
 Topology = Literal["grid", "line", "tree", "tree2", "tree3", "tree4", "total"]
@@ -38,3 +41,8 @@ class Maelstrom(Database):
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         """None, as `--bin` has the program."""
         return {}
+
+    def search_space(self) -> type[Space]:
+        from stormcellar.harness.fuzz.maelstrom import MaelstromSpace  # only a search needs it
+
+        return MaelstromSpace

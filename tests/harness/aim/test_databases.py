@@ -1,46 +1,98 @@
 """The search at the steps of a database."""
 
 import shlex
+import sys
+from pathlib import Path
 
 import pytest
 
 from stormcellar import run
-from stormcellar.harness.aim.databases import StepPlanner
+from stormcellar.harness.assembly.definition import NAMES_ONLY
 from stormcellar.harness.fuzz.campaign import Campaign
-from stormcellar.harness.fuzz.draw import space_of
-from stormcellar.harness.fuzz.step_tries import StepTries
+from stormcellar.harness.fuzz.draw import drawn, space_of
+from stormcellar.harness.fuzz.step_tries import step_tries
+from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.one_run.tries import Tried, Tries
+from stormcellar.harness.report.search_notes import Covered
 from stormcellar.harness.search.phase import Budget
 from tests.support.command import call_harness
 from tests.support.programs.raft import Raft
+from tests.support.seeds import seeds
+
+USUAL = {"append": 90, "sync.log": 40}
+NODE = str(Path(__file__).parents[2] / "support" / "maelstrom_node.py")
 
 
-def planned(harm, usual, shown):
-    planner, aims = StepPlanner(harm), []
-    while aim := planner.next():
-        aims.append(str(aim))
-        planner.learn(aim, usual | shown.get(str(aim), {}))
-    return aims
+def planned(faults, usual, shown, most=1000, done=(), missing="no step"):
+    """The aims of the tries, and their phase. The tries at the step `missing` do not reach it."""
+    phase, aims = step_tries(space_of({"faults": faults}), Budget(), done), []
+    phase.observe(phase.propose().play(Tries(NAMES_ONLY)))
+    while len(aims) < most and (job := phase.propose()):
+        case = job.play.keywords["case"]
+        aims.append(aim := case.plan.fault_specs[0].choice)
+        trial = Trial(case.plan.seed, "vacuous" if missing in aim else "valid", "", "", 1, "", "")
+        phase.observe(Tried(case, trial, (), None, None, (), node_steps=usual | shown.get(aim, {})))
+    return aims, phase
 
 
 def test_each_step_fails_once():
     shown = {"watch@restart": {"vote": 2}, "strand=append": {"snapshot": 1}}
-    aims = planned({"crash", "cut", "loss", "delay"}, {"append": 90, "sync.log": 40}, shown)
+    aims, phase = planned(("kill", "partition"), USUAL, shown)
     assert aims[4] == "forget=vote@restart"
     assert "crash-after=snapshot@strand=append" in aims
     assert len(aims) == len(set(aims)) == 4 + 3 * 7 + 3
+    assert phase.notes()[0] == Covered(28, "24 of 24 failures of single steps", 0)
+
+
+def test_rare_background_step_fails_too():
+    assert "crash-after=gc" in planned(("kill",), USUAL, {"watch": {"gc": 1}})[0]
 
 
 def test_only_allowed_harm_is_done():
-    assert planned({"loss"}, {"append": 90, "sync.log": 40}, {"watch": {"gc": 1}}) == [
-        "watch",
-        "lose=gc",
-        "lose=append",
-    ]
-    assert StepTries(space_of({"faults": ("kill:one", "pause")}), Budget()).propose() is None
+    assert planned(("reset",), USUAL, {"watch": {"gc": 1}})[0] == ["watch", "lose=gc", "lose=append"]
+    assert step_tries(space_of({"faults": ("kill:one", "pause")}), Budget()) is None
 
 
 def test_unrelated_nodes_cost_one_try():
-    assert planned({"crash"}, {"sync.log": 40}, {}) == ["watch"]
+    aims, phase = planned(("kill",), {"sync.log": 40}, {})
+    assert (aims, phase.notes(), phase.planner.done()) == (["watch"], [], ())
+
+
+def test_short_commands_finish_the_plan():
+    """Even though some tries miss their step, and another step only follows a failure."""
+    shown = {"watch@restart": {"vote": 2}, "crash-after=append": {"snapshot": 1}}
+    played, done = set(), ()
+    for _ in range(6):
+        aims, phase = planned(("kill",), USUAL, shown, 6, done, missing="vote")
+        played, done = played | set(aims), phase.planner.done()
+    assert phase.is_finished
+    assert played == set(planned(("kill",), USUAL, shown)[0])
+    assert phase.notes()[0].what == "9 of 12 failures of single steps"
+
+
+def test_services_of_maelstrom_stay_reliable():
+    aims, _ = planned(("partition",), {"to-service.cas": 20, "from-service.cas_ok": 20}, {})
+    assert sorted(aims[2:]) == ["hold=from-service.cas_ok", "hold=to-service.cas"]
+
+
+@pytest.mark.parametrize("seed", seeds(5))
+def test_maelstrom_only_gets_partitions(seed):
+    plan, _ = drawn({"system": "maelstrom", "bin": (sys.executable,)}, seed)
+    assert (plan.cluster, plan.workload, plan.faults, plan.world) == (
+        "maelstrom",
+        "lin-kv",
+        ("partition",),
+        (),
+    )
+
+
+@pytest.mark.real
+def test_maelstrom_program_is_aimed_at(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    brief = {"nodes": 2, "time_limit": 3, "seed": 1, "runs": 3, "shrink": False}
+    program = [sys.executable, NODE, "gossip-once"]
+    result = run("maelstrom", bin=program, workload="broadcast", faults=["packets"], **brief)
+    assert (result.status, result.plan.faults) == ("invalid", ("step:lose=gossip",))
 
 
 @pytest.mark.real
