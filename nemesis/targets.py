@@ -59,7 +59,8 @@ async def select_nodes(drawn: Drawn, cluster: Cluster, states: Sequence[NodeStat
     """The nodes of a size or a role, those of a size preferably in one of these states. Raises `ClusterError`
     if no node has the role."""
     if drawn.target in SIZES:
-        return draw_nodes(drawn.target, cluster.nodes, drawn.seed, in_state(cluster, *states))
+        nodes = [node for node in cluster.nodes if node not in getattr(cluster, "embedded", ())]
+        return draw_nodes(drawn.target, nodes, drawn.seed, in_state(cluster, *states))
     with_role = await _with_role(drawn.target.removeprefix(ALL_WITH), cluster)
     return with_role if drawn.target.startswith(ALL_WITH) else [choice(fork(drawn.seed, "role"), with_role)]
 

@@ -75,6 +75,8 @@ class BackgroundTries:
         last_ns = max(op.time for op in idle.history if op.key is not None and not op.final)
         for step in _distinct(idle, last_ns + seen.pause_ns, idle.history[-1].time):
             is_poll = step.kind in self._planner.background.kinds
+            if step.step.is_empty and not step.step.can_be_lost:
+                continue
             for failure in ("request",) if step.step.is_empty else failures_of(step):
                 if is_poll:
                     draft, name = Draft(), replace(step.name, number=1)

@@ -198,6 +198,7 @@ def _unused_servers(plan: Plan, run_dir: RunDir) -> str:
     return (
         f"{unused}, which probably uses another server, such as your own, and may have changed its data; "
         f"check that it gets {{{names[0]}_url}}, and that no settings file or .env overrides that"
+        " (the queries to a SQLite() are only seen in Python's sqlite3)"
     )
 
 

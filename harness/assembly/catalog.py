@@ -322,6 +322,11 @@ def faults_for(
 ) -> Nemesis:
     """Raises `PlanError` for an unknown fault, or one that the cluster, if given, does not support. A plan
     does not list the fakes, so without a cluster any unknown target may be one."""
+    embedded = getattr(cluster, "embedded", ())
+    for spec in specs:
+        if set(embedded) & set((spec.target or spec.kind or "").split("+")):
+            raise PlanError(f"--faults: {spec} cannot strike a database that runs inside your programs")
+    nodes = [name for name in nodes if name not in embedded]
     named = [name for spec in specs for name in (spec.target or "").split("+") if name and name not in nodes]
     fakes = named if cluster is None else getattr(cluster, "fakes", ())
     try:

@@ -104,8 +104,8 @@ def _parts(journey: Journey, plan: Plan, definition: Definition) -> Parts:
     if not (isinstance(service, Service) and service.queried):
         raise ValueError(
             "a journey compares the contents of databases, so it needs a Service with a Postgres() or a "
-            "Redis(), or with a MySQL() for MySQL and MariaDB. It can neither compare a server that your own "
-            "command line starts, nor SQLite; use one of those three for this test, or write a Scenario"
+            "Redis(), a MySQL() for MySQL and MariaDB, or a SQLite(). It cannot compare a database that your "
+            "own command line starts or names; use one of those four for this test, or write a Scenario"
         )
     if unknown := [name for name in journey.options.compare if name not in service.servers]:
         raise ValueError(f"compare has {unknown[0]!r}; allowed: {', '.join(service.servers)}")

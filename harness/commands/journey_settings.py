@@ -32,6 +32,7 @@ class Database(NamedTuple):
 DATABASES: Final = {
     "postgres": Database("Postgres", "db", "DATABASE_URL"),
     "mysql": Database("MySQL", "db", "DATABASE_URL"),
+    "sqlite": Database("SQLite", "db", "DATABASE_URL"),
     "redis": Database("Redis", "redis", "REDIS_URL"),
 }
 

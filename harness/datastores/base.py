@@ -73,12 +73,16 @@ class DataStore(ABC):
     """The first bytes of a server that speaks first."""
     has_snapshots = False
     """Whether, by default, a transaction keeps seeing the rows as they were at its first read."""
+    has_row_locks = True
+    """Otherwise a writer locks the whole database."""
+    is_embedded = False
+    """Whether it runs inside the application, so that it cannot fail by itself, nor lose a message."""
     spellings: Sequence[tuple[str, str]] = ()
     """Names in the remedies for PostgreSQL, each with what this database calls it."""
 
     @abstractmethod
-    def wire(self) -> Wire | None:
-        """A reader for a new connection, or None for a database that runs inside the application."""
+    def wire(self) -> Wire:
+        """A reader for a new connection."""
 
     @lru_cache(SHAPES_CACHED)  # noqa: B019 (each kind has one instance, which is never freed)
     def roles(self, shape: str) -> Role:

@@ -28,10 +28,11 @@ class SqliteFiles:
         self._own, self._projects = own, projects
         self._before = set(_stamps(self._files()))
 
+    def present(self) -> list[Path]:
+        return _databases_among(self._before)
+
     def changed(self) -> list[Path]:
-        written = {path for path, _, size in set(_stamps(self._files())) - self._before if size}
-        files = {Path(path.removesuffix("-wal")) for path in written}
-        return sorted(file for file in files if not file.name.startswith(_OF_TOOLS) and _is_sqlite(file))
+        return _databases_among(set(_stamps(self._files())) - self._before)
 
     def _files(self) -> Iterator[str]:
         for top in self._own:
@@ -43,6 +44,11 @@ class SqliteFiles:
                 yield from (os.path.join(folder, name) for name in names)
                 is_deepest = len(Path(folder).relative_to(top).parts) == PROJECT_DEPTH
                 inner[:] = [name for name in inner if not (is_deepest or name[0] == "." or name in _NOT_DATA)]
+
+
+def _databases_among(stamps: Iterable[tuple[str, int, int]]) -> list[Path]:
+    files = {Path(path.removesuffix("-wal")) for path, _, size in stamps if size}
+    return sorted(file for file in files if not file.name.startswith(_OF_TOOLS) and _is_sqlite(file))
 
 
 def _stamps(paths: Iterable[str]) -> Iterator[tuple[str, int, int]]:

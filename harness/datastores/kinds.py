@@ -9,5 +9,8 @@ from stormcellar.harness.datastores.base import DataStore
 from stormcellar.harness.datastores.mysql.store import MYSQL
 from stormcellar.harness.datastores.postgres.store import POSTGRES
 from stormcellar.harness.datastores.redis.store import REDIS
+from stormcellar.harness.datastores.sqlite.store import SQLITE
 
-BY_PROTOCOL: Final[Mapping[str, DataStore]] = {store.protocol: store for store in (POSTGRES, MYSQL, REDIS)}
+BY_PROTOCOL: Final[Mapping[str, DataStore]] = {
+    store.protocol: store for store in (POSTGRES, MYSQL, SQLITE, REDIS)
+}

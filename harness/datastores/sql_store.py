@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import Final
 
+from stormcellar.harness.datastores import sql_text
 from stormcellar.harness.datastores.base import DataStore, Role
 from stormcellar.harness.steps.accesses import EVERYTHING, Access
 from stormcellar.harness.steps.wire import Content
@@ -30,6 +32,21 @@ class SqlStore(DataStore):
 
         return sql_accesses.accesses(text)
 
+    def _accesses_in_dialect(
+        self, text: str, equivalents: Mapping[str, str], unclear: re.Pattern[str] | None = None
+    ) -> list[Access]:
+        """`equivalents` replace patterns by something that the parser knows, and that has the same accesses.
+        It would misread a statement that is `unclear`."""
+        template, values = sql_text.separated(text)
+        for pattern, equivalent in equivalents.items():
+            template = re.sub(pattern, equivalent, template, flags=re.IGNORECASE)
+        if unclear and unclear.search(template):
+            return [Access("write", EVERYTHING)]
+        found = SqlStore.accesses(self, sql_text.bound(template, values))
+        if any(value.startswith("$") for value in values):  # a bulk execution, whose values we do not read
+            return [access._replace(rows={}, is_exact=False) for access in found]
+        return found
+
     def jobs(self, statement: Content) -> list[str]:
         """The table and the id of each row."""
         tables = {access.name for access in self.accesses(statement.text) if access.use != "read"}
@@ -37,5 +54,5 @@ class SqlStore(DataStore):
         return [f"{table} {id}" for table in sorted(tables - {EVERYTHING}) for id in ids]
 
     def ids(self, statement: Content) -> list[str]:
-        """The first value of each row that the statement has returned."""
-        return _FIRST_VALUES.findall(statement.result)
+        """The id of a new row, or else the first value of each row that the statement has returned."""
+        return re.findall(r"^1 row, id (\d+)$", statement.result) or _FIRST_VALUES.findall(statement.result)

@@ -8,15 +8,15 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
-_waiting: dict[str, list[Callable[[Any], None]]] = {}
+_adapters: dict[str, list[Callable[[Any], None]]] = {}
 
 
 def after_import(name: str, adapt: Callable[[Any], None]) -> None:
-    """Calls `adapt` with the module before its importer gets it, or at once if it is already loaded."""
+    """Calls `adapt` with the module before its importer gets it, and at once if it is already loaded.
+    A module that is removed and imported again is adapted again."""
     if name in sys.modules:
         adapt(sys.modules[name])
-        return
-    _waiting.setdefault(name, []).append(adapt)
+    _adapters.setdefault(name, []).append(adapt)
     if _finder not in sys.meta_path:
         sys.meta_path.insert(0, _finder)
 
@@ -25,7 +25,7 @@ class _Finder:
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        if name not in _waiting:
+        if name not in _adapters:
             return None
         for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
             if hasattr(finder, "find_spec") and (spec := finder.find_spec(name, path, target)):
@@ -43,7 +43,7 @@ class _Loader:
 
     def exec_module(self, module: ModuleType) -> None:
         self._loader.exec_module(module)
-        for adapt in _waiting.pop(module.__name__, ()):
+        for adapt in _adapters.get(module.__name__, ()):
             adapt(module)
 
     # `warnings` skips frames with such a name, so a library's warning still points at its importer.

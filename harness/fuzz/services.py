@@ -96,7 +96,8 @@ def applicable(supported: Collection[str], plan: Plan, definition: Definition) -
     """Leaves out the faults that could have no effect, and so would only make runs vacuous."""
     system = definition.system
     node_class = system.client_class if isinstance(system, Service) else None
-    useless = {"partition", "packets"} if len(plan.nodes) == 1 else set()
+    embedded = system.embedded if isinstance(system, Service) else ()
+    useless = {"partition", "packets"} if len(plan.nodes) - len(embedded) == 1 else set()
     useless |= {"disconnect"} if node_class else set()
     useless |= set() if _has_async_operations(node_class, definition) else {"cancel"}
     return [name for name in supported if name not in useless]
@@ -105,7 +106,9 @@ def applicable(supported: Collection[str], plan: Plan, definition: Definition) -
 def first_round(faults: Collection[str], definition: Definition) -> list[Mix]:
     """A run without faults, and one for each of these, beginning with the faults that lose something. Each
     database also crashes by itself, which a random target seldom does in a short run."""
-    databases = definition.system.servers if isinstance(definition.system, Service) else ()
+    system, databases = definition.system, []
+    if isinstance(system, Service):
+        databases = [name for name in system.servers if name not in system.embedded]
     losing = [name for name in ("power", "reset", "kill") if name in faults]
     cutting = tuple([f"{name}:all=0.5" for name in ("cancel", "disconnect") if name in faults])
     waiting = [name for name in faults if name not in (*losing, *MILD, "cancel", "disconnect", "worker")]

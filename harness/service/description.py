@@ -11,6 +11,7 @@ import shlex
 import sys
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from secrets import token_hex
 from tempfile import gettempdir
@@ -24,6 +25,7 @@ from stormcellar.harness.planning.plan import NODES_MAX, SIMULATED, Plan, PlanEr
 from stormcellar.harness.service import arguments
 from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE
 from stormcellar.harness.service.servers import Server
+from stormcellar.harness.service.sqlite import SQLite, hook_variables
 from stormcellar.harness.systems import copies
 from stormcellar.harness.systems.database import NotReady, parameter_name
 from stormcellar.harness.systems.fakes.description import Fake, RunningFake
@@ -119,6 +121,9 @@ class Service(CommandLine):
         lines = {name: _words(program) for name, program in by_node.items()}
         super().__init__(lines, arguments.variables(env))
         own = tuple(name for name in names if name not in self.servers)
+        self.embedded = tuple(name for name, server in self.servers.items() if isinstance(server, SQLite))
+        if self.embedded and not own:
+            raise ValueError("SQLite() runs inside your programs, so add the node that uses it")
         has_tables = any(server.store and server.store.has_tables for server in self.servers.values())
         self.guards_orms = has_tables or _mentions(self._env.values(), "data")
         if self.servers:
@@ -336,12 +341,21 @@ class Service(CommandLine):
 
     def environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         """A node with a class must be able to import it, as the test does."""
-        env = {} if node.name in self.servers else dict(super().environment(node, nodes))
+        if node.name in self.servers:
+            return {}
+        env = dict(super().environment(node, nodes))
+        if files := [other for other in nodes if other.name in self.embedded]:
+            env |= hook_variables(files, () if node.is_simulated else self._own_sqlite_files, env)
         if node.name in self.classes:
             env["PYTHONPATH"] = os.pathsep.join(
                 filter(None, [env.get("PYTHONPATH"), *map(os.path.abspath, sys.path)])
             )
         return env
+
+    @cached_property
+    def _own_sqlite_files(self) -> list[Path]:
+        """Those of the developer, to which the project's settings lead unless they use `env`."""
+        return [file for file in SqliteFiles((), [self.cwd]).present() if file.name not in self.outside]
 
     def client_environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         """Beside a database, the clients get the application's variables, so that a scenario's ORM has the

@@ -60,6 +60,7 @@ class MySQL(SqlServer):
 
     store = MYSQL
     scheme = "mysql"
+    reserved = ("port", "bind_address", "datadir", "socket", "ssl", "tls_version")
 
     def __init__(
         self,
@@ -71,8 +72,7 @@ class MySQL(SqlServer):
         program: str | os.PathLike[str] | None = None,
         **settings: Setting,
     ) -> None:
-        super().__init__(settings, ("port", "bind_address", "datadir", "socket", "ssl", "tls_version"))
-        self._set_login(driver, database, user, password)
+        super().__init__(driver, database, user, password, settings)
         if database.lower() in ("mysql", "sys", "information_schema", "performance_schema"):
             raise ValueError(f"MySQL: the database {database} belongs to the server, so choose another name")
         if re.search("ANSI|ORACLE|POSTGRESQL", str(settings.get("sql_mode", "")), re.IGNORECASE):

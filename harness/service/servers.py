@@ -120,13 +120,21 @@ class Server(ABC):
     def prepare(self, node: Node) -> Sequence[Sequence[str]]:
         return ()
 
+    def _patience_s(self, node: Node) -> float:
+        return SIMULATED_PATIENCE_S if node.is_simulated else PATIENCE_S
+
 
 class SqlServer(Server):
     """A server with one database, and a login for it. `scheme` begins its URL."""
 
     scheme: str
+    reserved: Sequence[str]
+    """The settings that the harness chooses."""
 
-    def _set_login(self, driver: str, database: str, user: str, password: str) -> None:
+    def __init__(
+        self, driver: str, database: str, user: str, password: str, settings: Mapping[str, Setting]
+    ) -> None:
+        super().__init__(settings, self.reserved)
         for option, name in (("database", database), ("user", user)):
             if not re.fullmatch(r"[\w-]{1,63}", name, re.ASCII):
                 raise ValueError(
@@ -168,9 +176,6 @@ class SqlServer(Server):
     def _login(self, node: Node) -> Login:
         return Login(node.host, node.port, self.user, self._password_at(node), self.database)
 
-    def _patience_s(self, node: Node) -> float:
-        return SIMULATED_PATIENCE_S if node.is_simulated else PATIENCE_S
-
 
 class Postgres(SqlServer):
     """A PostgreSQL server with one empty database. For a node called `db`, other nodes get the placeholders
@@ -187,6 +192,7 @@ class Postgres(SqlServer):
 
     store = POSTGRES
     scheme = "postgresql"
+    reserved = ("port", "listen_addresses", "data_directory", "unix_socket_directories")
 
     def __init__(
         self,
@@ -200,8 +206,7 @@ class Postgres(SqlServer):
         superuser: bool = False,
         **settings: Setting,
     ) -> None:
-        super().__init__(settings, ("port", "listen_addresses", "data_directory", "unix_socket_directories"))
-        self._set_login(driver, database, user, password)
+        super().__init__(driver, database, user, password, settings)
         self._folder = _postgres_folder(programs)
         self._version = _postgres_version(self._folder)
         if sys.platform == "linux":

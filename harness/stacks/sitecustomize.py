@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 PREFIX = "stormcellar: stacks: "
 """The start of the line in the log. A list of `[kind, [[file, line, function], ...]]` follows as JSON."""
+SQLITE_VARIABLE = "STORMCELLAR_SQLITE"
+"""If it is set, the program also reports its statements (`drivers/sqlite.py`)."""
 SIGNAL = 55
 """A real-time signal of Linux, which has no meaning of its own."""
 
@@ -56,6 +58,15 @@ def _awaiting_frames(coroutine: Any) -> list[Any]:
     return frames
 
 
+def _hook_sqlite(path: str) -> None:
+    from importlib.util import module_from_spec, spec_from_file_location
+
+    spec: Any = spec_from_file_location("stormcellar_sqlite", path)
+    module = sys.modules[spec.name] = module_from_spec(spec)
+    spec.loader.exec_module(module)
+    module.install(os.environ[SQLITE_VARIABLE])
+
+
 def _install() -> None:
     import _signal  # type: ignore[import-not-found]
 
@@ -65,6 +76,8 @@ def _install() -> None:
         __import__("covered_lines").begin()
     here = os.path.dirname(os.path.abspath(__file__))
     sys.path[:] = [folder for folder in sys.path if folder != here]
+    if SQLITE_VARIABLE in os.environ:
+        _hook_sqlite(os.path.join(os.path.dirname(here), "drivers", "sqlite.py"))
     this = sys.modules.pop(__name__)
     try:
         __import__(__name__)

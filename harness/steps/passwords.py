@@ -28,3 +28,8 @@ def is_password(name: str) -> bool:
 def masked(text: str) -> str:
     """Masks the passwords in JSON, forms, connection strings and URLs."""
     return _WITHIN.sub(lambda at: (at["json"] or at["form"] or at["part"] or at["url"]) + MASK, text)
+
+
+def masked_literal(column: str, literal: str) -> str:
+    """Masks a string of SQL if its column holds a password."""
+    return f"'{MASK}'" if is_password(column) and literal.endswith("'") else literal

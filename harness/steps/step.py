@@ -91,6 +91,11 @@ class Step:
         return self.store is not None and self.store.has_tables
 
     @property
+    def can_be_lost(self) -> bool:
+        """See `DataStore.is_embedded`."""
+        return self.store is None or not self.store.is_embedded
+
+    @property
     def uses_keys(self) -> bool:
         return self.store is not None and not self.store.has_tables
 
@@ -232,15 +237,15 @@ class Steps:
 
 def _wire_for(first_bytes: bytes) -> Wire:
     for store in BY_PROTOCOL.values():
-        if store.startup and store.startup.match(first_bytes) and (wire := store.wire()):
-            return wire
+        if store.startup and store.startup.match(first_bytes):
+            return store.wire()
     return http_wire.HttpWire() if http_wire.STARTUP.match(first_bytes) else OtherWire()
 
 
 def _wire_for_greeting(first_bytes: bytes) -> Wire:
     for store in BY_PROTOCOL.values():
-        if store.greeting and store.greeting.match(first_bytes) and (wire := store.wire()):
-            return wire
+        if store.greeting and store.greeting.match(first_bytes):
+            return store.wire()
     return OtherWire()
 
 

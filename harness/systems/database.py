@@ -101,6 +101,9 @@ class Database:
     queried: Collection[str] = ()
     """The nodes to which other nodes are expected to send queries. See `queries`."""
 
+    embedded: Collection[str] = ()
+    """The nodes that stand for a database inside the other nodes' programs. No fault strikes them."""
+
     outside: Collection[str] = ()
     """The databases beside the `queried` ones that its programs may use, as for a `Service`."""
 

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from stormcellar.harness.service.description import Service
     from stormcellar.harness.service.mysql import MySQL
     from stormcellar.harness.service.servers import Postgres, Redis
+    from stormcellar.harness.service.sqlite import SQLite
     from stormcellar.harness.systems.clients import Client
     from stormcellar.harness.systems.database import Database
     from stormcellar.harness.systems.fakes.description import Fake, FakeSmtp, RunningFake
@@ -63,6 +64,7 @@ __all__ = [
     "Refused",
     "Result",
     "RunningFake",
+    "SQLite",
     "Scenario",
     "Service",
     "Status",
@@ -103,6 +105,7 @@ _HOMES = {
     "Scenario": "harness.scenario.declarations",
     "Service": "harness.service.description",
     "MySQL": "harness.service.mysql",
+    "SQLite": "harness.service.sqlite",
     "Postgres": "harness.service.servers",
     "Redis": "harness.service.servers",
     "Status": "checkers.verdict",

@@ -110,6 +110,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         self.client_nodes = clients or nodes
         self.database = database
         self.fakes = tuple(database.fakes)
+        self.embedded = tuple(database.embedded)
         self._guard: ServerGuard | None = None
         self._orms: OrmGuard | None = None
         self._fake_servers: FakeServers | None = None

@@ -1,75 +1,18 @@
-"""One statement for MySQL, with its results."""
+"""The requests that a client sends to MySQL."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass, field
-from functools import cached_property
-from typing import Final
 
-from stormcellar.harness.datastores import sql_comments, sql_text
-from stormcellar.harness.steps import passwords
-from stormcellar.harness.steps.wire import Content
-
-_CHATTER: Final = re.compile(
-    r"USE [^;]*$|SET (?!.*(?:;|\bFROM\b|\bFOR\b|ISOLATION|lock_wait_timeout))"
-    r"|SELECT (?:@@|VERSION\(\)|DATABASE\(\))(?!.*(?:;|\bFROM\b))",
-    re.IGNORECASE,
-)
+from stormcellar.harness.datastores import sql_statement
 
 
-@dataclass(slots=True)
-class Outcome:
-    """`count` is the number of rows that were returned or matched, and `rows` has the first of them as
-    literals. `message` stands in their place, as an error does."""
-
-    count: int = 0
-    rows: list[str] = field(default_factory=list)
-    new_id: int = 0
-    message: str = ""
-
-    def describe(self) -> str:
-        if self.message:
-            return self.message
-        if self.rows:
-            more, rows = self.count - len(self.rows), passwords.masked(", ".join(self.rows))
-            return f"{rows} and {more} more {'row' if more == 1 else 'rows'}" if more else rows
-        rows = {0: "no rows", 1: "1 row"}.get(self.count, f"{self.count} rows")
-        return f"{rows}, id {self.new_id}" if self.new_id else rows
-
-
-class Statement(Content):
-    """`sql` is standard SQL, and `literals` are its parameters."""
-
-    def __init__(self, sql: str, literals: Sequence[str] = ()) -> None:
-        self.sql = sql
-        self._literals = literals
-        self.outcomes: list[Outcome] = []
-
-    @cached_property
-    def text(self) -> str:
-        return sql_text.masked(sql_text.bound(self.sql, self._literals))
-
-    @property
-    def shape(self) -> str:
-        return sql_text.shape(self.sql)
-
-    @property
-    def place(self) -> tuple[str, int, str] | None:
-        return sql_comments.place(self.sql)
-
-    @property
-    def result(self) -> str:
-        return "; ".join(outcome.describe() for outcome in self.outcomes)
-
-    @property
-    def is_chatter(self) -> bool:
-        return sql_text.is_chatter(self.sql) or _CHATTER.match(self.shape) is not None
-
-    @property
-    def is_empty(self) -> bool:
-        return {outcome.count for outcome in self.outcomes if not outcome.message} == {0}
+class Statement(sql_statement.Statement):
+    chatter = re.compile(
+        r"USE [^;]*$|SET (?!.*(?:;|\bFROM\b|\bFOR\b|ISOLATION|lock_wait_timeout))"
+        r"|SELECT (?:@@|VERSION\(\)|DATABASE\(\))(?!.*(?:;|\bFROM\b))",
+        re.IGNORECASE,
+    )
 
 
 class Formality(Statement):

@@ -8,8 +8,8 @@ from typing import Final
 from stormcellar.harness.datastores import sql_text
 from stormcellar.harness.datastores.mysql.wire import GREETING, MySQLWire
 from stormcellar.harness.datastores.sql_store import SqlStore
-from stormcellar.harness.steps.accesses import EVERYTHING, Access
-from stormcellar.harness.steps.wire import Content, Wire
+from stormcellar.harness.steps.accesses import Access
+from stormcellar.harness.steps.wire import Wire
 
 _UNCLEAR: Final = re.compile(
     r"(?:^|; |\) )(?:UPDATE (?:(?! SET ).)*(?:,|JOIN )|DELETE (?!FROM )|DELETE .*\bUSING |LOCK TABLE"
@@ -25,7 +25,6 @@ _EQUIVALENTS: Final = {
     r"\b(?:USE|FORCE|IGNORE) (?:INDEX|KEY) ?\([^)]*\)": "",
     r"^REPLACE (INTO [^;]*)$": r"INSERT \1 ON DUPLICATE KEY UPDATE any_column = NULL",
 }
-"""For the parser, these have the same accesses."""
 _WAIT: Final = re.compile(r"lock_wait_timeout\s*=\s*(\d+)|GET_LOCK\([^,]*,\s*(\d+)", re.IGNORECASE)
 _INTERVAL: Final = re.compile(
     r"\bINTERVAL\s+'?(\d+)'?\s+(MICROSECOND|SECOND|MINUTE|HOUR|DAY)\b", re.IGNORECASE
@@ -46,22 +45,13 @@ class MySQLStore(SqlStore):
         return MySQLWire()
 
     def accesses(self, text: str) -> list[Access]:
-        template, values = sql_text.separated(text)
-        for pattern, equivalent in _EQUIVALENTS.items():
-            template = re.sub(pattern, equivalent, template, flags=re.IGNORECASE)
-        if _UNCLEAR.search(template):
-            return [Access("write", EVERYTHING)]
-        found = super().accesses(sql_text.bound(template, values))
-        if any(value.startswith("$") for value in values):  # a bulk execution, whose values we do not read
-            found = [access._replace(rows={}, is_exact=False) for access in found]
+        found = self._accesses_in_dialect(text, _EQUIVALENTS, _UNCLEAR)
+        template, _ = sql_text.separated(text)
         return [access._replace(name=_as_written(access.name, template)) for access in found]
 
     def timeouts_s(self, text: str) -> list[float]:
         waits = [float("".join(groups)) for groups in _WAIT.findall(text)]
         return waits + [int(amount) * _UNITS_S[unit.lower()] for amount, unit in _INTERVAL.findall(text)]
-
-    def ids(self, statement: Content) -> list[str]:
-        return re.findall(r"^1 row, id (\d+)$", statement.result) or super().ids(statement)
 
 
 def _as_written(table: str, statement: str) -> str:

@@ -16,7 +16,8 @@ from stormcellar.harness.datastores import sql_text
 from stormcellar.harness.datastores.mysql import packets
 from stormcellar.harness.datastores.mysql.dialect import Mode, standard
 from stormcellar.harness.datastores.mysql.packets import Column, Payload
-from stormcellar.harness.datastores.mysql.statement import Formality, Outcome, Statement
+from stormcellar.harness.datastores.mysql.statement import Formality, Statement
+from stormcellar.harness.datastores.sql_statement import CHANGES, Outcome
 from stormcellar.harness.steps import passwords
 from stormcellar.harness.steps.wire import Content, Wire
 
@@ -33,7 +34,6 @@ _PROGRESS: Final = b"\xff\xff\xff"
 _DEADLOCK: Final = 1213
 _STATES: Final = {1062: "23505", _DEADLOCK: "40P01", 1205: "55P03"}
 """The exact SQLSTATEs of the errors for which MySQL only has a general one."""
-_CHANGES: Final = re.compile(r"(INSERT|REPLACE|UPDATE|DELETE|WITH|LOAD)\b", re.IGNORECASE)
 _ANSI: Final = re.compile(r"\s*SET\b.*\bsql_mode\s*=[^=]*\bANSI", re.IGNORECASE | re.DOTALL)
 
 Response = Generator[None, bytes, None]
@@ -228,7 +228,7 @@ class MySQLWire(Wire):
                 continue
             if packet.startswith(packets.OK):
                 outcome = self._ok(packet)
-                if not (outcome.count or _CHANGES.match(statement.shape)):
+                if not (outcome.count or CHANGES.match(statement.shape)):
                     is_rollback = statement.shape.upper().startswith("ROLLBACK")
                     outcome.message = "rolled back" if is_rollback else "ok"
             else:
@@ -277,7 +277,5 @@ def _row(payload: Payload, columns: Sequence[Column], is_binary: bool) -> str:
         value = None
         if not nulls >> place & 1:
             value = payload.binary_value(column) if is_binary else payload.value()
-        literal = packets.literal(value, column)
-        is_secret = passwords.is_password(column.name) and literal.endswith("'")
-        literals.append(f"'{passwords.MASK}'" if is_secret else literal)
+        literals.append(passwords.masked_literal(column.name, packets.literal(value, column)))
     return f"({', '.join(literals)})"

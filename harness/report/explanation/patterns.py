@@ -417,6 +417,10 @@ def _deadlocks(scene: Scene) -> Iterator[Pattern]:
 def _victim_last(scene: Scene, victim: Step, waiting: Sequence[Step]) -> Order | None:
     locks = [step for step in scene.transactions[victim] if footprint(step).writes]
     rivals = [step for step in waiting if step.connection != victim.connection]
+    if victim.store is not None and not victim.store.has_row_locks:  # the latest writer need not be waiting
+        earlier = [step for step in reversed(scene.steps) if time_of(step) < time_of(victim)]
+        writes = [step for step in earlier if step.receiver == victim.receiver and footprint(step).writes]
+        rivals = [step for step in writes if step.connection != victim.connection]
     return _after_commit(scene, rivals[0], locks[0]) if locks and rivals else None
 
 
@@ -444,7 +448,7 @@ def _deadlock(victim: Step, cycle: Sequence[tuple[Step, Touch]], order: Order | 
 
     names = ", ".join(dict.fromkeys(held.access.name for _, held in cycle))
     steps = [victim, *(each for step, held in cycle for each in (step, held.step))]
-    remedy = "Take the locks in the same order everywhere, or retry the transaction."
+    remedy = in_users_words(remedies.ORDER_LOCKS, steps)
     return Pattern(
         "deadlock", "a deadlock in", names or victim.receiver, steps, account, remedy, victim.receiver, order
     )

@@ -44,6 +44,12 @@ LOCK_SHARED_ROW: Final[Remedy] = {
     "ActiveRecord": "Check and write within with_lock of a row that both share.",
     "Sequelize": "First lock a row that both share, with { transaction, lock: true }.",
 }
+ORDER_LOCKS: Final[Remedy] = {"": "Take the locks in the same order everywhere, or retry the transaction."}
+LOCK_DATABASE: Final[Remedy] = {
+    "": "Read and write in one transaction that starts with BEGIN IMMEDIATE.",
+    "Django": 'Read and write in one transaction.atomic(), with "transaction_mode": "IMMEDIATE" in OPTIONS.',
+}
+"""It replaces the locks of rows where a database has none."""
 SEND_AFTER_COMMIT: Final[Remedy] = {
     "": "Send the task after the commit, for example with transaction.on_commit, or through an outbox table.",
     "Django": "Send the task with transaction.on_commit(), or through an outbox table.",
@@ -63,6 +69,9 @@ _QUOTED_COLUMNS: Final = re.compile(r'SELECT ("\w+")\."\w+".* FROM \1 ')
 
 
 def in_users_words(remedy: Remedy, steps: Sequence[Step]) -> str:
+    lacks_row_locks = any(step.store and not step.store.has_row_locks for step in steps)
+    if lacks_row_locks and remedy in (LOCK_ROW, LOCK_SHARED_ROW, ORDER_LOCKS):
+        remedy = LOCK_DATABASE
     text = remedy.get(framework_of(steps), remedy[""])
     for store in {step.store for step in steps if step.store}:
         for usual, own in store.spellings:

@@ -11,11 +11,11 @@ import os
 import socket
 import ssl
 import sys
-from collections.abc import Callable, Sequence
-from importlib.machinery import ModuleSpec
+from collections.abc import Callable
 from types import ModuleType
 from typing import Any
 
+from stormcellar.harness.drivers.imports import after_import
 from stormcellar.harness.simulator import WAY_OUT
 from stormcellar.harness.simulator.inside import sockets, spawning
 from stormcellar.harness.simulator.inside.boundary import refuse
@@ -152,31 +152,6 @@ AFTER_IMPORT: dict[str, Callable[[Any], None]] = {
 }
 
 
-class Finder:
-    """Lets the other finders load a module, and then adapts it."""
-
-    def find_spec(
-        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
-    ) -> ModuleSpec | None:
-        if name not in AFTER_IMPORT:
-            return None
-        specs = (finder.find_spec(name, path, target) for finder in sys.meta_path if finder is not self)
-        if (spec := next(filter(None, specs), None)) is not None:
-            spec.loader = Adapting(spec.loader)  # type: ignore[assignment]
-        return spec
-
-
-class Adapting:
-    def __init__(self, loader: Any) -> None:
-        self._loader = loader
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._loader, name)
-
-    def exec_module(self, module: ModuleType) -> None:
-        self._loader.exec_module(module)
-        AFTER_IMPORT[module.__name__](module)
-
-
 def install() -> None:
-    sys.meta_path.insert(0, Finder())
+    for name, adapt in AFTER_IMPORT.items():
+        after_import(name, adapt)

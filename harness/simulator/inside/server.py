@@ -17,6 +17,7 @@ from contextlib import suppress
 from typing import Any
 
 from stormcellar import marks
+from stormcellar.harness.drivers.imports import after_import
 from stormcellar.harness.simulator.inside import (
     boundary,
     coverage,
@@ -40,7 +41,7 @@ from stormcellar.harness.simulator.inside.polling import open_files
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 from stormcellar.harness.simulator.protocol import ProtocolError, events, journal
 from stormcellar.harness.simulator.protocol.order import CLIENTS, Inheritance, Order
-from stormcellar.harness.stacks.sitecustomize import write_stacks
+from stormcellar.harness.stacks.sitecustomize import SQLITE_VARIABLE, write_stacks
 
 
 def serve(control: socket, journal_fd: int) -> None:
@@ -161,6 +162,14 @@ def _write_stacks() -> None:
     me.ident = ident
 
 
+def _hook_sqlite() -> None:
+    if settings := os.environ.get(SQLITE_VARIABLE):
+        from stormcellar.harness.drivers import sqlite
+
+        sqlite.install(settings)
+        after_import("aiosqlite.core", sqlite.adapt_aiosqlite)
+
+
 def _run(order: Order) -> int:
     try:
         if order.argv == CLIENTS:
@@ -169,6 +178,7 @@ def _run(order: Order) -> int:
 
             clients.serve()
         else:
+            _hook_sqlite()
             if not monitoring.begin():
                 preemption.begin()
             program.run(order.argv)

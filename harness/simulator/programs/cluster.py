@@ -115,6 +115,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
         self.database = database
         self.nodes = nodes
         self.fakes = tuple(database.fakes)
+        self.embedded = tuple(database.embedded)
         self._ready_s = ready_s
         self._cwd = cwd
         self.begin(seed)

@@ -1,5 +1,6 @@
 """What every data store must do. A further kind only needs a class like those here."""
 
+import sqlite3
 from contextlib import closing
 from random import Random
 from urllib.parse import urlsplit
@@ -9,7 +10,7 @@ import pymysql
 import pytest
 import redis
 
-from stormcellar import MySQL, Postgres, Redis
+from stormcellar import MySQL, Postgres, Redis, SQLite
 from stormcellar.harness.datastores.base import Role
 from stormcellar.harness.steps.accesses import EVERYTHING, may_meet
 from tests.support.seeds import seeds
@@ -78,6 +79,26 @@ class MySQLTable(SmallTable):
         return dict(self.send("SELECT * FROM pairs"))
 
 
+class SQLiteFile(SmallTable):
+    server = SQLite
+    journal_mode = "DELETE"
+
+    def __init__(self, url):
+        self.db = sqlite3.connect(url.removeprefix("sqlite:///"), isolation_level=None)
+        self.db.executescript(f"PRAGMA journal_mode = {self.journal_mode}; PRAGMA synchronous = OFF")
+        self.send("CREATE TABLE pairs (key text PRIMARY KEY, value text)")
+
+    def put(self, key, value):
+        self.db.execute("REPLACE INTO pairs VALUES (?, ?)", [key, value])
+
+    def remove(self, key):
+        self.db.execute("DELETE FROM pairs WHERE key = ?", [key])
+
+
+class SQLiteWithLog(SQLiteFile):
+    journal_mode = "WAL"
+
+
 class Keys:
     server = Redis
     read, write = "GET {}", "SET {} 1"
@@ -91,7 +112,7 @@ class Keys:
         return {key: self.db.get(key) for key in self.db.scan_iter()}
 
 
-@pytest.fixture(scope="module", params=[SmallTable, LargeTable, MySQLTable, Keys])
+@pytest.fixture(scope="module", params=[SmallTable, LargeTable, MySQLTable, SQLiteFile, SQLiteWithLog, Keys])
 def both(request):
     server = request.param.server()
     with running(server) as node, closing(server.state(node)) as state:
@@ -146,7 +167,7 @@ def test_only_commits_are_read(both):
     assert list(state.columns().get(change.table, change.values)) == list(change.values)
 
 
-@pytest.mark.parametrize("application", [SmallTable, MySQLTable, Keys])
+@pytest.mark.parametrize("application", [SmallTable, MySQLTable, SQLiteFile, Keys])
 def test_statements_are_understood(application):
     store = application.server.store
     [read] = store.accesses(application.read.format("a"))

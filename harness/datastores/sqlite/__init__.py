@@ -1,0 +1,1 @@
+"""SQLite, which runs inside the application. `drivers/sqlite.py` reports its statements."""
