@@ -94,7 +94,7 @@ class RunOptions(_OldOptions, total=False):
 
 
 class Options(RunOptions, total=False):
-    """All keyword arguments of `run`. In pytest, `chaos_cluster` decides the place of the nodes."""
+    """All keyword arguments of `run`."""
 
     cluster: str
     nodes: int | Names

@@ -1,4 +1,4 @@
-"""`chaos_cluster`: describes the nodes of a test and their place. Nothing is started before `chaos_run`."""
+"""The nodes of a test and their place, as given to `chaos_run` or to the older `chaos_cluster`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import inspect
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, TypedDict, cast
 
 import pytest
 
@@ -22,6 +22,20 @@ from stormcellar.harness.systems.database import Database
 Nodes = int | Sequence[str] | None
 
 
+class PlaceOptions(TypedDict, total=False):
+    """The keywords of `chaos_run` that say which nodes a `Database` has, and in which containers."""
+
+    nodes: Nodes
+    clients: Sequence[str]
+    ready_s: Time | None
+    compose: File | Sequence[File] | None
+    containers: Mapping[str, Any]
+    profile: Names
+    project: str
+    skip_override: bool
+    share: Names
+
+
 class MakeCluster:
     """`chaos_cluster(argv, nodes=3, ...)` passes its arguments on to `Service`, with pytest's root directory
     as the default of `cwd`. It also takes a `Service`, or a `Database` or its class. The nodes are simulated
@@ -31,7 +45,8 @@ class MakeCluster:
     `project` and `skip_override` are then as for `harness run`. `containers={"n1": container}` takes objects
     of testcontainers. Without a `Database`, `port` is the port for clients."""
 
-    def __init__(self, config: pytest.Config) -> None:
+    def __init__(self, config: pytest.Config, fixture: str = "chaos_cluster") -> None:
+        self._fixture = fixture
         self._root = config.rootpath
         self._simulates: bool = config.getoption("--chaos-sim")
 
@@ -87,7 +102,7 @@ class MakeCluster:
             return Placed(definition, {"cluster": cluster, "nodes": names, "clients": used})
         except (ValueError, ClusterError, PlanError) as error:
             sentence = str(error).removeprefix("--")
-        pytest.fail(f"chaos_cluster: {sentence}", pytrace=False)
+        pytest.fail(f"{self._fixture}: {sentence}", pytrace=False)
 
     def _files(self, compose: File | Sequence[File] | None) -> list[str]:
         files = [compose] if isinstance(compose, str | os.PathLike) else compose or ()

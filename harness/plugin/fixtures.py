@@ -25,6 +25,7 @@ from stormcellar.harness.api.search import NoEarlierFindings
 from stormcellar.harness.assembly.catalog import has_random_runs
 from stormcellar.harness.planning.plan_file import read_plan_file
 from stormcellar.harness.plugin.clusters import MakeCluster as MakeCluster
+from stormcellar.harness.plugin.clusters import PlaceOptions
 from stormcellar.harness.plugin.coverage import counting_lines
 from stormcellar.harness.plugin.terminal_summary import IS_TERMINAL, RUNS, WIDTH, progress_writer
 from stormcellar.harness.records import run_dir
@@ -56,6 +57,10 @@ SEARCH_FLAGS: Final = {
 LIMITS: Final = frozenset({"runs", "search_time"})
 
 
+class FixtureOptions(RunOptions, PlaceOptions, total=False):
+    """The keywords of `chaos_run`."""
+
+
 class MakeRun:
     """`chaos_run(cluster, operations, ...)` is `stormcellar.run` with pytest's options as defaults. `cluster`
     is the result of `chaos_cluster`, or a `Service`, a `Database` or a class. A result that is not valid
@@ -74,11 +79,12 @@ class MakeRun:
         self,
         cluster: Placed | Database | type,
         operations: Operations | None = None,
-        **options: Unpack[RunOptions],
+        **options: Unpack[FixtureOptions],
     ) -> Result:
         try:
             if isinstance(cluster, Database | type):
-                cluster = MakeCluster(self._config)(cluster)
+                place = _take_place(options)
+                cluster = MakeCluster(self._config, "chaos_run")(cluster, **place)
             if not isinstance(cluster, Placed):
                 raise InvalidInput(f"cluster is {cluster!r}; it must be the return value of chaos_cluster")
             cluster, moved = _as_recorded(cluster, options)
@@ -134,6 +140,12 @@ class MakeRun:
             return own, _unused(flags, "--chaos-seed makes a single run")
         accepting = ["--chaos-accept-all"] if asked.pop("accept_all", None) else []
         return searched | asked, _unused(accepting, "only a journey has a file of accepted findings")
+
+
+def _take_place(options: Any) -> dict[str, Any]:
+    """Removes the keywords of `PlaceOptions`, and returns those that have a value."""
+    place = {name: options.pop(name, None) for name in PlaceOptions.__annotations__}
+    return {name: value for name, value in place.items() if value not in (None, "")}
 
 
 def _unused(names: list[str], why: str) -> list[str]:

@@ -120,6 +120,35 @@ def test_responses_become_resets(engine, tmp_path):
     assert "reset by peer" in (tmp_path / "runs/latest/history.jsonl").read_text()
 
 
+IN_PYTEST = """
+import redis
+from stormcellar import Database, Scenario, invariant, operation
+
+class Cache(Database):
+    port = 6379
+
+class Keys(Scenario):
+    @operation
+    def add(self, node, id):
+        redis.Redis(node.host, node.port).sadd("ids", id)
+
+    @invariant
+    def nothing_is_lost(self, node, history):
+        assert redis.Redis(node.host, node.port).scard("ids") >= len(history.ok("add"))
+
+def test_keys(chaos_run):
+    result = chaos_run(Cache, Keys, compose="compose.yaml", nodes=["db"], faults="none", time_limit=1)
+    assert result.plan.cluster == "containers"
+"""
+
+
+def test_chaos_run_takes_compose(engine, tmp_path):
+    write(tmp_path, db=service(REDIS.replace("/data", "/tmp")))
+    (tmp_path / "test_keys.py").write_text(IN_PYTEST)
+    done = engine.done(sys.executable, "-m", "pytest", "--chaos", cwd=tmp_path)
+    assert "1 passed" in done.stdout, done.stdout
+
+
 def test_nothing_of_the_users_differs(engine, tmp_path):
     """The project fixes every name that it can and is running itself, beside a second project. The user's
     images come from the same Dockerfile as the run's, so the build cache offers the same ids."""

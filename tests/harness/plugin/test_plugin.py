@@ -120,6 +120,8 @@ def test_entry_point_is_plugin() -> None:
             "chaos_run(cluster, BOTH, model='register', nodes=2)",
             "chaos_run: nodes is decided by chaos_cluster*",
         ),
+        ("chaos_run(Database, project='private')", "chaos_run: project is only for containers"),
+        ("chaos_run(Database, compose='c.yaml')", "chaos_run: nodes is None; with compose it is a list *"),
         ("chaos_cluster(['x'], port=80)", "chaos_cluster: port is only for containers"),
         ("chaos_cluster(compose='c.yaml', nodes=['a'], cwd='.')", "chaos_cluster: cwd is not for containers"),
         (
