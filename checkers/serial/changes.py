@@ -6,6 +6,10 @@ from typing import Literal
 
 import msgspec
 
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
 
 class Change(msgspec.Struct, frozen=True):
     """A row that is new, changed or gone. `key` names it, as in `id = 3`. `values` has the text of each

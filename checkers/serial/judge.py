@@ -16,6 +16,9 @@ from stormcellar.checkers.serial.model import Difference
 from stormcellar.checkers.serial.references import QUICK, Missing, References
 from stormcellar.checkers.serial.replies import Replies
 from stormcellar.checkers.serial.rows import CannotTell, Rows
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
 def judge(facts: Facts) -> Judged | Undecided | Needs:

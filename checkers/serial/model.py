@@ -13,6 +13,9 @@ from stormcellar.checkers.serial.facts import Experiment, Outcome
 from stormcellar.checkers.serial.renaming import Pairer, Renaming, Slot
 from stormcellar.checkers.serial.times import Period
 from stormcellar.checkers.serial.values import Match, Matcher, Mismatch
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 Row = Mapping[str, str | None]
 CHOICE: Final = "(which row)"

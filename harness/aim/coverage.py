@@ -6,6 +6,9 @@ from collections.abc import Collection, Iterable
 
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.aim.attempts import Attempt, Rank
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
 def covered(

@@ -22,6 +22,9 @@ from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.records.atomic_write import ArtifactsError
 from stormcellar.harness.search.ledger import Entry, Ledger
 from stormcellar.harness.search.loop import Search
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
 class Memory:

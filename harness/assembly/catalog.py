@@ -8,7 +8,6 @@ from __future__ import annotations
 import dataclasses
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from importlib import import_module
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -23,7 +22,7 @@ from stormcellar.harness.cluster.local.command_line import CommandLine
 from stormcellar.harness.cluster.local.kept import KeptProcesses
 from stormcellar.harness.generators.recorded import decode_invocations
 from stormcellar.harness.interfaces.fault import MAX_SKEW_S, FaultSpec, HostNeed, OwnFault, RequestedFault
-from stormcellar.harness.interfaces.store_rules import Replicas, StoreRules
+from stormcellar.harness.interfaces.store_rules import Replicas, StoreRules, store_rules
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
@@ -267,10 +266,7 @@ def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload
 def store_rules_for(plan: Plan, offer: str) -> StoreRules | None:
     """None unless the plan's system has this offer. The rules come from the bundled store's own description,
     because a recorded run is analyzed from its plan alone, and the user's subclass may be gone by then."""
-    if offer not in plan.offers:
-        return None
-    rules: StoreRules = import_module("stormcellar.systems.store").RULES  # no service loads the store
-    return rules
+    return store_rules() if offer in plan.offers else None
 
 
 def placement_of(plan: Plan) -> Replicas | None:

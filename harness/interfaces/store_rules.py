@@ -63,6 +63,12 @@ class StoreRules(Protocol):
     def operator(self, cluster: StoreMembership) -> MemberChanges: ...
 
 
+def store_rules() -> StoreRules:
+    """Loads the store, so only call it for a plan whose system has one of the offers above."""
+    rules: StoreRules = import_module("stormcellar.systems.store").RULES
+    return rules
+
+
 def as_caller(session: Session | Caller) -> Caller:
     """The session, if it takes calls by name, or a translator for one that takes messages."""
     if not hasattr(session, "request"):

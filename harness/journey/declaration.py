@@ -12,6 +12,9 @@ from typing import Any, Final, overload
 from stormcellar.duration import positive_seconds
 from stormcellar.harness.journey.checker import OWN
 from stormcellar.harness.scenario.declarations import STEPS, Scenario, is_scenario, marked_methods
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 OWN_PARAMETERS: Final = ("node", "set_up")
 

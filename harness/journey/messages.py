@@ -8,6 +8,11 @@ import zlib
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NamedTuple
 
+from stormcellar.harness.systems.node import Node
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
 NO_PAGE: Final = "/stormcellar-no-such-page"
 _GENERATED: Final = re.compile(r"(?<=/)(?!v\d+(?:/|$))[^/]*\d[^/]*")
 
@@ -67,6 +72,12 @@ class Request(NamedTuple):
     def shape(self) -> str:
         """The method and the path without ids, such as `POST /orders/?`. It is the same in every run."""
         return f"{self.method} {_GENERATED.sub('?', self.target.partition('?')[0])}"
+
+    def send(self, node: Node) -> Response:
+        """The older spelling of `SocketTransport(node).send(request)`."""
+        from stormcellar.harness.journey.transports import SocketTransport  # which imports this module
+
+        return SocketTransport(node).send(self)
 
 
 def listed(headers: Headers, name: str) -> list[str]:

@@ -14,6 +14,9 @@ from typing import Final, NamedTuple
 
 from stormcellar.harness.journey.messages import Request, Response, listed
 from stormcellar.harness.journey.stage import FIRST_LOOK_S, Contents, Stage
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 REQUESTS_MAX: Final = 100
 BRIEF_S: Final = 0.3

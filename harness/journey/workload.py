@@ -41,6 +41,9 @@ from stormcellar.harness.script.traffic import Traffic
 from stormcellar.harness.systems.database import parameter_name
 from stormcellar.harness.systems.function_session import service_values
 from stormcellar.harness.systems.node import Node
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 SURVEY: Final = Op(process=0, f="survey", key="0")
 DEFERS: Final = "defers"

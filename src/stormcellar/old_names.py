@@ -51,6 +51,9 @@ MODULES = {
     "harness.fuzz.mutants": "harness.mutants.changes",
     "harness.fuzz.searches": "harness.mutants.trials",
     "harness.janitor": "harness.records.janitor",
+    "harness.journey.differences": "checkers.serial.model",
+    "harness.journey.judge": "checkers.serial.judge",
+    "harness.journey.rows": "checkers.serial.changes",
     "harness.majority": "harness.runner.majority",
     "harness.moved": "old_names",
     "harness.own_workload": "harness.assembly.own_workload",
@@ -105,6 +108,14 @@ MODULES = {
 ATTRIBUTES = {
     "checkers.history": {"History": "checkers.history:PairedHistory", "Operation": "checkers.history:OpPair"},
     "checkers.linear.search": {"Search": "checkers.linear.search:MemoizedSearch"},
+    "checkers.serial.changes": {"READS": "checkers.serial.facts", "Contents": "harness.journey.stage"},
+    "checkers.serial.judge": {
+        "Finding": "checkers.serial.findings",
+        "LINES_MAX": "checkers.serial.findings",
+        "NEXT_SECOND_S": "harness.journey.experiments",
+        "SESSIONS": "checkers.serial.excuses",
+    },
+    "checkers.serial.model": {"describe": "checkers.serial.findings"},
     "checkers.stats": dict.fromkeys(
         (
             *("DECLINED_PREFIX", "EXCEPTION_PREFIX", "GARBLED_PREFIX", "NO_VALUE_PREFIX", "REFUSAL_PREFIX"),
@@ -136,7 +147,7 @@ ATTRIBUTES = {
         ("BOOL", "NUMBERS"), "harness.datastores.postgres.values"
     ),
     "harness.datastores.redis": dict.fromkeys(
-        ("RedisContents", "RedisState", "Value"), "harness.datastores.redis.state"
+        ("RedisContents", "RedisState", "TIMEOUT_S", "Value"), "harness.datastores.redis.state"
     ),
     "harness.fuzz.draw": {
         **dict.fromkeys(
@@ -156,6 +167,7 @@ ATTRIBUTES = {
         "violation": "harness.one_run.trial",
     },
     "harness.fuzz.campaign": {
+        "POLL_S": "harness.search.loop",
         "on_dask": "harness.fuzz.remote.executor",
         "processes": "harness.search.player",
     },
@@ -166,8 +178,27 @@ ATTRIBUTES = {
     "harness.aim.search": {"AimedSearch": "harness.aim.search:AimedTries", "THREADS": "harness.aim.planners"},
     "harness.api.search": {
         **dict.fromkeys(("AIMED_S", "DEFAULT_RUNS", "DEFAULT_S"), "harness.api.request"),
+        "STEP_FAULTS": "harness.aim.planners",
         "shrunk": "harness.api.examiner",
     },
+    "harness.aim.coverage": {"FORMAT": "harness.aim.unfinished"},
+    "harness.api.memory": {"OTHER_SEEDS": "harness.search.reuse"},
+    "harness.journey.declaration": {
+        "HOLDS_S": "harness.journey.session",
+        "HasState": "harness.journey.workload",
+        "Parts": "harness.journey.workload",
+    },
+    "harness.journey.messages": {
+        "OF_CONNECTION": "harness.journey.proxy",
+        "TIMEOUT_S": "harness.journey.transports",
+    },
+    "harness.journey.recording": {
+        "NO_PAGE": "harness.journey.messages",
+        "RequestSummary": "harness.journey.survey",
+        "Survey": "harness.journey.survey",
+        "WATCH_S": "harness.journey.survey",
+    },
+    "harness.journey.workload": {"NAME": "harness.journey.checker", "survey_in": "harness.journey.checker"},
     "harness.one_run.tries": {"Kept": "harness.cluster.base:Rewinds"},
     "harness.maelstrom.operations": {"Operation": "harness.maelstrom.operations:RequestKind"},
     "harness.one_run.trial": {"Result": "harness.one_run.trial:Trial"},
@@ -178,6 +209,11 @@ ATTRIBUTES = {
     "harness.service.arguments": {"time_limit": "duration:positive_seconds"},
     "harness.shrink.older_classes": {
         "Search": "harness.shrink.older_classes:Shrinker",
+        **dict.fromkeys(
+            ("AFTER_RACE_NS", "BEGINNING_S", "FEW_OPERATIONS", "RACES_MAX"), "harness.shrink.time_passes"
+        ),
+        **dict.fromkeys(("SMALLER_S", "TRIES_MAX"), "harness.shrink.predicates"),
+        "ROUNDS_MAX": "harness.shrink.shrinker",
         "counterexample_of": "harness.shrink.smallest",
         "processor_time_s": "harness.one_run.processor_time",
     },

@@ -98,8 +98,8 @@ class RunningFake:
         """With the methods up to `close`, this implements `State`."""
         return tuple(self.messages)
 
-    def restore(self, contents: Sequence[Any], *, shift_ids: bool | Collection[str] = False) -> None:
-        self.messages[:] = contents
+    def restore(self, saved: Sequence[Any], *, shift_ids: bool | Collection[str] = False) -> None:
+        self.messages[:] = saved
 
     def changes(self, before: Sequence[Any], after: Sequence[Any]) -> list[Change]:
         return effects(self.name, after, since=len(before))

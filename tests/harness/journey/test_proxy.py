@@ -140,6 +140,11 @@ def test_incomplete_response_is_an_error(response):
     assert [type(error) for error in proxy.errors] == [ConnectionError]
 
 
+def test_request_still_sends_itself():
+    with serving(echo) as node:
+        assert Request("PUT", "/", (), b"hi").send(node).body.endswith(b"hi")
+
+
 def test_transport_completes_the_headers():
     with serving(echo) as node:
         response = SocketTransport(node).send(Request("PUT", "/", (("Content-Length", "9"),), b"hi"))

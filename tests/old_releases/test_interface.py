@@ -1,0 +1,33 @@
+"""What bf7aca8a offered to programs is still there.
+
+Each line of interface.txt names something that this release exported from `stormcellar`, or that its manual,
+examples or benchmarks imported, or a public method of such a class. Its parameters follow, with `=` after
+those that have a default, and `*` before those that can only be given by name.
+"""
+
+import inspect
+import pkgutil
+from pathlib import Path
+
+import pytest
+
+
+@pytest.mark.slow
+def test_old_calls_still_fit():
+    for line in Path(__file__).with_name("interface.txt").read_text().splitlines():
+        name, *parameters = line.split()
+        found = pkgutil.resolve_name(name)
+        if not parameters:
+            continue
+        today = inspect.signature(found).parameters
+        positional = [old.rstrip("=") for old in parameters if not old.startswith("*")]
+        assert list(today)[: len(positional)] == positional, name
+        assert all(today[old].kind is not inspect.Parameter.KEYWORD_ONLY for old in positional), name
+        assert {old.strip("*=") for old in parameters} <= today.keys(), name
+        required = {new for new, parameter in today.items() if is_required(parameter)}
+        assert required <= {old.lstrip("*") for old in parameters}, name
+
+
+def is_required(parameter):
+    collects = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
+    return parameter.default is parameter.empty and not collects
