@@ -29,13 +29,15 @@ FORMAT: Final = 1
 
 class Entry(msgspec.Struct, frozen=True):
     """`is_confirmed` is false if the search ended before it had repeated the failure. One that
-    `survives_restore` has been seen on a restored cluster, so it can be tried without a fresh start."""
+    `survives_restore` has been seen on a restored cluster, so it can be tried without a fresh start. A
+    finding of `pytest --races` has no run, and is tried again through its `pair` of requests."""
 
     cause: Cause | None = None
     name: str = ""
     is_confirmed: bool = True
     survives_restore: bool = False
     format: int = FORMAT
+    pair: str = ""
 
 
 class Ledger:
@@ -49,12 +51,16 @@ class Ledger:
         folders = sorted(filter(Path.is_dir, self._stem.parent.glob(f"{self._stem.name}*")))
         return {folder: _read(folder) for folder in folders}
 
-    def keep(self, entry: Entry, run: Plan | Case) -> None:
+    def keep(self, entry: Entry, run: Plan | Case | None = None) -> None:
         """Replaces the entry with the same cause, unless only that one is confirmed. Raises
         `ArtifactsError`."""
         digest = sha256(str(entry.cause).encode()).hexdigest()[:8]
         folder = self._stem.with_name(f"{self._stem.name}.{digest}")
         if folder.is_dir() and _read(folder).is_confirmed and not entry.is_confirmed:
+            return
+        if run is None:
+            folder.mkdir(parents=True, exist_ok=True)
+            write_atomically(folder / ENTRY, msgspec.json.encode(entry))
             return
         if isinstance(run, Case):
             plan, schedule = run.plan, schedule_text(run.operations, run.turns)

@@ -51,6 +51,8 @@ class Job(Generic[T]):
     workers: int = 0
     prepares: bool = False
     if_fatal: Callable[[], T] | None = None
+    is_measured: bool = True
+    """Measuring visits every child process, which is too slow for a short job beside a hundred of them."""
 
 
 @dataclass(eq=False)

@@ -55,7 +55,9 @@ class Player:
         """A job for this process has been played when this returns."""
         if not job.workers:
             future: Future[Played[T]] = Future()
-            future.set_result(_measured(job.play, self.tries))
+            future.set_result(
+                _measured(job.play, self.tries) if job.is_measured else Played(job.play(self.tries))
+            )
             return future
         definition = self.tries.definition
         if self._executor is None:

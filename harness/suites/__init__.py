@@ -5,13 +5,14 @@ Beside the tests, which run as usual:
 plugin      the hooks of pytest; `stormcellar.django_runner` is the same for `manage.py test`
 sightings   notes each request with the tables that it uses
 pairs       chooses the requests that are to overlap, and divides them into batches
-search      has each batch searched, unless its results are known (`memory`, `code`)
-results, output   what the search has found, and its words
+search      starts the loop for the pairs whose results are not known (`memory`, `code`), and keeps the ledger
+phase       gives the loop its jobs and suspects, which come from a `batch_process` (`results`)
+options, verdict, output   what the user has asked for, what the search has found, and its words
 
 In the sandbox of a batch:
 
 batch       starts PostgreSQL, and has the batch's tests run again (`rerun`) to capture their requests
 meetings    finds rows on which both requests of a pair work
-tries       holds and kills them, and asks the judge
+tries       holds and kills them on a `bench`, and asks the judge
 causes      names the statement that is to blame
 """

@@ -2,7 +2,7 @@
 
     python -m stormcellar.harness.suites.batch FOLDER
 
-It reads an `Assignment`, and prints a `Searched` for each pair, as lines of JSON.
+It reads an `Assignment`, and prints each `Message`, as lines of JSON.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ import os
 import pickle
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
@@ -25,13 +24,11 @@ from stormcellar.harness.cluster.in_process.server import keep_only, private_pos
 from stormcellar.harness.suites.meetings import Meetings
 from stormcellar.harness.suites.pairs import requests_of
 from stormcellar.harness.suites.rerun import Rerun
-from stormcellar.harness.suites.results import Assignment, Searched
+from stormcellar.harness.suites.results import CONTINUE, PROVE, Assignment, Message
 from stormcellar.harness.suites.sightings import RequestId
 from stormcellar.harness.suites.tries import PairSearch
 
 RERUN: Final = "from stormcellar.harness.suites.rerun import main; main()"
-RERUN_MIN_S: Final = 300.0
-"""The time that the tests get even if the search has less left."""
 
 
 class Captures:
@@ -76,7 +73,7 @@ class Captures:
                 stdout=output,
                 stderr=output,
                 pass_fds=[site.lifeline],
-                timeout=max(assignment.seconds, RERUN_MIN_S),
+                timeout=assignment.rerun_s,
                 check=False,
             )
         entries = dict(reversed(list(_entries(journal))))
@@ -104,10 +101,8 @@ def _entries(journal: Path) -> Iterator[tuple[Any, Any]]:
             yield pickle.load(file)
 
 
-def search(assignment: Assignment, folder: Path) -> Iterator[Searched]:
-    """At least one pair is searched, so that even commands with little time make progress. Raises
-    `Failed`."""
-    end_s = time.monotonic() + assignment.seconds
+def search(assignment: Assignment, folder: Path) -> None:
+    """Raises `Failed`."""
     lifeline, _ = os.pipe()
     with private_postgres(folder) as login:
         site = Site(folder, login, lifeline, assignment.has_sandbox)
@@ -116,19 +111,24 @@ def search(assignment: Assignment, folder: Path) -> Iterator[Searched]:
         databases = [name for capture in captures.found.values() for name in capture.rows]
         keep_only(login, REPLAYS, source=databases[-1] if databases else "")
         with closing(Meetings(site, captures.found, captures.missing)) as meetings:
-            searcher = PairSearch(meetings, assignment)
+            searcher = PairSearch(meetings, assignment, _tell)
             for pair in assignment.pairs:
-                yield searcher.search(pair)
-                if time.monotonic() > end_s:
-                    return
+                _tell(searcher.search(pair))
+
+
+def _tell(message: Message) -> bool:
+    """Returns whether the loop asks for a proof. Exits if the loop has ended."""
+    sys.stdout.buffer.write(msgspec.json.encode(message) + b"\n")
+    sys.stdout.flush()
+    if (word := sys.stdin.buffer.readline()) not in (CONTINUE, PROVE):
+        sys.exit()
+    return word == PROVE
 
 
 def main() -> None:
-    assignment = msgspec.json.decode(sys.stdin.buffer.read(), type=Assignment)
+    assignment = msgspec.json.decode(sys.stdin.buffer.readline(), type=Assignment)
     try:
-        for searched in search(assignment, Path(sys.argv[1])):
-            sys.stdout.buffer.write(msgspec.json.encode(searched) + b"\n")
-            sys.stdout.flush()
+        search(assignment, Path(sys.argv[1]))
     except Failed as error:
         sys.exit(str(error))
 

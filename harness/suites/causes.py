@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+import time
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Facts
-from stormcellar.checkers.serial.findings import Finding
+from stormcellar.checkers.serial.findings import Finding, Harm
 from stormcellar.checkers.serial.model import has_written
-from stormcellar.checkers.serial.times import TIME
+from stormcellar.checkers.serial.times import TIME, seconds_of
 from stormcellar.harness.analysis.node_errors import short_path
 from stormcellar.harness.cluster.in_process.replays import Flight
 from stormcellar.harness.report.explanation import remedies
@@ -22,9 +23,10 @@ from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.steps.recording import Recording
 from stormcellar.harness.steps.step import Step
 from stormcellar.harness.suites.meetings import Alone
-from stormcellar.harness.suites.results import Found, Kind, Party
+from stormcellar.harness.suites.results import Found, Kind, Party, Symptom
 
 TITLE_CHARS: Final = 60
+TIME_ZONES_S: Final = 15 * 3_600
 
 
 class Played(NamedTuple):
@@ -40,7 +42,7 @@ class Played(NamedTuple):
 
 
 class Blamed:
-    """Its name is cheap, because most findings repeat an earlier one. Only `explained` does the rest."""
+    """Its `symptom` is cheap, because most findings repeat an earlier one. Only `explained` does the rest."""
 
     def __init__(self, finding: Finding, played: Played) -> None:
         self.harm, self.kind = finding.harm, _kind_of(finding, played.facts)
@@ -56,18 +58,22 @@ class Blamed:
         self._table = "the response"
         if finding.tables:
             self._table = self._stale.read.access.name if self._stale else finding.tables[0]
-        subject = f"{self._table} in {self.route}" if self.kind == "race" else self.route
-        self.name = " ".join(f"{self.kind}: {subject}".replace("#", "").split())
+        self._model = ""
+        if self._stale and self._stale.own and self._table in finding.tables:
+            self._model = played.flights[self._at].models.get(self._stale.own.step, "")
+        names = [f"{self.kind}: {subject} in {self.route}" for subject in self._subjects()]
+        as_in_file = tuple(" ".join(name.replace("#", "").split()) for name in names)
+        self.symptom = Symptom(self.kind, as_in_file, self._cause(), self.route, self.harm)
 
     def explained(self) -> Found:
         finding, played, stale = self._finding, self._played, self._stale
         explanation = _explanation(finding, played)
-        cause, headline = self.name, finding.sentence
+        headline = finding.sentence
         steps = [flight.held for flight in played.flights]
         if stale:
             steps[self._at], steps[1 - self._at] = (stale.own or stale.read).step, stale.change.step
         if stale and finding.tables:
-            cause, headline, remedy = self._of_stale_read(stale)
+            headline, remedy = self._of_stale_read(stale)
         elif explanation.diagnosis:
             remedy = explanation.diagnosis.remedy
         elif self.kind == "crash":
@@ -79,15 +85,38 @@ class Blamed:
             for alone, flight, step in zip(played.requests, played.flights, steps, strict=True)
         ]
         details = headline, tuple(parties), self._difference(), remedy, explanation
-        return Found(self.kind, self.name, cause, self.route, self.harm, *details)
+        return Found(self.kind, self.symptom.names, self.symptom.cause, self.route, self.harm, *details)
 
-    def _of_stale_read(self, stale: StaleRead) -> tuple[str, str, str]:
-        """The cause, the headline and the remedy."""
+    def _subjects(self) -> list[str]:
+        """What is wrong. A timestamp is only named if nothing else is, because it depends on the speed of the
+        machine whether two of them differ enough."""
+        finding = self._finding
+        if self.kind == "error":
+            ended = self._played.flights[self._at].ended
+            return [ended.error.partition(":")[0] if ended and ended.error else finding.family]
+        if self.kind == "crash":
+            return ["half-done change"]
+        if not finding.columns:
+            return ["two winners" if finding.harm is Harm.DUPLICATE else f"wrong {finding.family}"]
+        changes = [change for alone in self._played.requests for change in alone.changes]
+        stamps = {name for change in changes for name in _timestamps(change)}
+        return [name for name in finding.columns if name not in stamps] or finding.columns
+
+    def _cause(self) -> str:
+        if not (self._stale and self._finding.tables):
+            return ""
+        if self._model:
+            return f"save() of {self._model}"
+        change = self._stale.change.access
+        if change.use == "insert" or not change.columns:
+            return f"stale read of {self._table}"
+        return f"stale read of {self._table} ({', '.join(sorted(change.columns))})"
+
+    def _of_stale_read(self, stale: StaleRead) -> tuple[str, str]:
+        """The headline and the remedy."""
         table, played = self._table, self._played
-        model = played.flights[self._at].models.get(stale.own.step) if stale.own else None
-        if model and table in self._finding.tables:
+        if model := self._model:
             return (
-                f"save() of {model}",
                 f"{model}.save() writes a whole row of {table} that is out of date",
                 "Use save(update_fields=[...]). If a new value depends on the old row, also use "
                 "select_for_update().",
@@ -98,10 +127,8 @@ class Blamed:
         )
         if not is_update:
             remedy += " Against duplicates, a unique constraint works, too."
-        columns = ", ".join(sorted(stale.change.access.columns)) if is_update else ""
         where = f" at {_place(stale.read.step)}" if stale.read.step.origin else ""
-        cause = f"stale read of {table} ({columns})" if columns else f"stale read of {table}"
-        return cause, f"{self.route} acts on a read of {table}{where} that is out of date", remedy
+        return f"{self.route} acts on a read of {table}{where} that is out of date", remedy
 
     def _difference(self) -> str:
         """The judge indents each difference below the order with which it has compared."""
@@ -144,6 +171,16 @@ def _stale_read(finding: Finding, played: Played) -> StaleRead | None:
         key=doubt,
         default=None,
     )
+
+
+def _timestamps(change: Change) -> Iterator[str]:
+    """The columns that it has stamped with the present time, unless that fills an empty one."""
+    now_s = time.time()
+    for column, value in change.values.items():
+        if value and TIME.fullmatch(value) and (change.kind == "new" or change.before.get(column)):
+            is_present = abs((seconds_of(value, now_s) or 0) - now_s) < TIME_ZONES_S
+            if is_present and has_written(change, column):
+                yield f"{change.table}.{column}"
 
 
 def _only_renews_times(change: Change) -> bool:

@@ -25,6 +25,15 @@ _OF_ONE_JOB: Final = re.compile(
 )
 """The variables that differ between equal commands."""
 _SETTINGS: Final = (".env*", "*.toml", "*.ini", "*.cfg", "*.yaml", "*.yml", "*.sql")
+_OTHER_STORES: Final = re.compile(
+    r"^\s*(?:from|import) ((?:aio|django_|flask_)?redis|valkey|pymemcache|pymongo|motor|mongoengine|beanie"
+    r"|elasticsearch|peewee|tortoise|pony|databases|psycopg_pool)\b",
+    re.MULTILINE,
+)
+_DRIVERS: Final = re.compile(
+    r"\b(sqlite3|aiosqlite|psycopg2?|asyncpg|pg8000|pymysql|aiomysql|asyncmy|MySQLdb|mysql\.connector)"
+    r"(?:\.\w+)*(?:\.| import .*\b)(?:connect|create_pool|\w*ConnectionPool)\b"
+)
 
 
 def digest_of(*values: object) -> str:
@@ -57,6 +66,18 @@ def units_of(files: Iterable[str]) -> dict[str, str]:
                     node.body, node.decorator_list = [], []
             texts[unit_of(file, REST)].append(ast.dump(tree))
     return {unit: digest_of(own) for unit, own in texts.items()}
+
+
+def unwatched_libraries(files: Iterable[str]) -> dict[str, str]:
+    """The libraries through which these files reach data without an ORM that we watch, each with its first
+    file."""
+    found: dict[str, str] = {}
+    for file in sorted(files):
+        with suppress(OSError):
+            text = Path(file).read_text(errors="replace")
+            for library in (*_OTHER_STORES.findall(text), *_DRIVERS.findall(text)):
+                found.setdefault(library, file)
+    return found
 
 
 def surroundings(root: Path, environment: Mapping[str, str]) -> str:

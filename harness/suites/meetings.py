@@ -120,6 +120,7 @@ class Meetings:
             "effects": self.replays.effects,
         }
         self.code: dict[RequestId, set[str]] = {}
+        self.with_fake_redis: set[RequestId] = set()
         self._captures, self._missing = captures, dict(missing)
         self._at_home: dict[RequestId, Meeting] = {}
 
@@ -233,6 +234,8 @@ class Meetings:
         assert flight.ended is not None
         own = [unit_of(file, function) for file, function in flight.ended.code if is_own_file(file)]
         self.code.setdefault(sighting.id, set()).update(own)
+        if any("/fakeredis/" in file for file, _ in flight.ended.code):
+            self.with_fake_redis.add(sighting.id)
         changes = self.states["db"].changes(contents["db"], self.states["db"].read())
         return Alone(sighting, flight, [change for change in changes if change.table != SESSIONS])
 

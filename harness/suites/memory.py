@@ -15,7 +15,7 @@ from stormcellar.harness.suites.pairs import Pair
 from stormcellar.harness.suites.results import Searched
 from stormcellar.harness.suites.sightings import Suite
 
-FORMAT: Final = 1
+FORMAT: Final = 2
 
 
 class _Stored(msgspec.Struct):

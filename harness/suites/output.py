@@ -11,14 +11,18 @@ from stormcellar.checkers.operations import counted
 from stormcellar.escape import one_line
 from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.report.html.findings import Listed, findings_page
+from stormcellar.harness.report.notes import in_words
+from stormcellar.harness.suites.code import unwatched_libraries
+from stormcellar.harness.suites.options import ACCEPTED, FOLDER
 from stormcellar.harness.suites.results import Found, Kind
-from stormcellar.harness.suites.search import ACCEPTED, FOLDER, SuiteResult
+from stormcellar.harness.suites.verdict import SuiteResult
 
-BLOCK_LINES_MAX: Final = 42
+BLOCK_LINES_MAX: Final = 40
 """The causes that do not fit into these lines get one line each."""
 HEADLINES_MIN: Final = 12
 NAMED_MAX: Final = 4
 GAPS_MAX: Final = 3
+NEVER_COMPARED: Final = "sessions, caches, files, the text of HTML pages, and the calls of mocks"
 STATUSES: Final = {0: "valid", 1: "invalid", 3: "failed", 5: "vacuous"}
 SUMMARIES: Final[dict[Kind, str]] = {
     "error": "Server errors that only an overlap causes",
@@ -47,7 +51,14 @@ class Output:
             lines += [f"RACE {number}: {head}", *(rest if has_room else ())]
         if lines:
             lines.append("")
-        return [*lines, *self._summaries(), *self._acceptance(), *self._page(), *self.coverage()]
+        return [
+            *lines,
+            *self._summaries(),
+            *self._earlier(),
+            *self._acceptance(),
+            *self._page(),
+            *self.coverage(),
+        ]
 
     def block(self, alike: Sequence[Found]) -> list[str]:
         worst = alike[0]
@@ -56,6 +67,8 @@ class Output:
             place = f" at {party.place}" if party.place else ""
             lines.append(f"{letter}: {party.title} ({party.status or 'killed'}){place}, from {party.test}")
         lines.append(f"result: {worst.difference}")
+        if (new := set(worst.names) - self._result.accepted) != set(worst.names):
+            lines.append(f"not accepted: {_some(sorted(new), NAMED_MAX)}")
         if callers := list(dict.fromkeys(found.route for found in alike))[1:]:
             lines.append(f"also in: {_some(callers, 2 * NAMED_MAX)}")
         if worst.remedy:
@@ -65,16 +78,14 @@ class Output:
 
     def coverage(self, is_whole: bool = False) -> list[str]:
         result, suite = self._result, self._result.suite
-        lines = [self._covered()] if result.tries else []
-        gaps = {
-            route: reason for searched in result.results.values() for route, reason in searched.gaps.items()
-        }
+        lines = [self._covered(), *self._not_compared()] if result.tries else []
+        gaps = result.gaps
         routes = list(gaps)
         shown = routes if is_whole else routes[:GAPS_MAX]
         lines += [f"Not searched completely: {route}, because {gaps[route]}" for route in shown]
         if rest := routes[len(shown) :]:
             lines.append(f"Not searched completely either: {_some(rest, NAMED_MAX)}")
-        if (waiting := len(result.pairs.chosen) - len(result.results)) and not result.error:
+        if (waiting := len(result.waiting)) and not result.error:
             lines.append(
                 f"The time ran out before {counted(waiting, 'pair')}. The next command continues with them, "
                 "or you can raise --races-time."
@@ -83,6 +94,11 @@ class Output:
             lines.append(f"Left out: {counted(result.pairs.left_out, 'pair')} of tests that lie far apart.")
         if suite.concurrent:
             lines.append(f"Left out: {counted(suite.concurrent, 'request')} that began during another one.")
+        if libraries := unwatched_libraries(suite.files - set(suite.tests.values())):
+            uses = [f"{library} ({os.path.relpath(file)})" for library, file in libraries.items()]
+            lines.append(
+                f"Not searched: the data that you reach through {', '.join(uses)}. That needs a journey."
+            )
         writers = {
             sighting.route for sighting in suite.sightings if sighting.writes and sighting.status < 500
         }
@@ -99,6 +115,16 @@ class Output:
             )
         return lines
 
+    def shortfalls(self) -> dict[str, int]:
+        """What the last line of the command must mention, with the words that follow each number."""
+        counts = {"pair": len(self._result.waiting), "view": len(self._result.gaps)}
+        how = {"pair": "not searched", "view": "not searched completely"}
+        return {
+            f"{counted(count, noun).partition(' ')[2]} {how[noun]}": count
+            for noun, count in counts.items()
+            if count
+        }
+
     def _covered(self) -> str:
         result = self._result
         searched = [own for own in result.results.values() if not (own.gaps or own.is_apart)]
@@ -112,9 +138,27 @@ class Output:
             text += f" {counted(apart, 'other pair')} had no rows on which both requests work."
         if result.remembered:
             text += f" The code of {counted(result.remembered, 'pair')} is unchanged since an earlier search."
-        if result.options.ignored:
-            text += f" Not compared: {', '.join(result.options.ignored)}."
         return text
+
+    def _not_compared(self) -> Iterator[str]:
+        result = self._result
+        alone = [result.results.get(pair.digest) for pair in result.pairs.chosen if pair.kind == "itself"]
+        lacking = [
+            searched.unknown for searched in alone if searched and searched.tries and not searched.gaps
+        ]
+        unknown = set.intersection(*lacking) if lacking else set()
+        ignored = [name for name in result.options.ignored if name not in unknown]
+        yield f"Not compared: {', '.join([*ignored, NEVER_COMPARED])}."
+        if unknown:
+            yield f"--races-ignore had no effect: there is no table or column {' or '.join(sorted(unknown))}."
+
+    def _earlier(self) -> Iterator[str]:
+        notes = sorted(self._result.earlier, key=lambda note: note.fate != "untried")
+        for note in notes[:GAPS_MAX]:
+            sentence = one_line(in_words(note))
+            yield f"{sentence[0].upper()}{sentence[1:]}."
+        if rest := notes[GAPS_MAX:]:
+            yield f"This search also lacks {counted(len(rest), 'other earlier finding')}."
 
     def _why_nothing(self) -> str:
         if not self._result.suite.requests:
@@ -125,15 +169,15 @@ class Output:
 
     def _summaries(self) -> Iterator[str]:
         result = self._result
-        failing = {found.name for found in result.failing}
-        others = [found for found in result.found if found.name not in result.accepted | failing]
+        if result.options.is_strict:
+            return
         for kind, title in SUMMARIES.items():
-            if routes := list(dict.fromkeys(found.route for found in others if found.kind == kind)):
+            if routes := list(dict.fromkeys(found.route for found in result.new if found.kind == kind)):
                 yield one_line(f"{title}: {_some(routes, NAMED_MAX)}")
 
     def _acceptance(self) -> Iterator[str]:
         result = self._result
-        accepted = sum(found.name in result.accepted for found in result.found)
+        accepted = len(result.names & result.accepted)
         if result.newly_accepted:
             yield f"Added {counted(result.newly_accepted, 'finding')} to {ACCEPTED}; commit that file."
         elif accepted:
@@ -141,7 +185,11 @@ class Output:
         if self.causes:
             yield "To accept these races, so that only new ones fail, run this command with --races-accept."
         elif result.tries and not accepted:
-            yield "No race was found."
+            yield (
+                "No race was found in the part that was searched."
+                if result.waiting or result.gaps
+                else "No race was found."
+            )
 
     def _repetition(self, found: Found) -> str:
         options = self._result.options
@@ -157,19 +205,13 @@ class Output:
         result = self._result
         if not result.results:
             return
-        accepted = [found for found in result.found if found.name in result.accepted]
-        new = [
-            found for alike in by_cause(result.found) for found in alike if found.name not in result.accepted
-        ]
-        listed = [Listed(found.name, found.explanation, self._repetition(found)) for found in new]
-        listed += [
-            Listed(f"{found.name} (accepted)", found.explanation, self._repetition(found))
-            for found in accepted
-        ]
+        new = [found for alike in by_cause(result.new) for found in alike]
+        listed = [Listed(found.title, found.explanation, self._repetition(found)) for found in new]
+        notes = self.coverage(is_whole=True)
+        notes += [f"Accepted: {name}" for name in sorted(result.names & result.accepted)]
+        notes += map(in_words, result.earlier)
         status, path = STATUSES[result.exit_code], result.options.root / FOLDER / "report.html"
-        page = findings_page(
-            "The test suite", status, listed, (), self.coverage(is_whole=True), "no race was found"
-        )
+        page = findings_page("The test suite", status, listed, (), notes, "no new race was found")
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             write_atomically(path, page.encode(errors="replace"))
@@ -184,9 +226,9 @@ def by_cause(findings: Sequence[Found]) -> list[list[Found]]:
     cause, such as a wrong status, joins the worst cause of its view."""
     groups: dict[str, list[Found]] = {}
     of_views: dict[tuple[Kind, str], str] = {}
-    for found in sorted(findings, key=lambda found: not found.has_known_cause):
-        of_view = of_views.setdefault((found.kind, found.route), found.cause)
-        groups.setdefault(found.cause if found.has_known_cause else of_view, []).append(found)
+    for found in sorted(findings, key=lambda found: not found.cause):
+        of_view = of_views.setdefault((found.kind, found.route), found.cause or found.title)
+        groups.setdefault(found.cause or of_view, []).append(found)
     return sorted(groups.values(), key=lambda alike: (alike[0].kind != "race", alike[0].harm, -len(alike)))
 
 

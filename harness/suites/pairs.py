@@ -28,6 +28,11 @@ class Pair(Struct, frozen=True):
     second: Sighting
 
     @property
+    def name(self) -> str:
+        """Unlike the `digest`, it survives a fix that changes the statements."""
+        return digest_of(self.kind, self.first.id, self.second.id)
+
+    @property
     def digest(self) -> str:
         return digest_of(
             self.kind, self.first.id, self.first.signature, self.second.id, self.second.signature

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import sys
 from collections.abc import Generator
 from pathlib import Path
@@ -14,7 +15,9 @@ import pytest
 from _pytest.junitxml import xml_key
 
 from stormcellar.errors import InvalidInput
+from stormcellar.harness.interfaces.progress import Progress, showing
 from stormcellar.harness.suites import rerun
+from stormcellar.harness.suites.options import options_of
 from stormcellar.harness.suites.sightings import Numbering, Observer, Suite
 
 ALONE: Final = {
@@ -56,8 +59,6 @@ class Watching(_Phases):
     searched."""
 
     def __init__(self, config: pytest.Config) -> None:
-        from stormcellar.harness.suites.search import options_of  # which the second run need not load
-
         given = config.invocation_params
         command = rerun.Command(list(map(str, given.args)), str(given.dir), list(sys.path))
         try:
@@ -108,20 +109,27 @@ class Watching(_Phases):
 
         terminal: Any = self._config.pluginmanager.get_plugin("terminalreporter")
 
-        def say(line: str) -> None:
+        def write(text: str) -> None:
             if terminal:
-                terminal.write(f"\n{line}", flush=True)
+                terminal.write(text, flush=True)
 
-        result = search_suite(suite, self._options, say)
+        with showing(Progress(write, sys.stdout.isatty(), shutil.get_terminal_size().columns)):
+            result = search_suite(suite, self._options)
         from_here: Any = self._config.cwd_relative_nodeid
         output = Output(result, self._program(), from_here)
         self._lines, self._exit_code = output.lines(), result.exit_code
-        reports = [_report(alike[0].cause, output.block(alike)) for alike in output.causes]
+        reports = [_report(alike[0].cause or alike[0].title, output.block(alike)) for alike in output.causes]
         if terminal and reports:  # so that the last line does not only say "passed"
             terminal._add_stats("race" if len(reports) == 1 else "races", reports)
+        coverage = output.coverage()
+        whole = _report("search", [] if result.tries and not result.error else coverage)
+        for words, count in output.shortfalls().items():
+            if terminal:
+                terminal._add_stats(words, [whole] * count)
+            if whole.passed:
+                whole.outcome, whole.longrepr = "skipped", ("races", 0, "\n".join(coverage))
         if junit := self._config.stash.get(xml_key, None):
-            is_complete = result.tries and not result.error
-            for report in (*reports, _report("search", [] if is_complete else output.coverage())):
+            for report in (*reports, whole):
                 junit.pytest_runtest_logreport(report)
                 junit.finalize(report)
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from collections.abc import Hashable
+from typing import Final, Literal
 
 from msgspec import Struct, field
 
@@ -12,6 +13,9 @@ from stormcellar.harness.suites.pairs import Pair
 from stormcellar.harness.suites.rerun import Command
 
 Kind = Literal["race", "error", "crash", "lesser"]
+CONTINUE: Final = b"continue\n"
+PROVE: Final = b"prove\n"
+"""A batch waits for one of these after each of its messages."""
 
 
 class Party(Struct, frozen=True):
@@ -23,38 +27,59 @@ class Party(Struct, frozen=True):
     place: str = ""
 
 
-class Found(Struct, frozen=True):
-    """A finding of the judge, with its cause. The `name` accepts it, and has nothing that depends on a line
-    or on the other request. Findings with the same `cause` are shown together, and `route` is their
-    caller."""
+class Symptom(Struct, frozen=True, tag=True):
+    """What looks wrong with a try before enough serial plays have proved it.
+
+    It has one of its `names` for each wrong column, and is only accepted if all of them are. No name depends
+    on a line or on the other request. Symptoms with the same `cause` are shown together, and `route` is their
+    caller. The cause is empty if we do not know it."""
 
     kind: Kind
-    name: str
+    names: tuple[str, ...]
     cause: str
     route: str
     harm: Harm
+
+    @property
+    def origin(self) -> Hashable:
+        """Is equal for symptoms that one finding can stand for."""
+        return self.kind, self.cause or self.names, self.route
+
+    @property
+    def title(self) -> str:
+        more = f" and {len(self.names) - 1} more" if len(self.names) > 1 else ""
+        return self.names[0] + more
+
+
+class Found(Symptom, frozen=True):
+    """A symptom that the judge has proved."""
+
     headline: str
     parties: tuple[Party, ...]
     difference: str
     remedy: str
     explanation: Explanation
 
-    @property
-    def has_known_cause(self) -> bool:
-        """Otherwise its name stands for its cause."""
-        return self.cause != self.name
+
+class Proof(Struct, frozen=True, tag=True):
+    """What remains of the symptoms of a try after all serial plays."""
+
+    found: list[Found]
 
 
-class Searched(Struct):
+class Searched(Struct, tag=True):
     """The result for the pair with this `digest`.
 
     `gaps` says why a route was not searched completely. A pair `is_apart` if we found no rows on which both
-    of its requests work. It `relies_on` the pairs that have already made one of its tries or findings. `code`
-    has the units that its requests have run."""
+    of its requests work. It `relies_on` the pairs that have already made one of its tries. `code` has the
+    units that its requests have run. The `unproved` symptoms were accepted, or like a finding. `unknown` has
+    the ignored names that its database lacks."""
 
     digest: str
     tries: int = 0
     found: list[Found] = []
+    unproved: list[Symptom] = []
+    unknown: set[str] = field(default_factory=set)
     gaps: dict[str, str] = {}
     is_apart: bool = False
     relies_on: set[str] = field(default_factory=set)
@@ -62,8 +87,7 @@ class Searched(Struct):
 
 
 class Assignment(Struct, frozen=True):
-    """`tests` has the file of each test in the files of the `pairs`. `earlier` has the results with
-    findings."""
+    """`tests` has the file of each test in the files of the `pairs`."""
 
     command: Command
     pairs: list[Pair]
@@ -72,5 +96,8 @@ class Assignment(Struct, frozen=True):
     has_sandbox: bool
     ignored: tuple[str, ...]
     is_strict: bool
-    seconds: float
-    earlier: list[Searched]
+    rerun_s: float
+    """The time that the tests get to run again."""
+
+
+Message = Symptom | Proof | Searched

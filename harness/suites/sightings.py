@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
+import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -59,6 +60,7 @@ class Suite(Struct):
     tests: dict[str, str] = {}
     """The file of each test, in the order of the suite."""
     sightings: list[Sighting] = []
+    seconds: float = 0.0
     requests: int = 0
     concurrent: int = 0
     """The requests that began during another one, whose statements cannot be told apart."""
@@ -74,6 +76,7 @@ class Suite(Struct):
         """Takes the part that another process has run."""
         self.tests |= other.tests
         self.sightings += other.sightings
+        self.seconds += other.seconds
         self.requests += other.requests
         self.concurrent += other.concurrent
         self.vendors |= other.vendors
@@ -115,6 +118,7 @@ class Observer(Numbering):
     def __init__(self) -> None:
         super().__init__()
         self.suite = Suite()
+        self._began_s = time.monotonic()
         self._statements: dict[str, hook.Statement] = {}
         self._functions: set[tuple[str, str]] = set()
         clients.watch(self)
@@ -125,6 +129,7 @@ class Observer(Numbering):
         files = [
             vars(module).get("__file__") for module in list(sys.modules.values()) if type(module) is type(sys)
         ]
+        self.suite.seconds += time.monotonic() - self._began_s
         self.suite.files.update(file for file in files if file and is_own_file(file))
         self.suite.functions.update(unit_of(*function) for function in self._functions)
         self.suite.writing_views |= views.writing_views()

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import sys
 import traceback
 import unittest
 from argparse import ArgumentParser
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,10 +21,12 @@ from django.test.runner import DiscoverRunner
 from django.test.utils import iter_test_cases
 
 from stormcellar.errors import InvalidInput
+from stormcellar.harness.interfaces.progress import Progress, showing
 from stormcellar.harness.pytest_plugin import add_races_flags
 from stormcellar.harness.suites import rerun
+from stormcellar.harness.suites.options import options_of
 from stormcellar.harness.suites.output import Output
-from stormcellar.harness.suites.search import options_of, search_suite
+from stormcellar.harness.suites.search import search_suite
 from stormcellar.harness.suites.sightings import Observer
 
 
@@ -88,7 +92,9 @@ class Races(DiscoverRunner):  # type: ignore[misc]
         failures: int = super().run_tests(*arguments, **keywords)
         if failures and self.failfast:
             return failures
-        result = search_suite(self._watcher.finish(), options, lambda line: print(line, flush=True))
+        write = partial(print, end="", flush=True)
+        with showing(Progress(write, sys.stdout.isatty(), shutil.get_terminal_size().columns)):
+            result = search_suite(self._watcher.finish(), options)
         words = ["python", sys.argv[0], "test"]
         words += [
             f"--{name}={self._flags[name]}" for name in ("testrunner", "settings") if self._flags.get(name)

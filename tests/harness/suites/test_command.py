@@ -41,6 +41,31 @@ def harm():
 def test_harm():
     assert apps.flask.test_client().post("/harm").status_code == 200
 """
+TWO_LOST_COLUMNS = """
+import apps, pytest
+from sqlalchemy import text
+
+def execute(sql):
+    with apps.engine.begin() as connection:
+        result = connection.execute(text(sql))
+        return result.one() if result.returns_rows else ""
+
+@apps.flask.post("/visit")
+def visit():
+    visits, credit = execute("SELECT visits, credit FROM profiles")
+    return execute(f"UPDATE profiles SET visits = {visits + 1}, credit = {credit}")
+
+@apps.flask.post("/pay")
+def pay():
+    return execute("UPDATE profiles SET credit = credit + 1")
+
+@pytest.mark.parametrize("path", ["/visit", "/pay"])
+def test_profile(path):
+    execute("CREATE TABLE profiles (id int PRIMARY KEY, visits int, credit int)")
+    execute("INSERT INTO profiles VALUES (1, 0, 0)")
+    apps.flask.test_client().post(path)
+    execute("DROP TABLE profiles")
+"""
 WITHOUT_SANDBOX = """
 from stormcellar.harness.suites import search
 search.why_no_sandbox = lambda root: "it needs Linux"
@@ -82,15 +107,27 @@ def test_django_races_guard_ci() -> None:
     assert "Searching" not in run(f"{command} --races-accept", 0, BUG="1")
     accepted = Path("races-accepted.txt")
     assert accepted.read_text().splitlines() == [
-        "race: box_show in POST /move/<int:id>",
-        "race: box_ticket in POST /buy/<int:id>",
-        "race: box_till in POST /pay",
+        "race: box_show.is_cancelled in POST /move/<int:id>",
+        "race: box_till.cents in POST /pay",
+        "race: extra row in box_ticket in POST /buy/<int:id>",
+        "race: extra row in outbox in POST /buy/<int:id>",
     ]
 
     accepted.write_text(accepted.read_text().partition("\n")[2])
     output = run(f"{command} --races", 1, BUG="1")
     [repetition] = [line.partition("repeat: ")[2] for line in output.splitlines() if "repeat: " in line]
     assert "2 passed, 1 race" in run(repetition, 1, BUG="1")
+
+
+def test_accepted_race_hides_no_other() -> None:
+    """Both races are at the same statement of the same view."""
+    copy("counters")
+    Path("test_profile.py").write_text(TWO_LOST_COLUMNS)
+    Path("races-accepted.txt").write_text("race: profiles.visits in POST /visit")
+    output = run("python -m pytest --races-time 1ms --races-ignore profile", 0)
+    assert "2 passed, 2 pairs not searched" in output
+    assert "no table or column profile." in output
+    assert "credit is 0 instead of 1" in run("python -m pytest --races", 1)
 
 
 def test_runner_passes_correct_project() -> None:

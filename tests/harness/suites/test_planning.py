@@ -10,16 +10,19 @@ from stormcellar.checkers.serial.findings import Harm
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.drivers.hook import Statement
 from stormcellar.harness.report.explanation.value import Explanation
+from stormcellar.harness.search.ledger import Ledger
 from stormcellar.harness.service import servers
-from stormcellar.harness.suites.code import unit_of
+from stormcellar.harness.suites.code import unit_of, unwatched_libraries
 from stormcellar.harness.suites.meetings import moved_path
 from stormcellar.harness.suites.memory import Memory
+from stormcellar.harness.suites.options import Options, options_of
 from stormcellar.harness.suites.output import Output, by_cause
 from stormcellar.harness.suites.pairs import COPIES_MAX, PARTNERS_MAX, batches, pairs_of, requests_of
 from stormcellar.harness.suites.rerun import Command
-from stormcellar.harness.suites.results import Found, Party, Searched
-from stormcellar.harness.suites.search import Options, SuiteResult, options_of
+from stormcellar.harness.suites.results import Found, Party, Searched, Symptom
+from stormcellar.harness.suites.search import update_ledger
 from stormcellar.harness.suites.sightings import RequestId, Sighting, Suite, sighting_of
+from stormcellar.harness.suites.verdict import SuiteResult
 from tests.support.seeds import seeds
 
 COMMAND = Command([], ".", [])
@@ -129,11 +132,11 @@ def test_output_fits_one_screen(tmp_path: Path, causes: int) -> None:
     suite = suite_of(sighting("test", "buy", "UPDATE a SET n = 1"))
     details = (Party("POST /<b>", 200, "test"),) * 2, "two\nlines", "Lock it.", Explanation("<b>")
     found = [
-        Found("race", str(at), f"cause {at}", "buy", Harm.BOOKKEEPING, "slight", *details)
+        Found("race", (str(at),), f"cause {at}", "buy", Harm.BOOKKEEPING, "slight", *details)
         for at in range(causes)
     ]
-    found.append(Found("race", "z", "cause", "buy", Harm.LOST_CHANGE, "the worst", *details))
-    searched = Searched("pair", 1, found, {str(at): "it cannot" for at in range(causes)})
+    found.append(Found("race", ("z",), "cause", "buy", Harm.LOST_CHANGE, "the worst", *details))
+    searched = Searched("pair", 1, found, gaps={str(at): "it cannot" for at in range(causes)})
     result = SuiteResult(Options(tmp_path, COMMAND, {}, 1), suite, pairs_of(suite), {"pair": searched})
     lines = "\n".join(Output(result, "pytest").lines()).splitlines()
     assert lines[0] == "RACE 1: the worst"
@@ -143,9 +146,64 @@ def test_output_fits_one_screen(tmp_path: Path, causes: int) -> None:
 
 def test_wrong_status_joins_its_view() -> None:
     details = Harm.DUPLICATE, "", (), "", "", Explanation("")
-    status, other = (Found("race", route, route, route, *details) for route in ("buy", "pay"))
-    data = Found("race", "seats in buy", "stale read", "buy", *details)
+    status, other = (Found("race", (route,), "", route, *details) for route in ("buy", "pay"))
+    data = Found("race", ("seats in buy",), "stale read", "buy", *details)
     assert by_cause([status, other, data]) == [[data, status], [other]]
+
+
+def result_with(root: Path, *names: str, accepts: bool = False) -> SuiteResult:
+    """Has one pair, and a finding if there are `names`."""
+    suite = suite_of(sighting("test", "buy", "UPDATE a SET n = 1"))
+    result = SuiteResult(Options(root, COMMAND, {}, 1, accepts=accepts), suite, pairs_of(suite))
+    [pair] = result.waiting
+    found = Found("race", names, "save()", "buy", Harm.LOST_CHANGE, "", (), "", "", Explanation(""))
+    result.results[pair.digest] = Searched(pair.digest, 1, [found] if names else [])
+    return result
+
+
+def test_accepted_column_hides_no_other(tmp_path: Path) -> None:
+    result = result_with(tmp_path, "views", "credit")
+    result.accepted = {"views"}
+    assert result.exit_code == 1
+    assert "  not accepted: credit" in Output(result, "pytest").lines()
+
+
+@pytest.mark.parametrize(
+    ("accepted", "accepts", "is_kept"),
+    [("", False, True), ("", True, False), ("views", False, False), ("views credit", True, True)],
+)
+def test_unproved_symptom_needs_cover(tmp_path: Path, accepted: str, accepts: bool, is_kept: bool) -> None:
+    result = result_with(tmp_path, "views", accepts=accepts)
+    symptom = Symptom("race", ("credit",), "save()", "buy", Harm.LOST_CHANGE)
+    result.results["other"] = Searched("other", 1, unproved=[symptom])
+    result.accepted = set(accepted.split())
+    result.forget_unproved()
+    assert ("other" in result.results) == is_kept
+
+
+def test_ledger_forgets_only_searched_findings(tmp_path: Path) -> None:
+    ledger = Ledger(tmp_path / "race")
+    update_ledger(ledger, result_with(tmp_path, "credit"))
+    late, fixed = result_with(tmp_path), result_with(tmp_path)
+    late.results.clear()
+    for result, fate in ((late, "untried"), (fixed, "absent")):
+        update_ledger(ledger, result)
+        assert [(note.name, note.fate) for note in result.earlier] == [("credit", fate)]
+    assert not ledger.entries()
+
+
+@pytest.mark.parametrize(
+    ("code", "libraries"),
+    [
+        ("from redis.asyncio import Redis", ["redis"]),
+        ("db = sqlite3.connect(path)", ["sqlite3"]),
+        ("from asyncpg import Record, create_pool", ["asyncpg"]),
+        ("from psycopg2.errors import UniqueViolation", []),
+    ],
+)
+def test_unwatched_libraries_are_named(tmp_path: Path, code: str, libraries: list[str]) -> None:
+    (tmp_path / "app.py").write_text(code)
+    assert list(unwatched_libraries([str(tmp_path / "app.py")])) == libraries
 
 
 def test_missing_postgres_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,106 @@
+"""The results of all pairs, and what they mean for the command."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from dataclasses import dataclass, field
+
+from stormcellar.harness.report.search_notes import EarlierFinding
+from stormcellar.harness.suites.options import Options
+from stormcellar.harness.suites.pairs import Pair, Pairs
+from stormcellar.harness.suites.results import (
+    Found,
+    Searched,
+    Symptom,
+)
+from stormcellar.harness.suites.sightings import Suite
+
+
+@dataclass
+class SuiteResult:
+    """`results` has those of the pairs that were reached, of which `remembered` are from earlier commands.
+    `error` says why the search broke off."""
+
+    options: Options
+    suite: Suite
+    pairs: Pairs
+    results: dict[str, Searched] = field(default_factory=dict)
+    remembered: int = 0
+    accepted: set[str] = field(default_factory=set)
+    newly_accepted: int = 0
+    error: str = ""
+    earlier: list[EarlierFinding] = field(default_factory=list)
+    """The findings of earlier commands that this one lacks."""
+
+    @property
+    def found(self) -> list[Found]:
+        """The worst comes first."""
+        everything = [found for result in self.results.values() for found in result.found]
+        return sorted(everything, key=lambda found: (found.harm, found.route, found.names))
+
+    @property
+    def new(self) -> list[Found]:
+        """The worst finding of each origin, of those that are not accepted."""
+        worst: dict[Hashable, Found] = {}
+        for found in self.found:
+            if not self.accepted.issuperset(found.names):
+                worst.setdefault(found.origin, found)
+        return list(worst.values())
+
+    @property
+    def names(self) -> set[str]:
+        """The names of all findings and symptoms."""
+        unproved = [symptom for result in self.results.values() for symptom in result.unproved]
+        return {name for symptom in (*self.found, *unproved) for name in symptom.names}
+
+    @property
+    def settled(self) -> set[str]:
+        """The names that need no proof."""
+        return self.accepted.union(*(found.names for found in self.found))
+
+    @property
+    def waiting(self) -> list[Pair]:
+        return [pair for pair in self.pairs.chosen if pair.digest not in self.results]
+
+    @property
+    def gaps(self) -> dict[str, str]:
+        return {route: reason for result in self.results.values() for route, reason in result.gaps.items()}
+
+    @property
+    def failing(self) -> list[Found]:
+        return [found for found in self.new if self.can_fail(found)]
+
+    def can_fail(self, symptom: Symptom) -> bool:
+        return symptom.kind == "race" or self.options.is_strict
+
+    def needs_own_proof(self, symptom: Symptom) -> bool:
+        """Otherwise a finding of the same origin stands for it. Only proved names are ever accepted."""
+        return self.options.accepts and self.can_fail(symptom)
+
+    def forget_unproved(self) -> None:
+        """Drops the remembered results with a symptom that is no longer accepted, or that no finding stands
+        for any more."""
+        while True:
+            settled = self.settled
+            origins = {found.origin for found in self.new if not self.needs_own_proof(found)}
+            kept = {
+                digest: result
+                for digest, result in self.results.items()
+                if all(settled.issuperset(each.names) or each.origin in origins for each in result.unproved)
+            }
+            if len(kept) == len(self.results):
+                return
+            self.results = kept
+
+    @property
+    def tries(self) -> int:
+        return sum(result.tries for result in self.results.values())
+
+    @property
+    def exit_code(self) -> int:
+        """As pytest's: 1 for a failure, 3 for an error of our own, and 5 if nothing was tried."""
+        if self.failing:
+            return 1
+        if self.error:
+            return 3
+        return 0 if self.tries else 5
