@@ -37,8 +37,10 @@ POLL_S = 0.002
 TAIL_BYTES = 8000
 TAIL_LINES = 3
 LINE_CHARS_MAX = 300
-REASON = re.compile(r"panic: |fatal error: |Exception in thread ")
-"""The line with the reason for the end of a Go or Java program, which a long stack trace follows."""
+REASON = re.compile(
+    r"panic: |fatal error: |Exception in thread |PHP (Fatal|Parse) error: |\S+:\d+:in .* \([A-Z][\w:]+\)$"
+)
+"""The line with the reason for the end of a Go, Java, PHP or Ruby program, which a long stack trace follows."""
 NODE_VERSION = re.compile(r"Node\.js v\d")
 """The last line that Node prints after an uncaught error."""
 

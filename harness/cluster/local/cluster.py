@@ -22,6 +22,7 @@ from typing import Final
 
 import trio
 
+from stormcellar.harness.agent.faults.daemons import last_output
 from stormcellar.harness.cluster.base import (
     SILENT_CLIENTS,
     SILENT_NODES,
@@ -82,7 +83,6 @@ APART_PROBE_S: Final = 2.0
 """For messages over every delayed link, besides the longest delay."""
 OF_LINKS: Final = frozenset({Partition, ClientPartition, Distances, Packets, Resets, Slowness, Disconnects})
 """The faults that need relays."""
-LINES: Final = 5
 """Of the output of a failed command."""
 
 
@@ -427,7 +427,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             )
             if done.returncode == 0:
                 return
-            output = " / ".join(done.stdout.decode(errors="replace").splitlines()[-LINES:])
+            log = self._logs / f"{node.name}-prepare.log"
+            log.write_bytes(done.stdout)
+            output = f"{last_output(log, 0)} (see nodes/{log.name})"
             raise ClusterError(f"{node.name}: {shlex.join(words)}: exit status {done.returncode}: {output}")
         raise TooSlow(f"{node.name}: {shlex.join(words)}: still running after {PREPARE_S:g} s")
 

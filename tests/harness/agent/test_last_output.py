@@ -25,6 +25,8 @@ Node.js v18.20.4
     [
         (OF_NODE, "Error: Cannot find module './missing'"),
         (OF_NODE + "npm error code 1\n", "Error: Cannot find module './missing'"),
+        ("PHP Fatal error:  Uncaught Error\n#0 {main}\n</html>\n", "PHP Fatal error:  Uncaught Error"),
+        ("a.rb:1:in `f': no (KeyError)\n\tfrom a.rb:2:in `<main>'\n", "a.rb:1:in `f': no (KeyError)"),
         ("    buy()\n    ^^^^^\nKeyError: 1\n", "buy() / ^^^^^ / KeyError: 1"),
     ],
 )

@@ -82,6 +82,7 @@ def test_own_file_stays_untouched(tmp_path):
     result = run(service, sell_out, cluster="local")
     assert result.status == "failed"
     assert "outside=['own.db']" in result.text
+    assert "Traceback" in (result.path / "nodes" / "app-prepare.log").read_text()
     assert own.read_bytes() == before
 
 
