@@ -35,6 +35,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="run them with their services in the simulator, where a seed gives the same run again",
     )
     group.addoption(
+        "--chaos-place",
+        choices=("sim", "local", "containers"),
+        help="run them all in the simulator, on real processes, or in containers; without it, --chaos "
+        "means local and --chaos-sim means sim, except for tests that name containers",
+    )
+    group.addoption(
         "--chaos-seed",
         type=int,
         metavar="N",
@@ -99,6 +105,8 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if place := config.option.chaos_place:  # it wins over a --chaos-sim, which is often in `addopts`
+        config.option.chaos, config.option.chaos_sim = True, place == "sim"
     config.option.chaos |= config.option.chaos_sim
     if not config.getoption("--chaos"):
         return

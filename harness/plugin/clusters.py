@@ -49,6 +49,7 @@ class MakeCluster:
         self._fixture = fixture
         self._root = config.rootpath
         self._simulates: bool = config.getoption("--chaos-sim")
+        self._place: str | None = config.getoption("--chaos-place")
 
     def __call__(
         self,
@@ -72,6 +73,12 @@ class MakeCluster:
         try:
             _check_names(of_service)
             limit_s = None if ready_s is None else positive_seconds("ready_s", ready_s)
+            self._check_place(argv, compose is not None or bool(containers), simulated)
+            if (compose is not None or containers) and self._place in ("sim", "local"):
+                names = tuple([service.partition("=")[0] for service in containers or _services(nodes)])
+                return self(
+                    argv, nodes=names, clients=clients, cwd=cwd, ready_s=ready_s, port=port, **of_service
+                )
             if compose is not None or containers:
                 _refuse("is not for containers", cwd=cwd, simulated=simulated, **of_service)
                 system = _in_containers(argv, port)
@@ -103,6 +110,21 @@ class MakeCluster:
         except (ValueError, ClusterError, PlanError) as error:
             sentence = str(error).removeprefix("--")
         pytest.fail(f"{self._fixture}: {sentence}", pytrace=False)
+
+    def _check_place(self, system: Any, has_containers: bool, simulated: bool | None) -> None:
+        """Raises ValueError if the test cannot run where `--chaos-place` asks for it."""
+        if self._place is None:
+            return
+        if self._place == "containers" and not has_containers:
+            raise ValueError("this test names no containers; use --chaos-place local or --chaos-place sim")
+        has_commands = getattr(class_of(system), "commands", Database.commands) is not Database.commands
+        if self._place != "containers" and has_containers and not has_commands:
+            raise ValueError(
+                "only containers can start these nodes; use --chaos-place containers, or give the test a "
+                "Database with commands"
+            )
+        if simulated not in (None, self._place == "sim"):
+            raise ValueError(f"simulated={simulated} contradicts --chaos-place {self._place}, so remove one")
 
     def _files(self, compose: File | Sequence[File] | None) -> list[str]:
         files = [compose] if isinstance(compose, str | os.PathLike) else compose or ()

@@ -71,6 +71,8 @@ class MakeRun:
         command = (
             ("pytest", "--chaos", "--chaos-sim") if config.getoption("--chaos-sim") else ("pytest", "--chaos")
         )
+        if place := config.getoption("--chaos-place"):
+            command = ("pytest", "--chaos-place", place)
         self.caller = Caller(item.nodeid, config.rootpath / run_dir.ROOT, command, config.stash[WIDTH])
         self.caller.write, self.caller.is_terminal = progress_writer(config), config.stash[IS_TERMINAL]
         self.runs: list[Result] = []

@@ -33,7 +33,8 @@ def _accepted(note: Accepted) -> str:
 def _data_elsewhere(note: DataElsewhere) -> str:
     return (
         f"the application keeps data in {note.name}, a database that is neither compared nor restored; give "
-        f"it a Postgres() instead, or add Service(outside=[{note.name!r}]) if those data do not matter"
+        "it a SQLite(), a Postgres() or a MySQL() instead, or add "
+        f"Service(outside=[{note.name!r}]) if those data do not matter"
     )
 
 

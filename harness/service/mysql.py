@@ -14,6 +14,7 @@ from stormcellar.harness.datastores.mysql.client import MySQLClient, MySQLError,
 from stormcellar.harness.datastores.mysql.state import MySQLState
 from stormcellar.harness.datastores.mysql.store import MYSQL
 from stormcellar.harness.service.servers import PROBE_S, Setting, SqlServer, installed, setting_text
+from stormcellar.harness.simulator import WAY_OUT
 from stormcellar.harness.systems.node import Node
 
 PROGRAMS: Final = ("mariadbd", "mysqld", "/usr/sbin/mariadbd", "/usr/sbin/mysqld", "/usr/libexec/mariadbd")
@@ -110,9 +111,7 @@ class MySQL(SqlServer):
         if self._system_tables is not None:
             return [("sh", "-c", 'exec "$@" < "$0"', script, *self._run(node), "--bootstrap")]
         if node.is_simulated:
-            raise ValueError(
-                "MySQL: only MariaDB can be simulated; install it, or use real processes (--chaos)"
-            )
+            raise ValueError(f"MySQL: only MariaDB can be simulated; {WAY_OUT}")
         return [(*self._run(node), "--initialize-insecure", f"--init-file={script}")]
 
     def command(self, node: Node) -> Sequence[str]:

@@ -10,7 +10,7 @@ common      the C code that the libraries of `inside`, `native` and `isolation` 
 """
 
 WAY_OUT = (
-    "the same test works on real processes, so give pytest `--chaos` instead of `--chaos-sim`, "
-    "or use `--cluster local`"
+    "the same test works on real processes, so give pytest `--chaos-place local`, or `--chaos` instead of "
+    "`--chaos-sim`, or use `--cluster local`"
 )
 """Ends every message about something that the simulator cannot run."""
