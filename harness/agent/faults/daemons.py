@@ -40,7 +40,7 @@ LINE_CHARS_MAX = 300
 REASON = re.compile(
     r"panic: |fatal error: |Exception in thread |PHP (Fatal|Parse) error: |\S+:\d+:in .* \([A-Z][\w:]+\)$"
 )
-"""The line with the reason for the end of a Go, Java, PHP or Ruby program, which a long stack trace follows."""
+"""The line that explains the end of a Go, Java, PHP or Ruby program, which a long stack trace follows."""
 NODE_VERSION = re.compile(r"Node\.js v\d")
 """The last line that Node prints after an uncaught error."""
 
