@@ -5,6 +5,7 @@ use_directory_urls: false
 hooks: [docs/hooks.py]
 exclude_docs: |
   *.py
+  moved.toml
   __pycache__/
 validation:
   omitted_files: warn

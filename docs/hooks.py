@@ -2,15 +2,17 @@
 
 They add the pages that lie outside docs/, adapt links that leave docs/, and replace two kinds of comment by
 text from the code: `<!-- api: NAME MEMBER ... -->` by docstrings, and `<!-- help: PROGRAM -->` by the help of
-all its commands.
+all its commands. They also let each old address in `moved.toml` lead to its new one.
 """
 
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import posixpath
 import re
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -38,6 +40,10 @@ OUTSIDE: Final = {
 NOT_CONSTRUCTED: Final = {"Result"}
 """The classes that users only receive, and whose constructors would show private fields."""
 PARSERS: Final = {"harness": harness_parser, "kv": kv_parser}
+REDIRECT: Final = """
+const target = moved[location.hash.slice(1)] ?? moved[""]?.replace(/#.*|$/, location.hash);
+if (target) location.replace(target);
+"""
 LINK: Final = re.compile(r"\[([^\[\]]+)\]\(([^)#:\s]+)(#[^)]*)?\)")
 
 
@@ -51,6 +57,24 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Fil
     markdown = LINK.sub(lambda link: _on_site(link, page.file), markdown)
     markdown = re.sub(r"<!-- api: (.*) -->", lambda match: _docstrings(*match[1].split()), markdown)
     return re.sub(r"<!-- help: (\w+) -->", lambda match: "\n".join(_helps(match[1])), markdown)
+
+
+def on_post_build(config: MkDocsConfig) -> None:
+    """A browser does not send the anchor to the server, so only a script can redirect it."""
+    for old, anchors in tomllib.loads((ROOT / "docs/moved.toml").read_text()).items():
+        file = Path(config.site_dir, _address(old))
+        folder = posixpath.dirname(old) or "."
+        targets = {anchor: posixpath.relpath(_address(new), folder) for anchor, new in anchors.items()}
+        script = f"<script>{{ const moved = {json.dumps(targets)}; {REDIRECT} }}</script>"
+        if "" in targets:
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(f'<!doctype html>{script}<a href="{targets[""]}">This page has moved.</a>')
+        else:
+            file.write_text(file.read_text().replace("</head>", f"{script}</head>", 1))
+
+
+def _address(page: str) -> str:
+    return page.replace("README.md", "index.md").replace(".md", ".html")
 
 
 def _on_site(link: re.Match[str], file: File) -> str:
@@ -74,18 +98,18 @@ def _docstrings(name: str, *members: str) -> str:
 
 
 def _helps(program: str) -> Iterator[str]:
-    for command in _commands(PARSERS[program]([])):
-        yield from _help(f"{program} {command}", _commands(PARSERS[program]([command]))[command])
+    for command in commands(PARSERS[program]([])):
+        yield from _help(f"{program} {command}", commands(PARSERS[program]([command]))[command])
 
 
 def _help(title: str, parser: argparse.ArgumentParser) -> Iterator[str]:
     with patch.dict(os.environ, COLUMNS="90", NO_COLOR="1"):
         text = parser.format_help()
     yield f"\n### {title}\n```text\n{text}```"
-    for name, subparser in _commands(parser).items():
+    for name, subparser in commands(parser).items():
         yield from _help(f"{title} {name}", subparser)
 
 
-def _commands(parser: argparse.ArgumentParser) -> dict[str, argparse.ArgumentParser]:
+def commands(parser: argparse.ArgumentParser) -> dict[str, argparse.ArgumentParser]:
     found = [action.choices for action in parser._actions if isinstance(action, argparse._SubParsersAction)]
     return dict(found[0]) if found else {}

@@ -50,31 +50,54 @@ class RunOptions(_OldOptions, total=False):
 
     # What is tested, and how it is judged
     workload: str | Workload | Scenario | type[Scenario]
+    """The name of a workload, or a `Workload` of your own."""
     model: str | Model | None
+    """The name of a model, or your own, by which the history must be linearizable."""
     checkers: Sequence[Checker]
+    """Your own checkers, which judge the history besides the usual ones."""
     generator: Generator | None
+    """Your own choice of operations, for `model` or `checkers`."""
     reads: Sequence[str]
+    """The operations that change nothing, if there is no model to say so."""
     skip_faults: Names
+    """The faults that your system need not survive. It cannot be combined with `faults`."""
     # A search
     runs: int | None
+    """The most random runs that a search makes. With `search_time` alone, there is no such limit."""
     search_time: Time | None
+    """How long to search."""
     jobs: int | None
+    """The number of processes that make runs and tries."""
     dask: str | None
+    """The address of a Dask cluster for the random runs."""
     shrink: bool | Time | None
+    """The processor time for shrinking (wall-clock time on real nodes), or `False`. A single run is only
+    shrunk if you give this keyword."""
     keep_going: bool | None
+    """Whether a search continues after a failure, and reports the different ones."""
     only_earlier: bool | None
+    """Whether to try nothing but the findings of earlier commands."""
     accept_all: bool | None
+    """Whether to add all findings of a journey to its file of accepted ones."""
     skip_aims: Names
+    """The kinds of aimed tries to leave out, such as `["idle"]`."""
     # The options of `harness run`.
     plan: File
+    """The directory of a run to repeat, or a plan file."""
     check_determinism: bool
+    """Whether to repeat a simulated run, and compare the two histories."""
     level: str
+    """The consistency level that the `Client` of a `Database` asks for."""
     expect: str
     set: Mapping[str, object] | Names
+    """The settings of the system, such as `{"isolation": "serializable"}`."""
     world: Mapping[str, object] | Names
+    """The conditions of the simulation, such as `{"latency": 20}`."""
     faults: Names
+    """The faults to inject, or `"none"`. Without this keyword, a search tries all that apply."""
     time_limit: Time
     min_operations: int
+    """A run without faults continues past its time limit until it has this many operations."""
     concurrency: int
     rate: float
     op_timeout: Time
@@ -91,6 +114,8 @@ class RunOptions(_OldOptions, total=False):
     stop_on_violation: bool
     traces: bool
     seed: int | None
+    """The seed of all random choices. It replaces a scenario's search by one run, unless you also give
+    `runs` or `search_time`."""
 
 
 class Options(RunOptions, total=False):

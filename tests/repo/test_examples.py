@@ -94,11 +94,6 @@ def test_checker_examples_run(page: str, nth: int, tmp_path: Path) -> None:
     for file in ("history.jsonl", "runs/latest/history.jsonl"):
         (tmp_path / file).write_text(text)
     example = python_examples(page)[nth]
-    if "read_history" not in example:
-        first = (
-            "from stormcellar.checkers.formats import read_history\nhistory = read_history('history.jsonl')"
-        )
-        example = f"{first}\n{example}"
     done = run(tmp_path, sys.executable, "-c", example)
     assert done.returncode == 0, done.stderr
     assert done.stdout
@@ -120,7 +115,7 @@ def test_example_history(page: str, nth: int, checker: str, status: str, tmp_pat
 
 def test_database_that_may_lose_data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (example,) = python_examples("reference/checkers/README.md#Durability")
-    (tmp_path / "cache_example.py").write_text(f"from stormcellar.systems import Database\n{example}")
+    (tmp_path / "cache_example.py").write_text(example)
     monkeypatch.syspath_prepend(tmp_path)
     database = import_module("cache_example").Memcached
     (tmp_path / "history.jsonl").write_text(examples("reference/checkers/README.md#Durability", "json")[0])

@@ -1,10 +1,12 @@
-"""The examples of the guides for Django, Flask and FastAPI fail with their planted bugs, and pass without."""
+"""The README's commands print what it shows. The examples of the guides for Django, Flask and FastAPI fail
+with their planted bugs, and pass without."""
 
 import os
 import re
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -15,37 +17,80 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.needs("linux", "cc", "postgres", "redis-server"),
 ]
-on_each = pytest.mark.parametrize("guide", ["django", "flask", "fastapi"])
+SCENARIOS = {
+    "django": ("test_events.py", "each_sign_up_is_confirmed"),
+    "flask": ("test_seats.py", "no_seat_is_booked_twice"),
+    "fastapi": ("test_invoices.py", "each_invoice_is_charged_once"),
+}
+"""The file with each example's scenario, and the rule that its bug breaks."""
+on_each = pytest.mark.parametrize("guide", SCENARIOS)
 SHORT = """
 import pytest
 
 @pytest.fixture
 def chaos_run(chaos_run):
-    return lambda *arguments, **options: chaos_run(*arguments, **options, {})
+    return lambda *arguments, **options: chaos_run(*arguments, **options, seed=1, {})
 """
 """A conftest.py that adds options to the example's test."""
 
 
-def follow(guide, folder, conftest, *, is_broken):
+def copy_of(example, folder):
+    return shutil.copytree(ROOT / example, folder / "example", ignore=shutil.ignore_patterns("runs"))
+
+
+def call(command, folder, **variables):
+    program, *arguments = command.split()
+    words = [Path(sys.executable).with_name(program), *arguments]
+    env = os.environ | {"COLUMNS": "110"} | variables
+    return subprocess.run(words, cwd=folder, env=env, capture_output=True, text=True, check=False)
+
+
+def follow(guide, folder, options="", *, is_broken, file="test_journey.py"):
     """Runs the guide's command in a copy of its example, and returns the page and the outcome."""
     page = (ROOT / f"docs/how-to/{guide}.md").read_text()
-    ((example, variable, bug, words),) = re.findall(r"^    cd (\S+)\n    (\w+)=(\w+) (pytest .*)", page, re.M)
-    copy = shutil.copytree(ROOT / example, folder / "example", ignore=shutil.ignore_patterns("runs"))
-    (copy / "conftest.py").write_text(conftest)
-    env = os.environ | {variable: bug if is_broken else ""}
-    command = [sys.executable, "-m", *words.split()]
-    return page, subprocess.run(command, cwd=copy, env=env, capture_output=True, text=True, check=False)
+    ((example, variable, bug, command),) = re.findall(
+        r"^    cd (\S+)\n    (\w+)=(\w+) (pytest .*)", page, re.M
+    )
+    copy = copy_of(example, folder)
+    (copy / "conftest.py").write_text(SHORT.format(options))
+    return page, call(command.replace("test_journey.py", file), copy, **{variable: bug if is_broken else ""})
+
+
+def without_figures(text):
+    return re.sub(r"\d[\d,.]*", "N", " ".join(text.split()))
+
+
+@pytest.mark.parametrize(("program", "code"), [("pytest", 1), ("harness", 0)])
+def test_readme_shows_real_output(program, code, tmp_path):
+    readme = (ROOT / "README.md").read_text()
+    (block,) = re.findall(rf"^```console\n\$ ({program} .*?)^```", readme, re.M | re.S)
+    command, *shown = block.splitlines()
+    done = call(command, copy_of("examples/django_desk", tmp_path))
+    printed = without_figures(done.stdout)
+    assert [line for line in shown if without_figures(line) not in printed] == [], done.stdout + done.stderr
+    assert done.returncode == code
+
+
+@on_each
+def test_journey_finds_planted_bug(guide, tmp_path):
+    """Only FastAPI's example has a second finding to wait for."""
+    page, done = follow(guide, tmp_path, f"keep_going={guide == 'fastapi'}", is_broken=True)
+    (findings,) = re.findall(r"^to accept a finding.*\n(?:  .*\n)+", page, re.M)
+    assert (done.returncode, findings in done.stdout) == (1, True), done.stdout + done.stderr
+
+
+@on_each
+def test_correct_journey_passes(guide, tmp_path):
+    _, done = follow(guide, tmp_path, is_broken=False)
+    assert (done.returncode, "1 passed" in done.stdout) == (0, True), done.stdout + done.stderr
 
 
 @on_each
 def test_search_finds_planted_bug(guide, tmp_path):
-    page, done = follow(
-        guide,
-        tmp_path,
-        SHORT.format("seed=1, runs=30, jobs=1, keep_going=False, shrink=False"),
-        is_broken=True,
+    file, rule = SCENARIOS[guide]
+    _, done = follow(
+        guide, tmp_path, "runs=30, jobs=1, keep_going=False, shrink=False", is_broken=True, file=file
     )
-    (rule,) = re.findall(r"^```text\n(\w+) ", page, re.M)
     assert done.returncode == 1, done.stdout + done.stderr
     assert re.search(rf"^{rule} (failed|did not come true)", done.stdout, re.M), done.stdout
 
@@ -54,28 +99,5 @@ def test_search_finds_planted_bug(guide, tmp_path):
 def test_correct_example_passes(guide, tmp_path):
     """Django gets a single run, because each start of its three processes takes seconds."""
     size = "time_limit=6" if guide == "django" else "runs=2, jobs=1, time_limit=4"
-    _, done = follow(guide, tmp_path, SHORT.format(f"seed=1, rate=10, {size}"), is_broken=False)
+    _, done = follow(guide, tmp_path, f"rate=10, {size}", is_broken=False, file=SCENARIOS[guide][0])
     assert (done.returncode, "1 passed" in done.stdout) == (0, True), done.stdout + done.stderr
-
-
-AS_JOURNEY = """
-import httpx, pytest
-from stormcellar import journey
-
-@journey
-def sign_up(node, set_up):
-    from test_events import Events, post
-    client = type("Client", (), {})
-    with set_up:
-        Events().log_in(node, client, 0)
-    post(client.http, "/events/1/").raise_for_status()
-
-@pytest.fixture
-def chaos_run(chaos_run):
-    return lambda site, *_, **__: chaos_run(site, sign_up, seed=1, skip_aims=["steps", "twins"])
-"""
-
-
-def test_journey_finds_early_task(tmp_path):
-    _, done = follow("django", tmp_path, AS_JOURNEY, is_broken=True)
-    assert "  race: events_signup.confirmed, missing row in mail" in done.stdout, done.stdout + done.stderr

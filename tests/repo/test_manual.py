@@ -6,11 +6,14 @@ import json
 import re
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
+from markdown.extensions.toc import slugify
 
 import stormcellar
+from docs.hooks import OUTSIDE
 from docs.includes import ROOT, pages, with_examples
 from stormcellar.harness.cli import COMMANDS
 
@@ -24,7 +27,8 @@ def test_pages_have_current_examples() -> None:
 
 def test_changed_example_is_replaced() -> None:
     page = "<!-- include: examples/tickets/tickets.py Log -->\n```python\nold\n```\ntext\n"
-    assert re.fullmatch(r"<!--.*-->\n```python\nclass Log\(Model\):\n[^`]*```\ntext\n", with_examples(page))
+    start = r"from stormcellar import ILLEGAL, Model\n\n\nclass Log\(Model\):\n"
+    assert re.fullmatch(rf"<!--.*-->\n```python\n{start}[^`]*```\ntext\n", with_examples(page))
 
 
 def test_reference_has_all_names() -> None:
@@ -76,3 +80,39 @@ def test_site_builds_strictly(tmp_path: Path) -> None:
     ] == []
     index = json.loads((tmp_path / "search/search_index.json").read_text())
     assert "how-to/fix-races.html#vacuous" in {entry["location"] for entry in index["docs"]}
+    assert '"": "service.html"' in (tmp_path / "how-to/pytest.html").read_text()
+
+
+def exists(address: str) -> bool:
+    """Whether the manual has this page, and the heading after `#`, if there is one."""
+    name, _, anchor = address.partition("#")
+    outside = {on_site: ROOT / path for path, on_site in OUTSIDE.items()}
+    page = outside.get(name, DOCS / name)
+    if not page.exists():
+        return False
+    headings = re.findall(r"^#+ (.*)", page.read_text(), re.MULTILINE)
+    return not anchor or anchor in [slugify(heading, "-") for heading in headings]
+
+
+def test_old_addresses_lead_somewhere() -> None:
+    for old, anchors in tomllib.loads((DOCS / "moved.toml").read_text()).items():
+        assert exists(old) == ("" not in anchors), old
+        assert [new for new in anchors.values() if not exists(new)] == [], old
+
+
+@pytest.mark.slow
+def test_pages_named_in_code_exist() -> None:
+    """Messages and help texts print some of these."""
+    folders = ("benchmarks", "checkers", "examples", "harness", "nemesis", "src", "store", "workloads")
+    files = [file for folder in folders for file in (ROOT / folder).rglob("*.py")]
+    address = re.compile(r"(?<!/)\bdocs/([\w/-]+\.md(?:#[\w-]+)?)")
+    named = {name for file in files for name in address.findall(file.read_text())}
+    assert "how-to/fix-races.md" in named
+    assert [name for name in named if not exists(name)] == []
+
+
+def test_each_pattern_has_its_heading() -> None:
+    """A failure links to the heading with the name of its pattern."""
+    names = re.findall(r'Pattern\(\s*"(.*?)"', (ROOT / "harness/report/explanation/patterns.py").read_text())
+    assert "lost update" in names
+    assert [name for name in names if not exists(f"how-to/fix-races.md#{name.replace(' ', '-')}")] == []

@@ -24,7 +24,7 @@ SEEDED = "--chaos-seed=1 --chaos-runs={} --chaos-jobs=1 -x"
 
 def steps():
     """The commands without those for the set-up and for long searches, and the line that keeps a failure."""
-    for page in ("tutorial/first-race.md", "tutorial/crashes-and-rules.md", "how-to/ci.md"):
+    for page in ("tutorial/first-race.md", "tutorial/crashes-and-rules.md"):
         for line in (ROOT / "docs" / page).read_text().splitlines():
             if re.match(rf"    (?:{OURS})", line) and not re.search(LONG, line):
                 yield line.strip()

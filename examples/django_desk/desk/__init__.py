@@ -1,0 +1,1 @@
+"""A help desk with ordinary tests, and with a race that `pytest --races` finds."""
