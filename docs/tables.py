@@ -77,7 +77,10 @@ def _option_rows(prefix: str) -> Iterator[Sequence[str]]:
     yield "option", "meaning"
     for flag, details in _pytest_options().items():
         if flag.startswith(prefix):
-            usage = f"{flag} {details.get('metavar', '')}".strip()
+            value = details.get("metavar", "")
+            if choices := details.get("choices"):
+                value = "{" + ",".join(choices) + "}"
+            usage = f"{flag} {value}".strip()
             yield f"`{usage}`", details["help"]
 
 
