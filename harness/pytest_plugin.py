@@ -91,6 +91,7 @@ def add_races_flags(add: Callable[..., object]) -> None:
     add("--races-again", action="store_true", help="also search the requests whose code has not changed")
     add("--races-strict", action="store_true", help="also fail for server errors and half-done changes")
     add("--races-time", metavar="TIME", help="begin no pair of requests after this time (default: none)")
+    add("--races-db", choices=("postgres", "mysql", "sqlite"), help="the kind of database in production")
     add("--races-ignore", action="append", metavar="TABLE[.COLUMN],...", help="do not compare these")
 
 

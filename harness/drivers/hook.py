@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass
 from decimal import Decimal
-from functools import cache, wraps
+from functools import cache, cached_property, wraps
 from itertools import count, islice
 from typing import Any, Final
 from weakref import WeakSet
@@ -24,7 +24,7 @@ ROWS_MAX: Final = 5
 _PLACEHOLDER: Final = re.compile(r"'[^']*'|%%|%\((?P<name>[^)]+)\)s|\$(?P<number>\d+)|(?P<next>%s|\?)")
 
 
-@dataclass(slots=True)
+@dataclass
 class Statement:
     """`connection` and `cursor` are the driver's. `vendor` is a name such as `sqlite` or `postgresql`."""
 
@@ -59,7 +59,34 @@ class Statement:
     @property
     def row_count(self) -> int:
         """The rows that it has returned or changed, or -1."""
-        return -1 if self.cursor is None else int(self.cursor.rowcount)
+        if self.cursor is None:
+            return -1
+        if self.vendor == "sqlite" and self.cursor.description:
+            return -1 if self._rows_of_sqlite is None else len(self._rows_of_sqlite)
+        return int(self.cursor.rowcount)
+
+    @property
+    def leaves_transaction_open(self) -> bool:
+        """Once it has been executed."""
+        if self.cursor is None:
+            return False
+        driver = getattr(self.connection, "driver_connection", self.connection)
+        if self.vendor == "sqlite":
+            return bool(driver.in_transaction)
+        if hasattr(driver, "get_autocommit"):
+            return not driver.get_autocommit()
+        return not getattr(self.connection, "autocommit", False)
+
+    @cached_property
+    def _rows_of_sqlite(self) -> list[Any] | None:
+        """SQLite only finds rows while they are fetched, so a query is sent once more."""
+        if hasattr(self.cursor, "_rows"):
+            return list(self.cursor._rows)
+        if not self.sql.lstrip().upper().startswith("SELECT"):
+            return None
+        arguments = [] if self.parameters is None else [self.parameters]
+        with closing(self.connection.cursor(type(self.cursor))) as cursor:
+            return list(cursor.execute(self.sql, *arguments))
 
     @property
     def result(self) -> str:
@@ -73,8 +100,10 @@ class Statement:
 
     def _first_rows(self) -> list[Any]:
         """Only those that we can read without taking them from the application."""
-        if hasattr(self.cursor, "_rows"):  # SQLAlchemy buffers the rows of asynchronous drivers
-            return list(islice(self.cursor._rows, ROWS_MAX))
+        if self.vendor == "sqlite":
+            return (self._rows_of_sqlite or [])[:ROWS_MAX]
+        if hasattr(self.cursor, "_rows"):  # the rows of MySQL and of asynchronous drivers are buffered
+            return list(islice(self.cursor._rows or (), ROWS_MAX))
         if not hasattr(self.cursor, "scroll") or getattr(self.cursor, "name", None):
             return []
         rows = list(self.cursor.fetchmany(ROWS_MAX))
@@ -100,6 +129,10 @@ def listen(listener: Listener) -> None:
     global _listener
     _listener = listener
     _install()
+
+
+def vendor_of(dialect: str) -> str:
+    return "mysql" if dialect == "mariadb" else dialect
 
 
 def _literal(value: Any) -> str:
@@ -170,7 +203,9 @@ def _hook_engines(module: Any) -> None:
 
 def _hook_dialect(dialect: Any) -> None:
     def on(pooled: Any, sql: str, parameters: Any = None, cursor: Any = None) -> Statement:
-        return Statement(dialect.name, getattr(pooled, "dbapi_connection", pooled), sql, parameters, cursor)
+        return Statement(
+            vendor_of(dialect.name), getattr(pooled, "dbapi_connection", pooled), sql, parameters, cursor
+        )
 
     def one(cursor: Any, sql: str, parameters: Any, context: Any = None) -> Statement:
         return on(getattr(context, "_dbapi_connection", None), sql, parameters, cursor)

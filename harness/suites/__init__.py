@@ -11,7 +11,7 @@ options, verdict, output   what the user has asked for, what the search has foun
 
 In the sandbox of a batch:
 
-batch       starts PostgreSQL, and has the batch's tests run again (`rerun`) to capture their requests
+batch       starts the database, and has the batch's tests run again (`rerun`) to capture their requests
 meetings    finds rows on which both requests of a pair work
 tries       holds and kills them on a `bench`, and asks the judge
 causes      names the statement that is to blame

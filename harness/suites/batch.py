@@ -19,8 +19,8 @@ from typing import Any, Final
 import msgspec
 
 from stormcellar.errors import Failed
-from stormcellar.harness.cluster.in_process.messages import REPLAYS, Capture, Site
-from stormcellar.harness.cluster.in_process.server import keep_only, private_postgres
+from stormcellar.harness.cluster.in_process.databases.choice import KINDS
+from stormcellar.harness.cluster.in_process.messages import Capture, Site
 from stormcellar.harness.suites.meetings import Meetings
 from stormcellar.harness.suites.pairs import requests_of
 from stormcellar.harness.suites.rerun import Rerun
@@ -49,7 +49,7 @@ class Captures:
         if self.missing:
             tests = self._with_earlier({id.test for id in self.missing})
             if not migrates or not tests <= {id.test for id in self._sightings}:
-                keep_only(self._site.login, "postgres")
+                self._site.database.clear()
                 self._rerun(set(self.missing), tests, migrates)
 
     def _with_earlier(self, tests: set[str]) -> set[str]:
@@ -91,8 +91,8 @@ class Captures:
         if capture is not None and (capture.route, capture.status) == (sighting.route, sighting.status):
             return "" if len(capture.rows) == 1 else f"it uses {len(capture.rows)} databases instead of one"
         if error:
-            return f"{id.test} fails on the private PostgreSQL, without a network: {error}"
-        return f"{id.test} did not send it with the same result on the private PostgreSQL"
+            return f"{id.test} fails on the private {self._site.database.title}, without a network: {error}"
+        return f"{id.test} did not send it with the same result on the private {self._site.database.title}"
 
 
 def _entries(journal: Path) -> Iterator[tuple[Any, Any]]:
@@ -104,12 +104,13 @@ def _entries(journal: Path) -> Iterator[tuple[Any, Any]]:
 def search(assignment: Assignment, folder: Path) -> None:
     """Raises `Failed`."""
     lifeline, _ = os.pipe()
-    with private_postgres(folder) as login:
-        site = Site(folder, login, lifeline, assignment.has_sandbox)
+    database = KINDS[assignment.database](folder)
+    with database.running():
+        site = Site(folder, database, lifeline, assignment.has_sandbox)
         captures = Captures(assignment, site)
         captures.collect()
         databases = [name for capture in captures.found.values() for name in capture.rows]
-        keep_only(login, REPLAYS, source=databases[-1] if databases else "")
+        database.clear(source=databases[-1] if databases else "")
         with closing(Meetings(site, captures.found, captures.missing)) as meetings:
             searcher = PairSearch(meetings, assignment, _tell)
             for pair in assignment.pairs:

@@ -116,10 +116,11 @@ class Blamed:
         """The headline and the remedy."""
         table, played = self._table, self._played
         if model := self._model:
+            store = stale.read.step.store
+            lock = "select_for_update()" if store and store.has_row_locks else "an IMMEDIATE transaction"
             return (
                 f"{model}.save() writes a whole row of {table} that is out of date",
-                "Use save(update_fields=[...]). If a new value depends on the old row, also use "
-                "select_for_update().",
+                f"Use save(update_fields=[...]). If a new value depends on the old row, also use {lock}.",
             )
         is_update = stale.change.access.use != "insert"
         remedy = remedies.in_users_words(

@@ -8,7 +8,7 @@ production.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final, NamedTuple
@@ -19,13 +19,14 @@ from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.facts import READS
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.harness.aim.observations import Observation, Pace, Seen, with_commits
-from stormcellar.harness.cluster.in_process.messages import REPLAYS, Capture, Site
+from stormcellar.harness.cluster.in_process.databases.base import (
+    Mixing,
+)
+from stormcellar.harness.cluster.in_process.messages import Capture, Site
 from stormcellar.harness.cluster.in_process.replays import Flight, Replay, Replays
 from stormcellar.harness.cluster.in_process.side_effects import Effects
 from stormcellar.harness.datastores.base import State
 from stormcellar.harness.datastores.errors import NotRestorable
-from stormcellar.harness.datastores.postgres.rows import DatabaseContents, Row, Table
-from stormcellar.harness.datastores.postgres.state import PostgresState
 from stormcellar.harness.journey.messages import Request
 from stormcellar.harness.journey.stage import Contents
 from stormcellar.harness.steps.footprints import footprint
@@ -116,9 +117,10 @@ class Meetings:
     ) -> None:
         self.replays = Replays(site, is_own_file)
         self.states: dict[str, State[Any]] = {
-            "db": PostgresState(site.login),
+            "db": site.database.state(),
             "effects": self.replays.effects,
         }
+        self._database = site.database
         self.code: dict[RequestId, set[str]] = {}
         self.with_fake_redis: set[RequestId] = set()
         self._captures, self._missing = captures, dict(missing)
@@ -145,7 +147,7 @@ class Meetings:
             return self._visit(first, second, second.flight.replay.request) or self._before_refusal(
                 first, second
             )
-        for host, guest, request in _visits(first, second):
+        for host, guest, request in _visits(first, second, self._has_rows):
             if meeting := self._visit(host, guest, request):
                 return meeting
         return None
@@ -189,13 +191,9 @@ class Meetings:
         """The guest only brings its sessions, because mixing more could give rows that the application
         cannot."""
         ours, theirs = host.flight.replay.capture, guest.flight.replay.capture
-        rows, other_rows = _rows_of(ours), _rows_of(theirs)
-        if rows.tables.keys() != other_rows.tables.keys():
+        if self._sizes(host).keys() != self._sizes(guest).keys():
             return None
-        if SESSIONS in rows.tables:
-            sessions = _merged(rows.tables[SESSIONS], other_rows.tables[SESSIONS])
-            rows = rows._replace(tables={**rows.tables, SESSIONS: sessions})
-        contents = self._load(rows, ours)
+        contents = self._load(self._database.mixed(_rows_of(ours), _rows_of(theirs), {SESSIONS: "add"}), ours)
         visitor = self._alone(guest.sighting, Replay(theirs, request, is_guest=True), contents)
         if visitor.flight.status in (429, 500):  # its worker may have used up a rate limit or a mock
             self.replays.retire(theirs.address)
@@ -209,13 +207,14 @@ class Meetings:
         if refused.changes or refused.sighting.route != winner.sighting.route:
             return None
         earlier, later = (_rows_of(alone.flight.replay.capture) for alone in (winner, refused))
-        tables = dict(later.tables)
-        for name, table in earlier.tables.items():
-            kinds = {change.kind for change in winner.changes if change.table == name.replace('"', "")}
-            if (kinds or name == SESSIONS) and name in tables:
-                tables[name] = _merged(table, tables[name]) if kinds <= {"changed"} else table
+        if self._sizes(winner).keys() != self._sizes(refused).keys():
+            return None
+        resized = {change.table for change in winner.changes if change.kind != "changed"}
+        mixing: Mixing = {
+            table: "replace" if table in resized else "overwrite" for table in (*winner.tables, SESSIONS)
+        }
         try:
-            contents = self._load(later._replace(tables=tables), winner.flight.replay.capture)
+            contents = self._load(self._database.mixed(later, earlier, mixing), winner.flight.replay.capture)
         except NotRestorable:  # the mixture breaks a constraint
             return None
         host, guest = (
@@ -223,8 +222,17 @@ class Meetings:
         )
         return Meeting(contents, host, guest) if host.works and guest.works else None
 
-    def _load(self, rows: DatabaseContents, capture: Capture) -> Contents:
-        self.states["db"].restore({REPLAYS: rows})
+    def _has_rows(self, host: Alone, guest: Alone) -> bool:
+        """Whether the host has any rows in the tables that the guest updates, which saves most useless
+        visits."""
+        sizes = self._sizes(host)
+        return all(sizes.get(change.table) != 0 for change in guest.changes if change.kind == "changed")
+
+    def _sizes(self, alone: Alone) -> dict[str, int]:
+        return self._database.sizes(_rows_of(alone.flight.replay.capture))
+
+    def _load(self, rows: object, capture: Capture) -> Contents:
+        self.states["db"].restore(rows)
         return {"db": self.states["db"].read(), "effects": Effects(capture.caches)}
 
     def _alone(self, sighting: Sighting, replay: Replay, contents: Contents) -> Alone:
@@ -240,13 +248,15 @@ class Meetings:
         return Alone(sighting, flight, [change for change in changes if change.table != SESSIONS])
 
 
-def _visits(first: Alone, second: Alone) -> Iterator[tuple[Alone, Alone, Request]]:
+def _visits(
+    first: Alone, second: Alone, has_rows: Callable[[Alone, Alone], bool]
+) -> Iterator[tuple[Alone, Alone, Request]]:
     """Each guest goes to its host's objects, first with its own login and then with the host's."""
     for borrows_login in (False, True):
         for host, guest in ((first, second), (second, first)):
             own, theirs = guest.flight.replay.request, host.flight.replay.request
             request = own._replace(target=moved_path(own.target, theirs.target))
-            if request == own and not _has_rows(host, guest):
+            if request == own and not has_rows(host, guest):
                 continue
             if not borrows_login:
                 yield host, guest, request
@@ -272,21 +282,6 @@ def _login_of(request: Request) -> list[tuple[str, str]]:
     return [(name, value) for name, value in request.headers if _LOGIN.search(name) and value]
 
 
-def _has_rows(host: Alone, guest: Alone) -> bool:
-    """Whether the host has any rows in the tables that the guest updates, which saves most useless visits."""
-    tables = _rows_of(host.flight.replay.capture).tables
-    updated = [change.table for change in guest.changes if change.kind == "changed"]
-    return all(tables[name].rows for name in updated if name in tables)
-
-
-def _rows_of(capture: Capture) -> DatabaseContents:
+def _rows_of(capture: Capture) -> object:
     [rows] = capture.rows.values()
     return rows
-
-
-def _merged(table: Table, other: Table) -> Table:
-    """Adds the other's rows whose keys are new."""
-    by_key: dict[str, str] = {}
-    for record in (*table.rows, *other.rows):
-        by_key.setdefault(Row(table.relation, record).parsed()[0], record)
-    return table._replace(rows=tuple(by_key.values()))

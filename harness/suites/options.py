@@ -6,13 +6,11 @@ import math
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
 from stormcellar.duration import positive_seconds
 from stormcellar.errors import InvalidInput
-from stormcellar.harness.service.servers import Postgres
 from stormcellar.harness.suites.rerun import Command
 
 ACCEPTED: Final = "races-accepted.txt"
@@ -31,24 +29,13 @@ class Options:
     accepts: bool = False
     is_strict: bool = False
     searches_again: bool = False
+    database: str = ""
 
 
 def options_of(flags: Mapping[str, Any], root: Path, command: Command) -> Options:
-    """Takes the parsed command line. It raises `InvalidInput` for what is missing, before any test runs."""
+    """Takes the parsed command line. It raises `InvalidInput` for a wrong value, before any test runs."""
     limit = flags["races_time"]
     seconds = positive_seconds("--races-time", limit, InvalidInput) if limit else math.inf
-    try:
-        Postgres()
-    except ValueError:
-        raise InvalidInput(
-            "the search for races starts a private PostgreSQL, but its programs initdb and postgres were not "
-            "found. Install them with `apt install postgresql`, `brew install postgresql` or "
-            "`conda install -c conda-forge postgresql`, or add their folder to PATH"
-        ) from None
-    if not find_spec("psycopg"):
-        raise InvalidInput(
-            "the search for races needs a driver for PostgreSQL: pip install 'psycopg[binary]'"
-        )
     ignored = tuple(name.strip() for given in flags["races_ignore"] or () for name in given.split(","))
     switches = flags["races_accept"], flags["races_strict"], flags["races_again"]
-    return Options(root, command, dict(os.environ), seconds, ignored, *switches)
+    return Options(root, command, dict(os.environ), seconds, ignored, *switches, flags["races_db"] or "")

@@ -9,6 +9,7 @@ from typing import Final
 
 from stormcellar.checkers.operations import counted
 from stormcellar.escape import one_line
+from stormcellar.harness.cluster.in_process.databases.choice import KINDS
 from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.report.html.findings import Listed, findings_page
 from stormcellar.harness.report.notes import in_words
@@ -132,7 +133,8 @@ class Output:
         text = (
             f"Covered: {counted(len(searched), 'pair')} of {counted(distinct, 'distinct writing request')} "
             f"(of {result.suite.requests:,} sent), "
-            f"in {result.tries:,} {'try' if result.tries == 1 else 'tries'}."
+            f"in {result.tries:,} {'try' if result.tries == 1 else 'tries'} "
+            f"on {KINDS[result.database.kind].title}."
         )
         if apart := sum(own.is_apart for own in result.results.values()):
             text += f" {counted(apart, 'other pair')} had no rows on which both requests work."
@@ -197,6 +199,8 @@ class Output:
         words = [self._argument_for(test) for test in self._result.suite.tests if test in own]
         if found.kind != "race":
             words.append("--races-strict")
+        if options.database:
+            words.append(f"--races-db={options.database}")
         if options.ignored:
             words.append(f"--races-ignore={','.join(options.ignored)}")
         return f"{self._program} --races-again {shlex.join(words)}"

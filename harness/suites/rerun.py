@@ -1,4 +1,4 @@
-"""Runs some tests again on the private PostgreSQL, and leaves a copy at each wanted request."""
+"""Runs some tests again on the private database, and leaves a copy at each wanted request."""
 
 from __future__ import annotations
 
@@ -11,14 +11,13 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from importlib import import_module
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from stormcellar.harness.cluster.in_process import clients, databases, for_django
+from stormcellar.harness.cluster.in_process import clients, for_django
 from stormcellar.harness.cluster.in_process.calls import Call
 from stormcellar.harness.cluster.in_process.copies import leave_copy
 from stormcellar.harness.cluster.in_process.for_sqlalchemy import Redirection
 from stormcellar.harness.cluster.in_process.messages import Capture, Site
-from stormcellar.harness.datastores.postgres.rows import DatabaseContents
 from stormcellar.harness.drivers import hook
 from stormcellar.harness.suites.sightings import Numbering, RequestId
 
@@ -52,11 +51,11 @@ class Capturer(Numbering):
         super().__init__()
         self.rerun = rerun
         self._journal = rerun.journal.open("ab")
-        self._rows: dict[str, DatabaseContents] | None = None
+        self._rows: dict[str, Any] | None = None
         self._connections: set[int] = set()
         self._copies = 0
-        for_django.use_server(rerun.site.login, rerun.migrates)
-        Redirection(rerun.site.login, rerun.makes_tables)
+        for_django.use_database(rerun.site.database, rerun.migrates)
+        Redirection(rerun.site.database, rerun.makes_tables)
         clients.watch(self)
         hook.listen(self._prepare)
 
@@ -92,16 +91,16 @@ class Capturer(Numbering):
 
     def _prepare(self, statement: hook.Statement) -> AbstractContextManager[None]:
         """The rows are read as late as possible, because `SET TRANSACTION` must come before any query."""
-        connection = statement.connection
+        connection, private = statement.connection, self.rerun.site.database
         if (
             self._rows is not None
             and id(connection) not in self._connections
             and _USES_ROWS.search(statement.sql)
         ):
             self._connections.add(id(connection))
-            if (database := databases.name_of(connection)) not in self._rows:
-                self._rows[database] = databases.rows_seen_by(connection)
-        databases.act_like_sqlite(statement)
+            if (database := private.name_of(connection)) not in self._rows:
+                self._rows[database] = private.seen_by(connection)
+        private.act_like_sqlite(statement)
         return nullcontext()
 
     def _append(self, key: object, value: object) -> None:

@@ -90,6 +90,7 @@ class Assignment(Struct, frozen=True):
     """`tests` has the file of each test in the files of the `pairs`."""
 
     command: Command
+    database: str
     pairs: list[Pair]
     tests: dict[str, str]
     makes_tables: bool

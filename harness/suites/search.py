@@ -12,6 +12,7 @@ from stormcellar.checkers.verdict import Cause
 from stormcellar.errors import Failed, InvalidInput
 from stormcellar.harness.api.memory import append_lines
 from stormcellar.harness.assembly.definition import NAMES_ONLY
+from stormcellar.harness.cluster.in_process.databases.choice import choose
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.journey.accepted import accepted_names
 from stormcellar.harness.one_run.tries import Tries
@@ -33,7 +34,6 @@ from stormcellar.harness.suites.verdict import SuiteResult
 
 RERUN_MIN_S: Final = 300.0
 RERUN_SLOWDOWN: Final = 10
-VENDORS: Final = {"sqlite": "SQLite", "mysql": "MySQL", "mariadb": "MariaDB"}
 
 
 def search_suite(suite: Suite, options: Options) -> SuiteResult:
@@ -41,7 +41,17 @@ def search_suite(suite: Suite, options: Options) -> SuiteResult:
     result = SuiteResult(options, suite, pairs_of(suite))
     if not (pairs := result.pairs.chosen):
         return result
-    around = digest_of(surroundings(options.root, options.environment), options.ignored, options.is_strict)
+    try:
+        result.database = choose(options.database, suite.vendors, suite.is_async)
+    except InvalidInput as error:
+        result.error = str(error)
+        return result
+    around = digest_of(
+        result.database.kind,
+        surroundings(options.root, options.environment),
+        options.ignored,
+        options.is_strict,
+    )
     memory = Memory(options.root / FOLDER / "searched.json", suite, around)
     ledger = Ledger(options.root / FOLDER / "failures" / "race")
     try:
@@ -67,11 +77,7 @@ def search_suite(suite: Suite, options: Options) -> SuiteResult:
 def _search(result: SuiteResult, ledger: Ledger) -> None:
     """If the time may run out, the pairs of earlier findings come first."""
     suite, options, pairs = result.suite, result.options, result.waiting
-    others = " and ".join(VENDORS.get(name, name) for name in sorted(suite.vendors - {"postgresql"}))
-    instead = f" instead of {others}, so the findings are those of PostgreSQL" if others else ""
-    progress.conclude(
-        f"Searching {counted(len(pairs), 'pair')} of requests on a private PostgreSQL{instead}."
-    )
+    progress.conclude(f"Searching {counted(len(pairs), 'pair')} of requests on {result.database.words}.")
     if lack := why_no_sandbox(options.root):
         progress.conclude(
             f"There is no sandbox here ({lack}). Some tests run a second time, as they are. A replay "
@@ -94,6 +100,7 @@ def _assignment(pairs: list[Pair], result: SuiteResult, has_sandbox: bool) -> As
     files = {suite.tests.get(id.test) for id in requests_of(pairs)}
     return Assignment(
         options.command,
+        result.database.kind,
         pairs,
         tests={test: file for test, file in suite.tests.items() if file in files},
         makes_tables=suite.makes_tables,

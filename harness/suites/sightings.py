@@ -65,6 +65,8 @@ class Suite(Struct):
     concurrent: int = 0
     """The requests that began during another one, whose statements cannot be told apart."""
     vendors: set[str] = field(default_factory=set)
+    is_async: bool = False
+    """Whether it uses an asynchronous engine of SQLAlchemy."""
     makes_tables: bool = False
     writing_views: set[str] = field(default_factory=set)
     files: set[str] = field(default_factory=set)
@@ -80,6 +82,7 @@ class Suite(Struct):
         self.requests += other.requests
         self.concurrent += other.concurrent
         self.vendors |= other.vendors
+        self.is_async |= other.is_async
         self.makes_tables |= other.makes_tables
         self.writing_views |= other.writing_views
         self.files |= other.files
@@ -156,6 +159,7 @@ class Observer(Numbering):
             self.suite.makes_tables = bool(_MAKES_TABLES.search(statement.sql))
         if self.is_in_request:
             self.suite.vendors.add(statement.vendor)
+            self.suite.is_async |= hasattr(statement.connection, "run_async")
             self._statements[statement.sql] = statement
             self._functions.update((file, function) for file, _, function in application_frames())
         return nullcontext()

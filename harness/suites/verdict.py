@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 
+from stormcellar.harness.cluster.in_process.databases.choice import Choice
 from stormcellar.harness.report.search_notes import EarlierFinding
 from stormcellar.harness.suites.options import Options
 from stormcellar.harness.suites.pairs import Pair, Pairs
@@ -29,6 +30,7 @@ class SuiteResult:
     accepted: set[str] = field(default_factory=set)
     newly_accepted: int = 0
     error: str = ""
+    database: Choice = field(default=Choice("postgres", ""))
     earlier: list[EarlierFinding] = field(default_factory=list)
     """The findings of earlier commands that this one lacks."""
 

@@ -3,14 +3,14 @@
 In the process of the tests:
 
 calls, clients, views   a request of a test client, the hooks that catch it, and the application's routes
-databases               the private databases, and the rows that a request has found
 for_django, for_sqlalchemy   what leads each ORM to the private server, and out of the test's transaction
 copies, worker          a fork that stops at a request, and its forks that replay it
 guard                   what protects the machine if there is no sandbox
 
 In the process of the search:
 
-server, replays         the private PostgreSQL, and the sending and holding of requests
+databases/              the private database, and the rows that a request has found
+replays                 the sending and holding of requests
 messages, side_effects  what both sides share: the protocol, and the mails and caches
 sandbox                 the namespaces around all of this
 """

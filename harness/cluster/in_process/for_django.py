@@ -16,16 +16,33 @@ from types import FrameType
 from typing import Any, Final
 from unittest import mock
 
-from stormcellar.harness.cluster.in_process.databases import create_database
-from stormcellar.harness.cluster.in_process.messages import REPLAYS, Mail
-from stormcellar.harness.datastores.postgres.client import Login
+from stormcellar.harness.cluster.in_process.databases.base import (
+    REPLAYS,
+    PrivateDatabase,
+)
+from stormcellar.harness.cluster.in_process.messages import Mail, Site
 from stormcellar.harness.drivers.imports import after_import
 
 _LOCMEM: Final = "django.core.cache.backends.locmem"
-_KEPT_OPTIONS: Final = ("isolation_level", "options", "server_side_binding", "cursor_factory")
+_KEPT_OPTIONS: Final = (
+    "isolation_level",
+    "options",
+    "server_side_binding",
+    "cursor_factory",
+    "charset",
+    "collation",
+    "init_command",
+    "sql_mode",
+)
+_ENGINES: Final = {
+    "postgresql": ("postg", "timescale"),
+    "mysql": ("mysql", "maria"),
+    "sqlite": ("sqlite", "spatialite"),
+}
+"""The words by which we recognize the backends of each kind of database."""
 
 
-def use_server(login: Login, migrates: bool) -> None:
+def use_database(private: PrivateDatabase[Any], migrates: bool) -> None:
     """Must be called before Django reads its databases. Caches move into memory, because the sandbox has no
     Redis or Memcached."""
 
@@ -35,7 +52,7 @@ def use_server(login: Login, migrates: bool) -> None:
         def configure_settings(handler: Any, given: Any) -> Any:
             databases = usual(handler, given)
             for alias, database in databases.items():
-                _redirect(database, login._replace(database=f"django_{alias}"), migrates)
+                _redirect(database, private, f"django_{alias}", migrates)
             return databases
 
         module.ConnectionHandler.configure_settings = configure_settings
@@ -58,35 +75,37 @@ def use_server(login: Login, migrates: bool) -> None:
     after_import("django.core.cache", move_caches)
 
 
-def _redirect(database: dict[str, Any], login: Login, migrates: bool) -> None:
-    if database["PASSWORD"] == login.password:
+def _redirect(database: dict[str, Any], private: PrivateDatabase[Any], name: str, migrates: bool) -> None:
+    """On SQLite, the tests keep a database of that kind, and only the replays are led elsewhere."""
+    settings = private.django_settings(name)
+    if not any(word in database["ENGINE"] for word in _ENGINES[private.name]):
+        backend = "sqlite3" if private.name == "sqlite" else private.name
+        database["ENGINE"], options = f"django.db.backends.{backend}", {}
+    elif private.name == "sqlite" or database["PASSWORD"] == settings["PASSWORD"]:
         return
-    if "postg" in database["ENGINE"]:
-        options = {name: value for name, value in database["OPTIONS"].items() if name in _KEPT_OPTIONS}
     else:
-        database["ENGINE"], options = "django.db.backends.postgresql", {}
-    database.update(HOST=login.host, PORT=login.port, USER=login.user, PASSWORD=login.password)
-    database.update(NAME=login.database, OPTIONS=options)
+        options = {name: value for name, value in database["OPTIONS"].items() if name in _KEPT_OPTIONS}
+    database.update(settings, OPTIONS=options)
     database["TEST"].update(NAME=None, TEMPLATE=None, CHARSET=None, COLLATION=None)
     database["TEST"]["MIGRATE"] &= migrates
-    create_database(login, login.database)
+    private.create(name)
 
 
 def is_in_use() -> bool:
     return "django.conf" in sys.modules and bool(sys.modules["django.conf"].settings.configured)
 
 
-def leave_test(caches: Path, on_error: Callable[[BaseException | None], None]) -> None:
+def leave_test(site: Site, on_error: Callable[[BaseException | None], None]) -> None:
     """Prepares a worker. Its thread is new, so Django gives it a connection outside of the test's
     transaction: commits are real, and the callbacks of `on_commit` run."""
     for database in import_module("django.db").connections.settings.values():
-        database["NAME"] = REPLAYS
+        database.update(site.database.django_settings(REPLAYS))
     import_module("django.conf").settings.DEBUG = False
     import_module("asgiref.sync").SyncToAsync.single_thread_executor = ThreadPoolExecutor(1)
     import_module("django.test.signals").template_rendered.receivers.clear()
     failed = import_module("django.core.signals").got_request_exception
     failed.connect(lambda **_: on_error(sys.exception()), weak=False)
-    import_module(_LOCMEM).LocMemCache._lock = property(lambda _: _shared(caches), lambda *_: None)
+    import_module(_LOCMEM).LocMemCache._lock = property(lambda _: _shared(site.caches), lambda *_: None)
     _randomize_file_names(import_module("django.core.files.storage").Storage)
     take_mails()
 

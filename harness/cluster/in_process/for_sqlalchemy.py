@@ -3,26 +3,21 @@
 from __future__ import annotations
 
 import os
-import re
 import sys
 from functools import wraps
 from importlib import import_module
 from itertools import count
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 from weakref import WeakSet
 
 from stormcellar.harness.cluster.in_process.calls import event_loop
-from stormcellar.harness.cluster.in_process.databases import create_database
-from stormcellar.harness.cluster.in_process.messages import REPLAYS
-from stormcellar.harness.datastores.postgres.client import Login
+from stormcellar.harness.cluster.in_process.databases.base import (
+    REPLAYS,
+    PrivateDatabase,
+)
+from stormcellar.harness.drivers.hook import vendor_of
 from stormcellar.harness.drivers.imports import after_import
-
-_OF_SQLITE: Final = {
-    re.compile(r"\s*(PRAGMA\b|BEGIN\s+DEFERRED)", re.IGNORECASE): "SELECT 1",
-    re.compile(r"\s*BEGIN\s+(IMMEDIATE|EXCLUSIVE)", re.IGNORECASE): "SELECT pg_advisory_xact_lock(0)",
-}
-"""The statements with which applications set up SQLite, and what they mean for PostgreSQL."""
 
 _engines = WeakSet[Any]()
 _connections = WeakSet[Any]()
@@ -32,8 +27,8 @@ class Redirection:
     """Must be made before SQLAlchemy is imported. If the suite expects its tables to exist already,
     `makes_tables` creates them from the models."""
 
-    def __init__(self, login: Login, makes_tables: bool) -> None:
-        self._login = login
+    def __init__(self, database: PrivateDatabase[Any], makes_tables: bool) -> None:
+        self._private = database
         self._makes_tables = makes_tables
         self._numbers = count(1)
         self._files: dict[str, Path] = {}
@@ -49,16 +44,21 @@ class Redirection:
         @wraps(usual)
         def create_engine(url: Any, **options: Any) -> Any:
             url = import_module("sqlalchemy.engine").make_url(url)
-            is_swapped = url.get_backend_name() != "postgresql"
+            is_swapped = vendor_of(url.get_backend_name()) != self._private.name
             for own_connections in ("creator", "pool"):
                 options.pop(own_connections, None)
             if is_swapped:
                 url = self._swapped(url, options)
             engine = usual(url, **options)
-            if is_swapped:  # SQLite compares a number with a text, and so does PostgreSQL without casts
+            if is_swapped and engine.driver == "psycopg":
+                # SQLite compares a number with a text, and so does PostgreSQL without casts.
                 engine.dialect._bind_typing_render_casts = False
             listen = import_module("sqlalchemy.event").listen
-            listen(engine, "do_connect", lambda dialect, _, __, given: self._connect(dialect, url, given))
+            listen(
+                engine,
+                "do_connect",
+                lambda dialect, _, __, given: self._connect(dialect, url, given, is_swapped),
+            )
             _engines.add(engine)
             return engine
 
@@ -74,29 +74,27 @@ class Redirection:
             elif not name.startswith("file:"):
                 name = f"file_{next(self._numbers)}"
                 self._files[name] = Path(os.path.abspath(url.database))
-        options["connect_args"] = {"cursor_factory": _lenient_cursor(is_async)}
-        return url.create("postgresql+psycopg", database=name)
+        options.pop("connect_args", None)
+        driver = self._private.driver(is_async).lower().replace("sqlite3", "pysqlite")
+        if self._private.name == "sqlite":
+            name = str(self._private.folder / f"{name}.sqlite3")
+        return url.create(f"{self._private.name}+{driver}", database=name)
 
-    def _connect(self, dialect: Any, url: Any, given: dict[str, Any]) -> Any:
-        name = REPLAYS if Replaying.has_begun else self._database_for(url.database or "postgres")
-        elsewhere = (
-            "ssl",
-            "hostaddr",
-            "service",
-            "dsn",
-            "dbname",
-            "database",
-            "channel_binding",
-            "unix_sock",
-        )
-        options = {key: value for key, value in given.items() if not key.startswith(elsewhere)}
-        login = self._login
-        options.update(host=login.host, port=login.port, user=login.user, password=login.password)
-        options["dbname" if dialect.driver.startswith("psycopg") else "database"] = name
-        return dialect.connect(**options)
+    def _connect(self, dialect: Any, url: Any, given: dict[str, Any], is_swapped: bool) -> Any:
+        """On SQLite, the tests connect as usual, and only the replays are led elsewhere."""
+        if Replaying.has_begun:
+            return self._private.connect(dialect, REPLAYS, given, is_swapped)
+        if self._private.name != "sqlite":
+            return self._private.connect(
+                dialect, self._database_for(url, dialect.is_async), given, is_swapped
+            )
+        if is_swapped:
+            self._database_for(url, dialect.is_async)
+        return None
 
-    def _database_for(self, name: str) -> str:
+    def _database_for(self, url: Any, is_async: bool) -> str:
         """A test that has removed SQLite's file expects an empty database."""
+        name: str = url.database or "postgres"
         if file := self._files.get(name):
             if not file.exists():
                 file.touch()
@@ -104,30 +102,17 @@ class Redirection:
             name = self._databases.setdefault(file, f"file_{next(self._numbers)}")
         if name not in self._existing:
             self._existing.add(name)
-            create_database(self._login, name)
+            self._private.create(name)
             if self._makes_tables:
-                _make_tables(name)
+                _make_tables(url.set(database=name), is_async)
         return name
 
 
-def _make_tables(database: str) -> None:
-    engine = import_module("sqlalchemy").create_engine(f"postgresql+psycopg:///{database}")
+def _make_tables(url: Any, is_async: bool) -> None:
+    engine = import_module("sqlalchemy").create_engine(url, _is_async=is_async)
     for registry in import_module("sqlalchemy.orm.mapper")._all_registries():
         registry.metadata.create_all(engine)
     engine.dispose()
-
-
-def _lenient_cursor(is_async: bool) -> type:
-    psycopg = import_module("psycopg")
-    base = psycopg.AsyncClientCursor if is_async else psycopg.ClientCursor
-
-    def execute(cursor: Any, query: Any, *arguments: Any, **keywords: Any) -> Any:
-        for pattern, meaning in _OF_SQLITE.items():
-            if isinstance(query, str) and pattern.match(query):
-                query = meaning
-        return base.execute(cursor, query, *arguments, **keywords)
-
-    return type(base.__name__, (base,), {"execute": execute})
 
 
 def _track_connections(module: Any) -> None:

@@ -37,9 +37,9 @@ def guard(site: Site) -> None:
         elif event in _CHANGING:
             is_allowed = all(map(is_private, arguments[: _CHANGING[event]]))
         elif event in _SENDING:
-            is_allowed = arguments[1] in (None, (site.login.host, site.login.port))
+            is_allowed = arguments[1] in (None, site.database.address)
         elif event in _LOOKING_UP:
-            is_allowed = arguments[0] == site.login.host
+            is_allowed = arguments[0] == "127.0.0.1"
         else:
             is_allowed = event not in _PROGRAMS
         if not is_allowed:

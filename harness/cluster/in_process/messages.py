@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, NamedTuple
 
-from stormcellar.harness.datastores.postgres.client import Login
-from stormcellar.harness.datastores.postgres.rows import DatabaseContents
+from stormcellar.harness.cluster.in_process.databases.base import (
+    PrivateDatabase,
+)
 from stormcellar.harness.journey.messages import Request, Response
-
-REPLAYS: Final = "stormcellar_replays"
-"""The one database of all replays."""
 
 Frame = tuple[str, int, str]
 """A file, a line and a function."""
@@ -21,7 +19,7 @@ class Site(NamedTuple):
     """Where the two sides meet. The copies exit when the pipe `lifeline` is closed."""
 
     folder: Path
-    login: Login
+    database: PrivateDatabase[Any]
     lifeline: int
     has_sandbox: bool
 
@@ -37,8 +35,8 @@ class Capture(NamedTuple):
     request: Request
     route: str
     status: int
-    rows: dict[str, DatabaseContents]
-    """For each database that it has used."""
+    rows: dict[str, Any]
+    """The contents of each database that it has used."""
     caches: bytes
 
 

@@ -6,7 +6,7 @@ import os
 import signal
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from multiprocessing.connection import Client, Connection, wait
 from typing import Final, NamedTuple
@@ -14,8 +14,6 @@ from typing import Final, NamedTuple
 from stormcellar.harness.cluster.in_process.messages import Answered, Capture, Ended, Order, Sent, Site
 from stormcellar.harness.cluster.in_process.side_effects import SideEffects
 from stormcellar.harness.datastores import sql_text
-from stormcellar.harness.datastores.postgres.client import PostgresClient
-from stormcellar.harness.datastores.postgres.store import POSTGRES
 from stormcellar.harness.journey.messages import Request
 from stormcellar.harness.script.naming import Names
 from stormcellar.harness.script.turns import StepName
@@ -83,7 +81,9 @@ class Replays:
         self.effects = SideEffects(site.caches)
         self.always_fresh: set[str] = set()
         self._is_own_file = is_own_file
-        self._observer = PostgresClient(site.login)
+        self._database = site.database
+        self._open = ExitStack()
+        self._waits_for_lock = self._open.enter_context(site.database.watching_locks())
         self._idle: list[_Worker] = []
         self._busy: list[_Worker] = []
 
@@ -134,7 +134,7 @@ class Replays:
     def close(self) -> None:
         self.abandon()
         self.retire()
-        self._observer.close()
+        self._open.close()
 
     def _run_until(self, replay: Replay, hold: StepName) -> Flight:
         flight = self._start(replay)
@@ -178,8 +178,8 @@ class Replays:
                     self._receive(flight)
 
     def _is_blocked(self, flight: Flight) -> bool:
-        is_waiting = any(step.answered_ns is None for step in flight.steps)
-        return is_waiting and bool(self._observer.texts("SELECT FROM pg_locks WHERE NOT granted"))
+        began_ns = [step.sent_ns for step in flight.steps if step.answered_ns is None]
+        return bool(began_ns) and self._waits_for_lock((time.monotonic_ns() - began_ns[0]) / 1e9)
 
     def _receive(self, flight: Flight) -> None:
         try:
@@ -194,11 +194,12 @@ class Replays:
             self._note_end(flight, message)
 
     def _note_sent(self, flight: Flight, sent: Sent) -> None:
-        content = Decoded(sql_text.masked(sent.text), sql_text.shape(sent.text))
-        content.is_chatter = sql_text.is_chatter(sent.text)
+        text = self._database.standard(sent.text)
+        content = Decoded(sql_text.masked(text), sql_text.shape(text))
+        content.is_chatter = sql_text.is_chatter(text)
         own = [frame for frame in sent.frames if self._is_own_file(frame[0])]
         lines = [Origin(*frame) for frame in own or sent.frames]
-        who = "app", "db", _connection(flight, sent), POSTGRES.protocol, flight.operation
+        who = "app", "db", _connection(flight, sent), self._database.store.protocol, flight.operation
         step = Step(*who, next(iter(lines), None), content, time.monotonic_ns(), callers=lines[1:])
         flight.steps.append(step)
         if sent.model:

@@ -23,6 +23,15 @@ from stormcellar.harness.simulator.inside.origins import origins
 
 BACKGROUND_S: Final = 1.0
 """The time that a request's threads and tasks get after its response."""
+_STATES: Final = {
+    "1062": "23505",
+    "1213": "40P01",
+    "1205": "55P03",
+    "UNIQUE constraint failed": "23505",
+    "database is locked": "40P01",
+}
+"""The SQLSTATEs for the errors of MySQL and SQLite. No hold lasts as long as SQLite waits, so it only reports
+a lock to avoid a deadlock."""
 _POOLS: Final = ("AnyIO worker", "ThreadPoolExecutor", "asyncio_", "Dummy")
 
 
@@ -38,7 +47,7 @@ class Worker:
         self._code: dict[int, CodeType] = {}
         self._sqlalchemy = Replaying()
         if for_django.is_in_use():
-            for_django.leave_test(site.caches, self._errors.append)
+            for_django.leave_test(site, self._errors.append)
         clients.watch(clients.Watcher())
         hook.listen(self._around)
 
@@ -99,18 +108,21 @@ class Worker:
         with self._lock:
             self._channel.send(Sent(connection, statement.text, application_frames(), model))
             self._channel.recv()
-        if is_ending or getattr(statement.connection, "autocommit", False):
-            self._open.discard(connection)
-        else:
-            self._open.add(connection)
         try:
             yield
         except Exception as error:
-            self._answer(connection, f"ERROR: {error}".splitlines()[0], _sqlstate(error))
+            self._answer(statement, f"ERROR: {error}".splitlines()[0], _sqlstate(error))
             raise
-        self._answer(connection, statement.result, is_empty=statement.row_count == 0)
+        self._answer(statement, statement.result, is_empty=statement.row_count == 0)
 
-    def _answer(self, connection: int, result: str, error: str = "", is_empty: bool = False) -> None:
+    def _answer(
+        self, statement: hook.Statement, result: str, error: str = "", is_empty: bool = False
+    ) -> None:
+        connection = id(statement.connection)
+        if statement.leaves_transaction_open:
+            self._open.add(connection)
+        else:
+            self._open.discard(connection)
         with self._lock:
             if self._order.is_watched:
                 self._channel.send(Answered(connection, result, error, is_empty, connection in self._open))
@@ -145,7 +157,7 @@ def _sqlstate(error: BaseException) -> str:
     for source in (error, error.__cause__):
         if code := getattr(source, "sqlstate", None) or getattr(source, "pgcode", None):
             return str(code)
-    return "XX000"
+    return _STATES.get(str(error.args[0]).partition(":")[0], "XX000") if error.args else "XX000"
 
 
 def _in_words(error: BaseException | None) -> str:

@@ -6,10 +6,14 @@ import shutil
 import socket
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
+
+from stormcellar.harness.cluster.in_process.databases.postgres import PrivatePostgres
+from stormcellar.harness.datastores.postgres.client import PostgresClient
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("postgres", "mounts")]
 
@@ -65,6 +69,10 @@ def test_profile(path):
     execute("INSERT INTO profiles VALUES (1, 0, 0)")
     apps.flask.test_client().post(path)
     execute("DROP TABLE profiles")
+"""
+ONLY_PSYCOPG2 = """
+import sys
+sys.modules["psycopg"] = None
 """
 WITHOUT_SANDBOX = """
 from stormcellar.harness.suites import search
@@ -148,6 +156,39 @@ def test_rolled_back_sessions_commit() -> None:
     assert "RACE 1: POST /asgi/{id}" in output
     assert "also in: POST /flask/<id>, POST /starlette/{id}, POST /wsgi/<id>" in output
     assert "counters (id = 1): value is 1 instead of 2" in output
+
+
+@pytest.mark.parametrize(
+    ("kind", "races"), [pytest.param("mysql", 3, marks=pytest.mark.needs("mariadbd")), ("sqlite", 2)]
+)
+def test_django_on_other_databases(kind: str, races: int) -> None:
+    """On SQLite, the transaction of `buy` makes one of two buyers fail."""
+    copy("cinema")
+    command = f"python -m pytest --ds settings checks.py --races-db {kind}"
+    broken, correct = run(command, 1, BUG="1"), run(command, 0, BUG="")
+    assert f"5 passed, {races} races" in broken
+    assert "Show.save() writes a whole row" in broken
+    assert "was not found again" in correct
+    assert "Not searched" not in broken + correct
+    assert not Path("developer.sqlite3").exists()
+
+
+def test_project_keeps_psycopg2() -> None:
+    copy("counters")
+    Path("conftest.py").write_text(ONLY_PSYCOPG2)
+    assert "value is 1 instead of 2" in run("python -m pytest checks.py -k flask --races", 1, BUG="1")
+
+
+def test_asyncpg_leaves_developers_server(tmp_path_factory: pytest.TempPathFactory) -> None:
+    copy("wallets")
+    developers = PrivatePostgres(tmp_path_factory.mktemp("server"))
+    with developers.running():
+        login = developers.login._replace(database="postgres")
+        url = f"postgresql+asyncpg://{login.user}:{login.password}@{login.host}:{login.port}/postgres"
+        assert "Covered: 3 pairs" in run("python -m pytest checks.py --races-accept", 0, URL=url)
+        with closing(PostgresClient(login)) as client:
+            assert not client.texts("SELECT * FROM wallets")
+    assert Path("races-accepted.txt").read_text() == "race: wallets.cents in POST /careless\n"
 
 
 @pytest.mark.parametrize("has_sandbox", [True, False])

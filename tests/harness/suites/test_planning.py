@@ -1,13 +1,13 @@
 """Which requests overlap, which results are kept, and how long the output gets."""
 
 import random
-from collections import defaultdict
 from pathlib import Path
 
 import pytest
 
 from stormcellar.checkers.serial.findings import Harm
 from stormcellar.errors import InvalidInput
+from stormcellar.harness.cluster.in_process.databases.choice import KINDS, choose
 from stormcellar.harness.drivers.hook import Statement
 from stormcellar.harness.report.explanation.value import Explanation
 from stormcellar.harness.search.ledger import Ledger
@@ -15,7 +15,7 @@ from stormcellar.harness.service import servers
 from stormcellar.harness.suites.code import unit_of, unwatched_libraries
 from stormcellar.harness.suites.meetings import moved_path
 from stormcellar.harness.suites.memory import Memory
-from stormcellar.harness.suites.options import Options, options_of
+from stormcellar.harness.suites.options import Options
 from stormcellar.harness.suites.output import Output, by_cause
 from stormcellar.harness.suites.pairs import COPIES_MAX, PARTNERS_MAX, batches, pairs_of, requests_of
 from stormcellar.harness.suites.rerun import Command
@@ -210,4 +210,13 @@ def test_missing_postgres_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(servers, "POSTGRES_FOLDERS", ())
     monkeypatch.setattr("shutil.which", lambda *arguments, **keywords: None)
     with pytest.raises(InvalidInput, match="apt install postgresql"):
-        options_of(defaultdict(str), Path(), COMMAND)
+        choose("", {"sqlite"}, is_async=False)
+
+
+def test_sqlite_stays_without_driver(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(KINDS["postgres"], "drivers", ())
+    kind, words = choose("", {"sqlite"}, is_async=False)
+    assert kind == "sqlite"
+    assert "pip install" in words
+    with pytest.raises(InvalidInput, match="needs a driver"):
+        choose("postgres", {"sqlite"}, is_async=False)

@@ -1,0 +1,7 @@
+"""The private databases on which the tests run again, and on which their requests are replayed.
+
+base, server              the interface, and what the two servers share
+postgres, mysql, sqlite   one kind each
+postgres_drivers          lets an application that expects SQLite use them
+choice                    which kind a suite gets
+"""
