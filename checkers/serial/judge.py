@@ -21,10 +21,11 @@ from stormcellar.old_names import keep_attributes
 keep_attributes(__name__)
 
 
-def judge(facts: Facts) -> Judged | Undecided | Needs:
-    """A pure function. It asks for serial experiments instead of carrying them out."""
+def judge(facts: Facts, play: Callable[[Experiment], Outcome] | None = None) -> Judged | Undecided | Needs:
+    """A pure function. It asks for serial experiments instead of carrying them out, unless it is given
+    `play`, which saves beginning again after each of them."""
     try:
-        return Judged(tuple(sorted(_findings(facts), key=lambda finding: finding.harm)))
+        return Judged(tuple(sorted(_findings(facts, play), key=lambda finding: finding.harm)))
     except Missing as missing:
         return Needs(missing.experiments)
     except CannotTell as doubt:
@@ -57,8 +58,8 @@ def has_serial_data(facts: Facts, of_jobs: Collection[str] | None = None) -> boo
     return False
 
 
-def _findings(facts: Facts) -> list[Finding]:
-    references = References(facts)
+def _findings(facts: Facts, play: Callable[[Experiment], Outcome] | None) -> list[Finding]:
+    references = References(facts, play)
     rows = Rows(facts, references)
     replies = Replies(facts, references, rows)
     if facts.crash is not None:

@@ -67,7 +67,8 @@ class Reference(NamedTuple):
 class References:
     """The methods raise `Missing`. All outcomes are without what the user ignores."""
 
-    def __init__(self, facts: Facts) -> None:
+    def __init__(self, facts: Facts, play: Callable[[Experiment], Outcome] | None = None) -> None:
+        self._play = play
         self._facts = facts
         self._outcomes = dict(facts.serial)
         self._references: dict[tuple[Experiment, int], list[Model]] = {}
@@ -155,7 +156,9 @@ class References:
 
     def play(self, *experiments: Experiment) -> list[Sample]:
         if missing := [experiment for experiment in experiments if experiment not in self._outcomes]:
-            raise Missing(missing)
+            if self._play is None:
+                raise Missing(missing)
+            self._outcomes.update(zip(missing, map(self._play, missing), strict=True))
         return [Sample(experiment, self._counted(self._outcomes[experiment])) for experiment in experiments]
 
     def repetitions(self, experiment: Experiment) -> list[Sample]:

@@ -10,9 +10,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.serial.facts import Crash, Experiment, Facts, Habits, Known, Outcome, Span
+from stormcellar.checkers.serial.facts import Crash, Experiment, Facts, Habits, Known, Outcome, Reply, Span
 from stormcellar.checkers.serial.findings import Judged, Needs, Undecided
 from stormcellar.checkers.serial.judge import judge
+from stormcellar.checkers.serial.references import ROUNDS
 from stormcellar.harness.aim.observations import Seen
 from stormcellar.harness.cluster.in_process.replays import Flight
 from stormcellar.harness.cluster.in_process.side_effects import MAILS
@@ -67,10 +68,9 @@ class Bench:
         return played._replace(facts=replace(played.facts, crash=Crash(played.facts.got.changes)))
 
     def judged(self, facts: Facts, play: Callable[[Experiment], Outcome]) -> Judged | Undecided:
-        """Begins with the outcomes that we have, so that the judge has to ask less often."""
-        serial = dict(self._experiments.kept)
-        while isinstance(answer := judge(replace(facts, serial=tuple(serial.items()))), Needs):
-            serial.update((experiment, play(experiment)) for experiment in answer.experiments)
+        """An outcome that we have is never guessed."""
+        answer = judge(replace(facts, serial=tuple(self._experiments.kept.items())), play)
+        assert not isinstance(answer, Needs)
         return answer
 
     def play(self, experiment: Experiment) -> Outcome:
@@ -87,10 +87,16 @@ class Bench:
         """Gives the outcome of an order's first play for each of its repetitions that has not been played.
         The requests after a race only show its harm, so they are taken to work as they do by themselves."""
         if facts.crash is None and (experiment.manner == "continued" or len(experiment.order) > 2):
-            return self.play(Experiment(0, experiment.order[-1:]))
+            return self._by_itself(experiment.order[-1])
+        if len(experiment.order) == 1 and experiment.round > ROUNDS:  # it only checks that a restore works
+            return self._by_itself(experiment.order[0])
         if experiment.manner in ("shifted", "continued", "expired"):
             return self.play(experiment)
         return self.play(Experiment(0, experiment.order))
+
+    def _by_itself(self, position: int) -> Outcome:
+        alone = self.requests[position]
+        return Outcome((Reply(alone.flight.status),), tuple(alone.changes), 0.0, 0.0)
 
     def _steer(self, method: Callable[..., Any], *arguments: Any) -> None:
         if method is Traffic.repeat_waits:

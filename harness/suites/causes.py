@@ -107,10 +107,7 @@ class Blamed:
             return ""
         if self._model:
             return f"save() of {self._model}"
-        change = self._stale.change.access
-        if change.use == "insert" or not change.columns:
-            return f"stale read of {self._table}"
-        return f"stale read of {self._table} ({', '.join(sorted(change.columns))})"
+        return f"stale read of {self._table} at {_place(self._stale.read.step) or self.route}"
 
     def _of_stale_read(self, stale: StaleRead) -> tuple[str, str]:
         """The headline and the remedy."""

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from stormcellar.harness.records.atomic_write import write_atomically
 from stormcellar.harness.suites.code import REST, file_of, unit_of, units_of
@@ -19,13 +20,16 @@ FORMAT: Final = 2
 
 
 class _Stored(msgspec.Struct):
-    """`test_files` has the files of the tests of each result."""
+    """`test_files` has the files of the tests of each result. Its `code` is stored as `code_numbers`, which
+    are positions in `codes`, because a request takes part in many pairs."""
 
     format: int = FORMAT
     surroundings: str = ""
     units: dict[str, str] = {}
     results: dict[str, Searched] = {}
     test_files: dict[str, list[str]] = {}
+    codes: list[frozenset[str]] = []
+    code_numbers: dict[str, list[int]] = {}
 
 
 class Memory:
@@ -37,7 +41,7 @@ class Memory:
         old = _read(path)
         units = units_of({*suite.files, *map(file_of, old.units)})
         changed = {unit for unit in {*units, *old.units} if units.get(unit) != old.units.get(unit)}
-        of_requests = suite.functions.union(*(result.code for result in old.results.values()))
+        of_requests = suite.functions.union(*old.codes)
         of_requests -= {unit_of(file_of(unit), REST) for unit in of_requests}
         of_tests = set(suite.tests.values()).union(*old.test_files.values())
         self._stored = _Stored(surroundings=surroundings, units=units)
@@ -49,7 +53,7 @@ class Memory:
         unchanged = {
             digest
             for digest, result in old.results.items()
-            if not (result.code & changed or files.intersection(old.test_files[digest]))
+            if not (any(code & changed for code in result.code) or files.intersection(old.test_files[digest]))
             if not (changed and (result.gaps or _has_moved(result, files)))
         }
         self._stored.results = _self_reliant(old.results, unchanged)
@@ -67,12 +71,21 @@ class Memory:
             tests = pair.first.id.test, pair.second.id.test
             stored.test_files[pair.digest] = [self._suite.tests.get(test, "") for test in tests]
         self._path.parent.mkdir(parents=True, exist_ok=True)
-        write_atomically(self._path, msgspec.json.encode(stored))
+        write_atomically(self._path, msgspec.json.encode(_packed(stored)))
+
+
+def _packed(stored: _Stored) -> _Stored:
+    numbers: dict[frozenset[str], int] = {}
+    results, code_numbers = {}, {}
+    for digest, result in stored.results.items():
+        code_numbers[digest] = [numbers.setdefault(code, len(numbers)) for code in result.code]
+        results[digest] = replace(result, code=[])
+    return replace(stored, results=results, codes=list(numbers), code_numbers=code_numbers)
 
 
 def _has_moved(result: Searched, changed_files: Collection[str]) -> bool:
     """Whether the lines that its findings name may have other numbers now."""
-    return bool(result.found) and any(file_of(unit) in changed_files for unit in result.code)
+    return bool(result.found) and any(file_of(unit) in changed_files for code in result.code for unit in code)
 
 
 def _self_reliant(results: Mapping[str, Searched], digests: Collection[str]) -> dict[str, Searched]:
@@ -86,7 +99,9 @@ def _self_reliant(results: Mapping[str, Searched], digests: Collection[str]) -> 
 
 def _read(path: Path) -> _Stored:
     """A file that cannot be read only makes the search begin again."""
-    with suppress(OSError, ValueError):
+    with suppress(OSError, ValueError, LookupError):
         if (stored := msgspec.json.decode(path.read_bytes(), type=_Stored)).format == FORMAT:
+            for digest, result in stored.results.items():
+                result.code = [stored.codes[number] for number in stored.code_numbers[digest]]
             return stored
     return _Stored()

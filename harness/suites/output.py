@@ -91,6 +91,10 @@ class Output:
                 f"The time ran out before {counted(waiting, 'pair')}. The next command continues with them, "
                 "or you can raise --races-time."
             )
+        if postponed := sum(bool(searched.waits_for) for searched in result.results.values()):
+            lines.append(
+                f"Some tries of {counted(postponed, 'pair')} wait until these races are fixed or accepted."
+            )
         if result.pairs.left_out:
             lines.append(f"Left out: {counted(result.pairs.left_out, 'pair')} of tests that lie far apart.")
         if suite.concurrent:

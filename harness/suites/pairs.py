@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import combinations, groupby, product
+from itertools import groupby, product
 from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
@@ -60,7 +60,7 @@ def pairs_of(suite: Suite) -> Pairs:
             chosen.append(Pair("other", first, others[0]))
     conflicting = []
     partners, left_out = Counter[int](), 0
-    for one, two in sorted(combinations(range(len(distinct)), 2), key=lambda pair: pair[1] - pair[0]):
+    for one, two in _nearest_first(distinct):
         if not _may_collide(distinct[one], distinct[two]):
             continue
         if min(partners[one], partners[two]) < PARTNERS_MAX:
@@ -69,6 +69,16 @@ def pairs_of(suite: Suite) -> Pairs:
         else:
             left_out += 1
     return Pairs([*chosen, *_broadest_first(conflicting)], left_out)
+
+
+def _nearest_first(sightings: Sequence[Sighting]) -> Iterator[tuple[int, int]]:
+    """The positions of any two of which the first writes a table that the second uses."""
+    written = [sighting.writes for sighting in sightings]
+    used = [sighting.reads | sighting.writes for sighting in sightings]
+    for distance in range(1, len(sightings)):
+        for one in range(len(sightings) - distance):
+            if not written[one].isdisjoint(used[one + distance]):
+                yield one, one + distance
 
 
 def _broadest_first(pairs: Sequence[Pair]) -> list[Pair]:

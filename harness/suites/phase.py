@@ -37,6 +37,8 @@ class Overlaps(Phase[Message]):
         self._settled = result.settled
         self._batch: BatchProcess | None = None
         self._pairs_left = 0
+        self._codes: dict[frozenset[str], frozenset[str]] = {}
+        """Lets all pairs of a request share its set of units."""
 
     def propose(self) -> Job[Message] | None:
         if self._batch is None or not self._pairs_left:
@@ -52,6 +54,7 @@ class Overlaps(Phase[Message]):
         self.budget = Budget()
         if isinstance(result, Searched):
             self.budget = Budget(seconds=self._result.options.seconds)
+            result.code = [self._codes.setdefault(code, code) for code in result.code]
             self._result.results[result.digest] = result
             self._pairs_left -= 1
         elif isinstance(result, Symptom) and not self._settled.issuperset(result.names):

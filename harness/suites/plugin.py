@@ -118,7 +118,7 @@ class Watching(_Phases):
         from_here: Any = self._config.cwd_relative_nodeid
         output = Output(result, self._program(), from_here)
         self._lines, self._exit_code = output.lines(), result.exit_code
-        reports = [_report(alike[0].cause or alike[0].title, output.block(alike)) for alike in output.causes]
+        reports = [_report(alike[0].title, output.block(alike)) for alike in output.causes]
         if terminal and reports:  # so that the last line does not only say "passed"
             terminal._add_stats("race" if len(reports) == 1 else "races", reports)
         coverage = output.coverage()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable
 from typing import Final, Literal
 
 from msgspec import Struct, field
@@ -41,9 +40,9 @@ class Symptom(Struct, frozen=True, tag=True):
     harm: Harm
 
     @property
-    def origin(self) -> Hashable:
+    def origin(self) -> str:
         """Is equal for symptoms that one finding can stand for."""
-        return self.kind, self.cause or self.names, self.route
+        return f"{self.kind}: {self.cause or self.names} in {self.route}"
 
     @property
     def title(self) -> str:
@@ -72,8 +71,8 @@ class Searched(Struct, tag=True):
 
     `gaps` says why a route was not searched completely. A pair `is_apart` if we found no rows on which both
     of its requests work. It `relies_on` the pairs that have already made one of its tries. `code` has the
-    units that its requests have run. The `unproved` symptoms were accepted, or like a finding. `unknown` has
-    the ignored names that its database lacks."""
+    units that each of its requests has run. The `unproved` symptoms were accepted, or like a finding.
+    `unknown` has the ignored names that its database lacks."""
 
     digest: str
     tries: int = 0
@@ -83,7 +82,9 @@ class Searched(Struct, tag=True):
     gaps: dict[str, str] = {}
     is_apart: bool = False
     relies_on: set[str] = field(default_factory=set)
-    code: set[str] = field(default_factory=set)
+    code: list[frozenset[str]] = []
+    waits_for: set[str] = field(default_factory=set)
+    """The origins of the failing races because of which some of its tries were postponed."""
 
 
 class Assignment(Struct, frozen=True):
@@ -97,6 +98,10 @@ class Assignment(Struct, frozen=True):
     has_sandbox: bool
     ignored: tuple[str, ...]
     is_strict: bool
+    accepted: set[str] | None
+    """Is None if every finding is about to be accepted."""
+    failing: set[str]
+    """The origins of the findings that already fail the command."""
     rerun_s: float
     """The time that the tests get to run again."""
 

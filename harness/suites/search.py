@@ -107,6 +107,8 @@ def _assignment(pairs: list[Pair], result: SuiteResult, has_sandbox: bool) -> As
         has_sandbox=has_sandbox,
         ignored=options.ignored,
         is_strict=options.is_strict,
+        accepted=None if options.accepts else result.accepted,
+        failing={found.origin for found in result.failing if not options.accepts},
         rerun_s=max(RERUN_MIN_S, RERUN_SLOWDOWN * suite.seconds),
     )
 
@@ -129,11 +131,13 @@ def update_ledger(ledger: Ledger, result: SuiteResult) -> None:
         searched = of_pairs.get(entry.pair)
         if not names or names & seen:
             ledger.forget(folder)
-        elif searched and not (searched.gaps or searched.is_apart):
+        elif searched and not (searched.gaps or searched.is_apart or searched.waits_for):
             result.earlier.append(EarlierFinding(entry.name, "absent", "its requests were searched again"))
             ledger.forget(folder)
         elif entry.pair in of_pairs:
-            result.earlier.append(EarlierFinding(entry.name, "untried", "its requests did not overlap"))
+            result.earlier.append(
+                EarlierFinding(entry.name, "untried", "its pair was not searched completely")
+            )
     for found in result.failing:
         pair = next(name for name, searched in of_pairs.items() if searched and found in searched.found)
         ledger.keep(Entry(Cause(CHECKER, found.names), found.title, pair=pair))

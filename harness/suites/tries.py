@@ -7,7 +7,7 @@ from functools import partial
 from itertools import chain
 
 from stormcellar.checkers.serial.excuses import SESSIONS
-from stormcellar.checkers.serial.findings import Judged, Undecided
+from stormcellar.checkers.serial.findings import Harm, Judged, Undecided
 from stormcellar.harness.aim import holds
 from stormcellar.harness.aim.observations import Seen
 from stormcellar.harness.cluster.in_process.replays import Stuck
@@ -30,6 +30,9 @@ class PairSearch:
         self._tell = tell
         self._done: dict[Hashable, str] = {}
         """The digest of the pair that has made each try."""
+        self._accepted, self._failing = assignment.accepted, set(assignment.failing)
+        self._postponed: dict[Hashable, str] = {}
+        """The origin of the failing race that was seen at each of these places."""
 
     def search(self, pair: Pair) -> Searched:
         result = Searched(pair.digest)
@@ -42,7 +45,7 @@ class PairSearch:
             self._meetings.replays.retire()
             result.gaps[" with ".join(dict.fromkeys([pair.first.route, pair.second.route]))] = str(error)
         for sighting in (pair.first, pair.second):
-            result.code |= self._meetings.code.get(sighting.id, set())
+            result.code.append(frozenset(self._meetings.code.get(sighting.id, ())))
         result.relies_on.discard(result.digest)
         return result
 
@@ -69,7 +72,9 @@ class PairSearch:
         for held, other in [(0, 0)] if pair.kind == "itself" else [(0, 1), (1, 0)]:
             own, theirs = bench.requests[held], bench.requests[other]
             for seen in self._new_holds(pair, own, theirs, result):
-                if self._judge(bench, bench.overlap(held, seen, other), result) is not None:
+                symptoms = self._judge(bench, bench.overlap(held, seen, other), result)
+                if symptoms is not None:
+                    self._postpone(symptoms, own, seen, theirs)
                     self._done[_try_of(pair, own, seen, theirs)] = result.digest
         if pair.kind == "itself":
             self._crash(bench, result)
@@ -94,8 +99,20 @@ class PairSearch:
         for seen in chosen:
             if earlier := self._done.get(_try_of(pair, own, seen, other)):
                 result.relies_on.add(earlier)
+            elif origins := set(filter(None, map(self._postponed.get, _places(own, seen, other)))):
+                result.waits_for |= origins
             else:
                 yield seen
+
+    def _postpone(self, symptoms: Sequence[Symptom], own: Alone, seen: Seen, other: Alone) -> None:
+        """More holds at the place of a serious race would mostly show it again. They wait for as long as it
+        fails the command, so nothing can hide behind it in a command that passes."""
+        with_anybody, with_other = _places(own, seen, other)
+        for symptom in symptoms:
+            if symptom.harm <= Harm.DUPLICATE and symptom.origin in self._failing:
+                self._postponed[with_anybody if symptom.route == own.sighting.route else with_other] = (
+                    symptom.origin
+                )
 
     def _crash(self, bench: Bench, result: Searched) -> None:
         """Kills the request before the first change after each commit, until it is left half done."""
@@ -153,6 +170,8 @@ class PairSearch:
             self._tell(Proof(found))
         result.tries += 1
         result.found += found
+        if self._accepted is not None:
+            self._failing.update(each.origin for each in found if not self._accepted.issuperset(each.names))
         return found
 
     def _blamed(self, answer: Judged, played: Played) -> list[Blamed]:
@@ -162,6 +181,12 @@ class PairSearch:
 
 def _statement_of(own: Alone, seen: Seen) -> Hashable:
     return own.sighting.route, seen.name, seen.step.origin
+
+
+def _places(own: Alone, seen: Seen, other: Alone) -> tuple[Hashable, Hashable]:
+    """A line of a view with the tables that it writes, first by itself and then with the other view."""
+    place = own.sighting.route, seen.step.origin, frozenset(access.name for access in seen.footprint.accesses)
+    return place, (place, other.sighting.route)
 
 
 def _try_of(pair: Pair, own: Alone, seen: Seen, other: Alone) -> Hashable:

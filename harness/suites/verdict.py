@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable
 from dataclasses import dataclass, field
 
 from stormcellar.harness.cluster.in_process.databases.choice import Choice
@@ -43,7 +42,7 @@ class SuiteResult:
     @property
     def new(self) -> list[Found]:
         """The worst finding of each origin, of those that are not accepted."""
-        worst: dict[Hashable, Found] = {}
+        worst: dict[str, Found] = {}
         for found in self.found:
             if not self.accepted.issuperset(found.names):
                 worst.setdefault(found.origin, found)
@@ -81,13 +80,14 @@ class SuiteResult:
 
     def forget_unproved(self) -> None:
         """Drops the remembered results with a symptom that is no longer accepted, or that no finding stands
-        for any more."""
+        for any more, and those whose postponed tries are due."""
         while True:
             settled = self.settled
             origins = {found.origin for found in self.new if not self.needs_own_proof(found)}
             kept = {
                 digest: result
                 for digest, result in self.results.items()
+                if result.waits_for <= origins
                 if all(settled.issuperset(each.names) or each.origin in origins for each in result.unproved)
             }
             if len(kept) == len(self.results):

@@ -8,7 +8,8 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from multiprocessing.connection import Client, Connection, wait
+from multiprocessing.connection import Client, Connection
+from select import select
 from typing import Final, NamedTuple
 
 from stormcellar.harness.cluster.in_process.messages import Answered, Capture, Ended, Order, Sent, Site
@@ -24,7 +25,7 @@ PATIENCE_S: Final = 60.0
 HOLD_MAX_S: Final = 10.0
 """How long a request is held for another one that neither ends nor waits for a lock of the database."""
 POLL_S: Final = 0.02
-IDLE_MAX: Final = 32
+IDLE_MAX: Final = 64
 
 
 class Stuck(Exception):
@@ -170,7 +171,7 @@ class Replays:
         while moving := [flight for flight in flights if _is_moving(flight)]:
             if time.monotonic() > end_s:
                 raise Stuck(f"it did not end within {PATIENCE_S:g} s")
-            ready = wait([flight.worker.channel for flight in moving], POLL_S)
+            ready, _, _ = select([flight.worker.channel for flight in moving], [], [], POLL_S)
             if not ready and is_enough():
                 return
             for flight in moving:

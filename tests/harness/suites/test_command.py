@@ -131,11 +131,16 @@ def test_accepted_race_hides_no_other() -> None:
     """Both races are at the same statement of the same view."""
     copy("counters")
     Path("test_profile.py").write_text(TWO_LOST_COLUMNS)
+    assert "tries of 1 pair wait" in run("python -m pytest --races", 1)
     Path("races-accepted.txt").write_text("race: profiles.visits in POST /visit")
-    output = run("python -m pytest --races-time 1ms --races-ignore profile", 0)
-    assert "2 passed, 2 pairs not searched" in output
-    assert "no table or column profile." in output
     assert "credit is 0 instead of 1" in run("python -m pytest --races", 1)
+
+
+def test_limits_appear_in_summary() -> None:
+    copy("counters")
+    output = run("python -m pytest checks.py --races-time 1ms --races-ignore counter", 0, BUG="")
+    assert "9 pairs not searched" in output.splitlines()[-1]
+    assert "no table or column counter." in output
 
 
 def test_runner_passes_correct_project() -> None:

@@ -117,7 +117,8 @@ def test_changed_code_is_searched_again(tmp_path: Path, old: str, new: str, kept
     suite.files.add(str(views))
     buy, pay = pairs = pairs_of(suite).chosen
     results = {
-        pair.digest: Searched(pair.digest, 1, code={unit_of(str(views), pair.first.route)}) for pair in pairs
+        pair.digest: Searched(pair.digest, 1, code=[frozenset({unit_of(str(views), pair.first.route)})])
+        for pair in pairs
     }
     results[pay.digest].relies_on.add(buy.digest)
     Memory(path, suite, "").keep(pairs, results)
