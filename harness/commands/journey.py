@@ -26,6 +26,7 @@ from stormcellar.harness.report import ci
 from stormcellar.harness.report.explanation.text import as_text
 from stormcellar.harness.report.html.findings import Listed
 from stormcellar.harness.report.suites import Case, Suite
+from stormcellar.harness.service.description import READY_S
 
 EXAMPLES: Final = """examples:
   harness journey --db postgres --prepare "npm run migrate" --script "npm run e2e" -- npm start
@@ -53,6 +54,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     many("--env", metavar="NAME=VALUE", help="* set a variable, with placeholders such as {db_url}")
     many("--outside", metavar="PORT|FILE", help="* allow a database that is neither compared nor restored")
     add("--ready", metavar="PATH", help="wait until a GET of this path succeeds")
+    add("--ready-timeout", metavar="TIME", help=f"the longest time for a start (default: {READY_S:g}s)")
 
     add = parser.add_argument_group("the journey").add_argument
     many = partial(add, action="append")

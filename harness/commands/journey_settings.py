@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import tomllib
 from collections.abc import Mapping
@@ -14,7 +15,7 @@ import stormcellar
 from stormcellar.duration import positive_seconds
 from stormcellar.harness.journey.declaration import Options
 from stormcellar.harness.planning.plan import PlanError
-from stormcellar.harness.service.description import Service
+from stormcellar.harness.service.description import READY_S, Service
 
 APP: Final = "app"
 ACCEPTED_FILE: Final = "accepted-findings.txt"
@@ -48,7 +49,8 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True, rename="kebab"):
     worker: list[str] = []
     env: list[str] = []
     ready: str | None = None
-    outside: list[str] = []
+    ready_timeout: str | float = READY_S
+    outside: list[str | int] = []
     ignore: list[str] = []
     compare: list[str] = []
     accepted: str = ACCEPTED_FILE
@@ -82,7 +84,8 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True, rename="kebab"):
             prepare={APP: prepare} if prepare else (),
             cwd=cwd,
             ready=self.ready,
-            outside=[int(name) if name.isdecimal() else name for name in self.outside],
+            ready_s=positive_seconds("--ready-timeout", self.ready_timeout),
+            outside=[int(name) if str(name).isdecimal() else name for name in self.outside],
         )
 
     def options(self, cwd: Path) -> Options:
@@ -114,6 +117,6 @@ def _words(option: str, command: str) -> list[str]:
         words = shlex.split(command)
     except ValueError as error:
         raise ValueError(f"{option} is {command!r}: {error}") from None
-    if not SHELL_WORDS.isdisjoint(words):
+    if not SHELL_WORDS.isdisjoint(words) or re.match(r"\s*\w+=", command):
         raise ValueError(f"{option} runs without a shell, so write: sh -c {shlex.quote(command)}")
     return words

@@ -113,6 +113,8 @@ def test_ctrl_c_ends_the_script(project):
         ("--db oracle --script true -- true", "allowed: postgres"),
         ("--db redis --db redis --script true -- true", "one Redis"),
         ("--db redis --worker 'a && b' --script true -- true", "sh -c"),
+        ("--db redis --prepare 'A=1 migrate' --script true -- true", "sh -c"),
+        ("--db redis --ready-timeout 0 --script true -- true", "--ready-timeout"),
         ("--config absent.toml", "cannot be read"),
         ("--config typo.toml", "unknown field `scrip`"),
     ],
