@@ -41,7 +41,7 @@ def may_meet(first: Access, second: Access) -> bool:
     Two inserts meet if they have any value in common, because its column may be unique."""
     if first.name != second.name:
         return EVERYTHING in (first.name, second.name)
-    agreeing = _agreements(first, second)
+    agreeing = _agreements(_in_lower_case(first), _in_lower_case(second))
     return any(agreeing) or not agreeing if first.use == second.use == "insert" else all(agreeing)
 
 
@@ -54,6 +54,11 @@ def common_rows(first: Access, second: Access) -> dict[str, tuple[str, ...]]:
         for column, values in first.rows.items()
         if column in second.rows
     }
+
+
+def _in_lower_case(access: Access) -> Access:
+    """A column may ignore the letter case, as those of MySQL do by default."""
+    return access._replace(rows={name: tuple(map(str.lower, values)) for name, values in access.rows.items()})
 
 
 def _agreements(first: Access, second: Access) -> list[bool]:

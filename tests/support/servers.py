@@ -12,6 +12,13 @@ from tempfile import TemporaryDirectory
 from stormcellar import MySQL, Node
 
 
+class ChosenMySQL(MySQL):
+    """MariaDB, unless `.ci/conda` names Oracle's server."""
+
+    def __init__(self, **options):
+        super().__init__(program=os.environ.get("STORMCELLAR_TEST_MYSQLD"), **options)
+
+
 @contextmanager
 def running(server):
     with TemporaryDirectory() as home, socket.create_server(("127.0.0.1", 0)) as probe:

@@ -35,6 +35,14 @@ class Field(NamedTuple):
             return f"CONCAT('0x', HEX({column}))"
         return {"float": f"{column} + 0e0", "bit": f"{column} + 0"}.get(self.type, column)
 
+    def shown(self, text: str | None) -> str | None:
+        """Some applications keep all their texts and times in binary columns, and hex would hide those."""
+        if text is None or not _BINARY.search(self.type):
+            return text
+        decoded = bytes.fromhex(text[2:]).decode(errors="surrogateescape")
+        is_text = "".join(decoded.split()).isprintable() and not decoded.startswith("0x")
+        return decoded if is_text else text
+
     def literal(self, text: str | None) -> str:
         if text is None:
             return "NULL"

@@ -201,7 +201,10 @@ class MySQLState:
         statements: list[str] = []
         for (name, table), rows in zip(tables.items(), results, strict=True):
             statements += _rewrite(name, table._replace(rows=tuple(rows)), table)
-        self._client.run(*statements, "COMMIT", *after, "UNLOCK TABLES", "SET autocommit = 1")
+        self._client.run(*statements, "COMMIT")
+        for statement in after:  # Oracle's server would keep a semicolon as a part of a trigger
+            self._client.run(statement)
+        self._client.run("UNLOCK TABLES", "SET autocommit = 1")
         is_same_structure = all(now.layout == wanted.layout for now, wanted in pairs.values())
         if self._definitions is not None and is_same_structure:
             self._definitions += sum(
@@ -218,8 +221,8 @@ def _digest(name: Name, layout: Layout) -> str:
     value."""
     digest = "next_not_cached_value"
     if layout.fields:
-        row = ", ".join(f"QUOTE(CAST({field.text} AS BINARY))" for field in layout.fields)
-        digest = f"SUM(CAST(CONV(LEFT(SHA2(CONCAT({row}), 256), 15), 16, 10) AS UNSIGNED))"
+        row = ", ".join(f"IFNULL(HEX(CAST({field.text} AS BINARY)), '-')" for field in layout.fields)
+        digest = f"SUM(CAST(CONV(LEFT(SHA2(CONCAT_WS(',', {row}), 256), 15), 16, 10) AS UNSIGNED))"
     return f"SELECT {quoted(name[0])}, {quoted(name[1])}, {digest} FROM {identifier(*name)}"
 
 
@@ -235,7 +238,7 @@ def _keyed(layout: Layout, rows: Iterable[Row]) -> Iterator[Keyed]:
     names = [field.name for field in layout.fields]
     key = [field.name for field in layout.fields if field.is_key]
     for row in rows:
-        values = dict(zip(names, row, strict=True))
+        values = {field.name: field.shown(text) for field, text in zip(layout.fields, row, strict=True)}
         yield key_of(key or names, values), values
 
 

@@ -19,6 +19,7 @@ _UNCLEAR: Final = re.compile(
 """Changes of several tables at once, and other statements that would be misread as standard SQL."""
 _EQUIVALENTS: Final = {
     r"\b(?:LAST_INSERT_ID|FOUND_ROWS|ROW_COUNT|UNIX_TIMESTAMP|FROM_UNIXTIME|DATE_FORMAT|CURDATE)\(": "age(",
+    r"\b(?:SYSDATE|CURTIME|UTC_TIMESTAMP|FIND_IN_SET|FIELD|CONNECTION_ID)\(": "age(",
     r"\b(?:GET|RELEASE)_LOCK\((\$\d+)(?:, ?-?\$\d+)?": r"pg_advisory_lock(\1",
     r"\b(?:SQL_CALC_FOUND_ROWS|SQL_NO_CACHE|LOW_PRIORITY|HIGH_PRIORITY) ": "",
     r"\b(INSERT|UPDATE|DELETE) IGNORE ": r"\1 ",

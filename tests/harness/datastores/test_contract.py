@@ -10,11 +10,11 @@ import pymysql
 import pytest
 import redis
 
-from stormcellar import MySQL, Postgres, Redis, SQLite
+from stormcellar import Postgres, Redis, SQLite
 from stormcellar.harness.datastores.base import Role
 from stormcellar.harness.steps.accesses import EVERYTHING, may_meet
 from tests.support.seeds import seeds
-from tests.support.servers import running
+from tests.support.servers import ChosenMySQL, running
 
 pytestmark = [
     pytest.mark.real,
@@ -56,7 +56,7 @@ class LargeTable(SmallTable):
 
 
 class MySQLTable(SmallTable):
-    server = MySQL
+    server = ChosenMySQL
 
     def __init__(self, url):
         url = urlsplit(url)

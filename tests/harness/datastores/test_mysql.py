@@ -12,7 +12,7 @@ from stormcellar import MySQL, Scenario, Service, invariant, journey, operation,
 from stormcellar.harness.steps.footprints import footprint
 from stormcellar.harness.steps.recording import read_recording
 from tests.support import programs
-from tests.support.servers import running
+from tests.support.servers import ChosenMySQL, running
 from tests.support.steps import step
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.needs("linux", "mariadbd")]
@@ -36,7 +36,7 @@ CASES = {
 
 @pytest.fixture(scope="module")
 def place():
-    server = MySQL(user="shop", password="it's\\;")
+    server = ChosenMySQL(user="shop", password="it's\\;")
     with running(server) as node:
         yield server, node
 
@@ -90,6 +90,15 @@ def test_restore_goes_both_ways(state, send, case):
     assert {change.table for change in state.changes(points[0][1], points[1][1])} == tables
 
 
+def test_binary_columns_show_their_text(state, send):
+    before = state.read()
+    send(
+        "CREATE TABLE t (a binary(14), b blob, c blob); INSERT INTO t VALUES ('20200102030405', 0xFF, '0xFF')"
+    )
+    [change] = state.changes(before, state.read())
+    assert change.values == {"a": "20200102030405", "b": "0xFF", "c": "0x30784646"}
+
+
 def test_ids_shift_by_own_distances(state, send):
     send(f"{TABLE}; CREATE SEQUENCE s")
     contents = state.read()
@@ -119,7 +128,9 @@ def test_journey_needs_the_lock(cluster, lock, tmp_path, monkeypatch):
         migrate = [sys.executable, "book_shop.py"]
         app = [*migrate, "{host}", "{port}"]
     env = {"DATABASE_URL": "{db_url}", "LOCK": lock, "PHP_CLI_SERVER_WORKERS": 4}
-    shop = Service({"app": app, "db": MySQL()}, env=env, prepare=migrate, cwd=Path(programs.__file__).parent)
+    shop = Service(
+        {"app": app, "db": ChosenMySQL()}, env=env, prepare=migrate, cwd=Path(programs.__file__).parent
+    )
     result = run(shop, sell_out, cluster=cluster, seed=1, keep_going=False)
     assert result.status == ("valid" if lock else "invalid"), result.text
     if not lock:

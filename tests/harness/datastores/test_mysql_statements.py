@@ -11,6 +11,7 @@ from stormcellar.harness.datastores import sql_text
 from stormcellar.harness.datastores.mysql.dialect import Mode, standard
 from stormcellar.harness.datastores.mysql.packets import framed
 from stormcellar.harness.datastores.mysql.store import MYSQL
+from stormcellar.harness.steps.accesses import may_meet
 from stormcellar.harness.steps.step import Dialogue, Steps
 
 GREETING = b"\x0a8.4.0\0" + bytes(13) + b"\xff\xff" + bytes(3) + b"\xff\xff" + bytes(11)
@@ -63,6 +64,12 @@ def test_strings_keep_their_value(value, quote):
     assert (template, sql_text.unquoted(literal)) == ("DO $1", value)
 
 
+def test_letter_case_separates_no_rows():
+    [read] = MYSQL.accesses("SELECT id FROM users WHERE name = 'Ann'")
+    [insert] = MYSQL.accesses("INSERT INTO users (name) VALUES ('ann')")
+    assert may_meet(read, insert)
+
+
 def test_mode_changes_the_quotes():
     sql = """SELECT "a", '\\', ?"""
     assert standard(sql.encode(), Mode(has_escapes=False, has_ansi_quotes=True)) == sql.replace("?", "$1")
@@ -80,6 +87,7 @@ def test_mode_changes_the_quotes():
         ("UPDATE t JOIN u ON t.a = u.a SET u.b = 1", "write *"),
         ("DELETE u FROM t JOIN u", "write *"),
         ("SET @a = (SELECT a FROM t)", "write *"),
+        ("SELECT IF(GET_LOCK('a',0),UNIX_TIMESTAMP(SYSDATE(6)),NULL)", "lock advisory lock"),
         ("SELECT GET_LOCK('a', 5)", "lock advisory lock"),
     ],
 )
