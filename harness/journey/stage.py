@@ -51,13 +51,18 @@ class Stage:
         with for_no_operation():
             return {name: state.read() for name, state in self.states.items()}
 
+    def read_compared(self) -> Contents:
+        """Leaves out the caches and queues, so it is enough for `changes`, but not for `restore`."""
+        with for_no_operation():
+            return {name: self.states[name].read() for name in self.compared}
+
     def restore(self, contents: Contents, shift_ids: bool | Collection[str] = False) -> None:
         with for_no_operation():
             for name, own in contents.items():
                 self.states[name].restore(own, shift_ids=shift_ids)
 
     def changes(self, before: Contents, after: Contents | None = None) -> list[Change]:
-        after = after or self.read()
+        after = after or self.read_compared()
         found = []
         with for_no_operation():
             for name in self.compared:
@@ -109,21 +114,21 @@ class Stage:
         """Waits until no job has changed anything for a pause, and none has a transaction open."""
         if not (pause_s := pause_s or self.pause_s):
             return
-        before = self.read()
+        before = self.read_compared()
         for _ in range(waits_max):
             self.sleep(pause_s)
-            after = self.read()
+            after = self.read_compared()
             if not self.work_among(self.changes(before, after)) and not self._is_busy():
                 return
             before = after
 
     def watch(self, seconds: float) -> list[tuple[float, list[Change]]]:
         """Returns what changes in this time, each with the moment by which it had happened."""
-        before, now_s, found = self.read(), 0.0, []
+        before, now_s, found = self.read_compared(), 0.0, []
         while now_s < seconds:
             step_s = min(max(FIRST_LOOK_S, 2 * now_s), LOOK_MAX_S, seconds - now_s + 1e-6)
             self.sleep(step_s)
-            now_s, after = now_s + step_s, self.read()
+            now_s, after = now_s + step_s, self.read_compared()
             if changes := self.changes(before, after):
                 found.append((now_s, changes))
             before = after

@@ -9,7 +9,8 @@ import json
 import re
 import socket
 from collections.abc import Collection, Mapping, Sequence
-from io import BufferedReader
+from contextlib import suppress
+from io import BufferedRWPair
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.serial.changes import Change
@@ -64,6 +65,7 @@ class RedisState:
     def __init__(self, host: str, port: int, node: str = "redis") -> None:
         self._address = host, port
         self._node = node
+        self._stream: BufferedRWPair | None = None
         self._stamp = b""
         self._read_ms = 0
         self._contents: RedisContents = {}
@@ -114,18 +116,32 @@ class RedisState:
             self._run(commands)
 
     def close(self) -> None:
-        """Does nothing, because each call has a connection of its own."""
+        if self._stream is not None:
+            with suppress(OSError):
+                self._stream.close()
+        self._stream = None
 
     def _run(self, commands: Sequence[Sequence[bytes | int]]) -> list[Any]:
+        """Connects again if the server has restarted. All our commands may be repeated."""
+        if self._stream is not None:
+            with suppress(OSError, NotRestorable):
+                return self._exchange(commands)
         try:
-            with (
-                socket.create_connection(self._address, TIMEOUT_S) as server,
-                server.makefile("rb") as stream,
-            ):
-                server.sendall(b"".join(map(_encoded, commands)))
-                return [_reply(stream) for _ in commands]
+            return self._exchange(commands)
         except OSError as error:
             raise NotRestorable(f"Redis cannot be reached: {error}") from None
+
+    def _exchange(self, commands: Sequence[Sequence[bytes | int]]) -> list[Any]:
+        try:
+            if self._stream is None:
+                with socket.create_connection(self._address, TIMEOUT_S) as server:
+                    self._stream = server.makefile("rwb")  # which keeps the connection open
+            self._stream.write(b"".join(map(_encoded, commands)))
+            self._stream.flush()
+            return [_reply(self._stream) for _ in commands]
+        except BaseException:
+            self.close()
+            raise
 
 
 def _aged(contents: RedisContents, age_ms: int) -> RedisContents:
@@ -181,7 +197,7 @@ def _encoded(command: Sequence[bytes | int]) -> bytes:
     return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
 
 
-def _reply(stream: BufferedReader) -> Any:
+def _reply(stream: BufferedRWPair) -> Any:
     line = stream.readline()
     kind, rest = line[:1], line[1:-2]
     if kind == b"*":
