@@ -16,6 +16,7 @@ from stormcellar.harness.steps.accesses import EVERYTHING, Access
 from stormcellar.harness.steps.step import Step
 
 _SELECTED: Final = re.compile(r"SELECT (?:DISTINCT )?(.*?) FROM ", re.IGNORECASE)
+_RETURNING: Final = re.compile(r"INSERT .* RETURNING (.*)", re.IGNORECASE)
 _COLUMN: Final = re.compile(r'(?:[\w"]+\.)*"?(\w+)"?(?: AS \S+)?', re.IGNORECASE)
 _TOKEN: Final = re.compile(r"'(?:[^']|'')*'|[()]|[^\s(),][^(),]*")
 _ASSIGNMENT: Final = re.compile(r'"?(\w+)"? ?= ?(-?)(?:\$(\d+)|(true|false|null)\b)', re.IGNORECASE)
@@ -28,6 +29,14 @@ def returned(read: Step, access: Access, column: str) -> tuple[str, ...]:
     if EVERYTHING in access.columns:
         return tuple(value for row in _rows(read.result) for value in row)
     return _by_column(read.shape, read.result).get(column, ()) if column in access.columns else ()
+
+
+def with_generated(step: Step, access: Access) -> Access:
+    """An insert also names its rows by what it has returned, such as their new ids."""
+    if access.use != "insert" or access.is_implied:
+        return access
+    found = {column: values for column, values in _by_column(step.shape, step.result).items() if values}
+    return access._replace(rows={**found, **access.rows})
 
 
 def changed_columns(read: Step, write: Step) -> set[str] | None:
@@ -55,7 +64,7 @@ def assigned(update: Step) -> dict[str, str]:
 @lru_cache(sql_text.CACHED)
 def _by_column(shape: str, result: str) -> Mapping[str, tuple[str, ...]]:
     """Stops at the first expression that is no column, because it may have commas of its own."""
-    if (selected := _SELECTED.match(shape)) is None:
+    if (selected := _SELECTED.match(shape) or _RETURNING.match(shape)) is None:
         return {}
     rows = _rows(result)
     found: dict[str, tuple[str, ...]] = {}

@@ -9,7 +9,7 @@ from itertools import combinations
 from typing import Final, NamedTuple
 
 from stormcellar.harness.datastores.base import Role
-from stormcellar.harness.report.explanation.rows import returned
+from stormcellar.harness.report.explanation.rows import returned, with_generated
 from stormcellar.harness.steps.accesses import EVERYTHING, Access, common_rows, may_meet
 from stormcellar.harness.steps.footprints import footprint
 from stormcellar.harness.steps.step import Step
@@ -54,7 +54,10 @@ class Touch(NamedTuple):
         return common_rows(self.access, other.access) or self._rows_found(other) or other._rows_found(self)
 
     def _rows_found(self, change: Touch) -> dict[str, tuple[str, ...]]:
-        """The values by which an update or a deletion names rows that this read has returned."""
+        """The values by which an update or a deletion names rows that this read has returned, or by which
+        this read names the rows of an insert."""
+        if not self.access.changes and change.access.use == "insert":
+            return common_rows(self.access, with_generated(change.step, change.access))
         if self.access.changes or change.access.use not in ("update", "delete"):
             return {}
         found = {column: returned(self.step, self.access, column) for column in change.access.rows}

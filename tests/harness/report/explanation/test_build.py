@@ -121,6 +121,10 @@ IN_REDIS = """
         (CHECK_THEN_INSERT.replace("(2, 'a') => 1 row", "(2, 'a') => ERROR: duplicate"), "check then insert"),
         (WRITE_SKEW, "write skew"),
         (EARLY_TASK, "task sent before the commit"),
+        (
+            EARLY_TASK.replace("(id) VALUES (7) => 1 row", "(age) VALUES (3) RETURNING id => (7)"),
+            "task sent before the commit",
+        ),
         (RETRIED_CALL, "effect repeated by a retry"),
         (RETRIED_JOB, "effect repeated by a retry"),
         (DEADLOCK, "deadlock"),
