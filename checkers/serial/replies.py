@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Facts, Reply, Span
 from stormcellar.checkers.serial.findings import (
     Finding,
@@ -23,7 +24,8 @@ from stormcellar.checkers.serial.pieces import Value, opened
 from stormcellar.checkers.serial.references import QUICK, ROUNDS, THOROUGH, Candidate, Reference, References
 from stormcellar.checkers.serial.renaming import Renaming
 from stormcellar.checkers.serial.rows import Rows
-from stormcellar.checkers.serial.values import Match, Mismatch
+from stormcellar.checkers.serial.times import NUMBER, TIME
+from stormcellar.checkers.serial.values import TOKEN_CHARS, Match, Mismatch
 
 BUSY: Final = 503
 _DELETION: Final = re.compile(r"^DELETE |(?<![a-z])(delete|remove|destroy)")
@@ -187,6 +189,8 @@ class Replies:
             return not any(other.is_within(span) for other in self._facts.spans)
         names = _names_beside(body, mismatch.path[2:])
         old_rows = [change for change in self._references.got.changes if change.kind == "changed"]
+        if _is_lost_token(mismatch, old_rows):
+            return False
         return any(len(names & change.values.keys()) > 1 for change in old_rows)
 
     def _mismatches(self, reference: Reference) -> list[tuple[Span, Mismatch]]:
@@ -256,6 +260,17 @@ class Replies:
         if is_page and sorted(each.got for each in found) == sorted(each.expected for each in found):
             return []
         return found
+
+
+def _is_lost_token(mismatch: Mismatch, rows: Sequence[Change]) -> bool:
+    """Whether a client should have got a token that a row has, but got one that it has not."""
+
+    def is_stored(token: str) -> bool:
+        return any(token in str([*row.values.values(), *row.before.values()]) for row in rows)
+
+    got = mismatch.got
+    is_token = len(got) >= TOKEN_CHARS and not (NUMBER.fullmatch(got) or TIME.fullmatch(got))
+    return is_token and is_stored(mismatch.expected) and not is_stored(got)
 
 
 def _names_beside(body: Value, path: Sequence[str]) -> set[str]:

@@ -1,6 +1,7 @@
 """Each thing that the judge allows, beside a bug of the same shape that it must still find."""
 
 import json
+from hashlib import sha256
 from itertools import count
 
 import pytest
@@ -8,7 +9,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Habits, Reply, Span
-from stormcellar.checkers.serial.findings import Harm, Undecided
+from stormcellar.checkers.serial.findings import Harm, Judged, Undecided
 from stormcellar.checkers.serial.judge import judge
 from tests.support.model_service import ModelService, failures, lesser
 
@@ -266,3 +267,28 @@ def test_retry_meets_a_limit(status, found):
         return 201, ""
 
     assert failures(service(comment, ignored=("limits",)).crash(1)) == found
+
+
+@pytest.mark.parametrize(("is_renewed", "found"), [(False, ["response: POST /a"]), (True, [])])
+def test_token_that_was_overwritten(is_renewed, found):
+    numbers = count()
+
+    def get_token(db, user):
+        token = db.rows("stock")[0][2]
+        yield
+        if is_renewed or token == "1":
+            db.update("stock", 1, token := sha256(bytes(next(numbers))).hexdigest())
+        return 200, json.dumps({"id": 1, "value": token})
+
+    assert failures(service(get_token).race(1)) == found
+
+
+@pytest.mark.parametrize(("value", "fails"), [("2023-11-14 22:13:29", False), ("lost", True)])
+def test_heartbeat_only_excuses_times(value, fails):
+    def beat(value):
+        return Change("workers", "changed", "id = 1", {"seen": value}, {"seen": "2023-11-14 22:13:20"})
+
+    model = service(optimistic(409), habits=Habits(when_idle=(beat("2023-11-14 22:13:25"),)))
+    facts = model.race(1)
+    facts = replace(facts, got=replace(facts.got, changes=(*facts.got.changes, beat(value))))
+    assert (judge(facts) != Judged()) == fails
