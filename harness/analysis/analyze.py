@@ -97,7 +97,7 @@ def analyze(
             workload.knows_reads,
             bool(plan.schedule),
         ),
-        FunctionChecker(Stats.name, partial(_stats, plan, recorded, overloaded)),
+        FunctionChecker(Stats.name, partial(_stats, plan, recorded, overloaded, workload)),
         FunctionChecker("faults", lambda _: fault_ledger.judge(entries, requested)),
     ]
     unused = _unused_servers(plan, run_dir)
@@ -202,9 +202,15 @@ def _unused_servers(plan: Plan, run_dir: RunDir) -> str:
     )
 
 
-def _stats(plan: Plan, recorded: RecordedRun, overloaded: str, history: list[Op]) -> Verdict:
+def _stats(
+    plan: Plan, recorded: RecordedRun, overloaded: str, workload: Workload, history: list[Op]
+) -> Verdict:
     """A long shortage of processor time, or an overload, is the first reason why few operations succeeded."""
     verdict = Stats(plan.min_ok).check(history)
+    has_faults = bool(verdict.details["nemesis"])
+    if verdict.status is Status.VACUOUS and workload.compares_contents and has_faults:
+        summary = "a fault has interrupted the requests, so the data that they left were judged"
+        return replace(verdict, status=Status.VALID, summary=summary, explains_others=False)
     shortage = _shortage(plan, recorded, (recorded.interrupted_s or plan.time_limit_s) / 2) or overloaded
     if verdict.status is not Status.VACUOUS or not shortage:
         return verdict
