@@ -123,10 +123,12 @@ class Habits(Struct, frozen=True, omit_defaults=True):
 
 class Crash(Struct, frozen=True, omit_defaults=True):
     """`when_answered` has the try's changes at the moment when its last request ended. `acknowledged` has
-    those of the journey's earlier requests."""
+    those of the journey's earlier requests. If the workers had not finished by the horizon, they got
+    `waited_s`."""
 
     when_answered: tuple[Change, ...] = ()
     acknowledged: tuple[Change, ...] = ()
+    waited_s: float = 0.0
 
 
 class Facts(Struct, frozen=True, omit_defaults=True):

@@ -81,7 +81,15 @@ class Rows:
         whole = self._references.nearest(lambda: self._references.whole, self.distance)
         if not self._unanswered:
             claim = "the client was told that it had worked, but the result is wrong"
-            return [self._finding("crash", claim, whole)]
+            found = self._finding("crash", claim, whole)
+            if (
+                crash is not None
+                and crash.waited_s
+                and not all(each.is_extra_new_row for each in compared.wrong)
+            ):
+                waited = f"the workers had {crash.waited_s:.0f} s to recover; `settle` gives them longer"
+                found = replace(found, lines=[*found.lines, waited])
+            return [found]
         once, after_retry = self._after_retry()
         if not after_retry.wrong:
             claim, wrong = "a crash leaves a half-done change that a retry repairs", self.compare(whole).wrong

@@ -73,7 +73,7 @@ class BackgroundTries:
         seen = max(self._seen.values(), key=lambda seen: bool(seen.of_jobs))
         busy = [op for op in idle.case.operations if op.key is not None]
         last_ns = max(op.time for op in idle.history if op.key is not None and not op.final)
-        for step in _distinct(idle, last_ns + seen.pause_ns, idle.history[-1].time):
+        for step in distinct_steps(idle, last_ns + seen.pause_ns, idle.history[-1].time):
             is_poll = step.kind in self._planner.background.kinds
             if step.step.is_empty and not step.step.can_be_lost:
                 continue
@@ -92,7 +92,7 @@ class BackgroundTries:
     def _aim_at_start(self, worker: str, seen: Observation, tried: Tried) -> None:
         """The operation arrives after each step of the start, and the worker crashes after each change."""
         began_ns = next(op.time for op in tried.history if op.process == NEMESIS)
-        for step in _distinct(tried, began_ns, began_ns + BOOT_NS):
+        for step in distinct_steps(tried, began_ns, began_ns + BOOT_NS):
             if step.name.sender != worker or step.kind in self._planner.background.kinds:
                 continue
             named = Named(None, step.name)
@@ -155,7 +155,7 @@ def _followed_by(seen: Observation, draft: Draft) -> Draft:
     return one_by_one([seen.op], seen.pause_ns, draft)
 
 
-def _distinct(tried: Tried, from_ns: int, until_ns: int) -> list[Seen]:
+def distinct_steps(tried: Tried, from_ns: int, until_ns: int) -> list[Seen]:
     """The first step of each kind that nodes sent for no operation, between these times of the history."""
     steps = []
     for step, (operation, name) in tried.names.of_requests.items():

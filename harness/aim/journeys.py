@@ -30,7 +30,9 @@ from stormcellar.harness.aim.observations import (
     one_by_one,
 )
 from stormcellar.harness.aim.planner import Allowed, Look, Planner
+from stormcellar.harness.aim.request_stops import RequestStops
 from stormcellar.harness.aim.routes import means_to_write, only_refused
+from stormcellar.harness.aim.routine import Routine
 from stormcellar.harness.aim.step_faults import step_faults
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.journey.accepted import advice_on
@@ -68,6 +70,8 @@ class JourneyPlanner(Planner):
         self._survey = Survey([], 0.0, False, [], [])
         self._alone: dict[int, Observation] = {}
         self._of_workers = BackgroundTries(self, CRASHES_MAX)
+        self._routine: Routine | None = None
+        self._stops: RequestStops | None = None
         self._near: list[Sequence[Op]] = []
         self._paths: set[Hashable] = set()
         """What has been planned, by its statements alone."""
@@ -87,9 +91,10 @@ class JourneyPlanner(Planner):
         tried = play(_idle(lead_ns))
         if tried.trial.status != "valid" or (survey := survey_in(tried.history)) is None:
             return
-        self.background.learn(tried)
+        self.background.learn(idle := tried)
         if (two_polls_ns := round(2 * (survey.rest_s + survey.pause_s) * 1e9)) > lead_ns:
-            self.background.learn(play(_idle(two_polls_ns)))
+            self.background.learn(idle := play(_idle(two_polls_ns)))
+        self._routine = Routine(idle)
         self.use(survey)
         yield tried
 
@@ -125,6 +130,9 @@ class JourneyPlanner(Planner):
 
     def follow_up(self, task: Look | Attempt, tried: Tried) -> None:
         self._of_workers.follow_up(task, tried)
+        if self._stops is not None and task is self._stops.watch:
+            for attempt in self._stops.attempts(tried):
+                self.add(attempt)
 
     def plan_ends(self) -> None:
         """Plans each pair that conflicts, the neighbors first, and a restart after the whole journey."""
@@ -143,6 +151,16 @@ class JourneyPlanner(Planner):
             draft = one_by_one([_restore(len(self._survey.requests) + 1)], 0)
             draft.restart(node)
             self.add(Attempt("steps", Rank.LONG_HOLD, ("restart", node), draft, ("restart", node)))
+        if self._is_simulated and self._alone:
+            self._add_last_ranks()
+
+    def _add_last_ranks(self) -> None:
+        """Plans the crashes of polls and timers, and the stops of threads."""
+        with_jobs = [seen for number, seen in self._alone.items() if self._request(number).has_job]
+        for crash in self._routine.crashes(with_jobs) if self._routine else ():
+            self.add(crash)
+        self._stops = RequestStops([self._alone[number] for number in sorted(self._alone)])
+        self.add(self._stops.watch)
 
     def _labelled(self, seen: Observation) -> Observation:
         number = number_of(seen.op)
@@ -165,8 +183,10 @@ class JourneyPlanner(Planner):
             crashes = step_faults(seen, self.allowed.faults, is_retried=False)
             self._add_each(look, [crash._replace(rank=self._rank_of_crash(crash)) for crash in crashes])
             self._add_each(look, [*holds.overtaking_jobs(seen), *holds.repeated_jobs(seen)])
+            if self._routine is not None:
+                self._add_each(look, self._routine.holds(seen, self._workload.parts.compared))
         if len(own) == 2 and not any(holds.races(*own)):
-            self._add_each(look, [holds.side_by_side(*own)])
+            self._add_each(look, [holds.side_by_side(*own)._replace(rank=Rank.LIKELY)])
 
     def _add_pair(self, base: int, between: Sequence[int], first: int, second: int, rank: Rank) -> None:
         """Behind the holds of the pairs before it, so that each pair gets its likeliest holds early."""
@@ -178,6 +198,7 @@ class JourneyPlanner(Planner):
         is_twin, ranked = first.label == second.label, []
         for place, hold in enumerate(holds.races(first, second)):
             is_early = hold.is_likely and (is_twin or place < EARLY_HOLDS)
+            is_early |= is_twin and place == 0  # so that even a short search tries each route
             ranked.append(hold._replace(rank=max(look.rank, Rank.LIKELY) if is_early else LATE[is_twin]))
         self._add_each(look, ranked)
         if second.op.f == "request":
@@ -269,6 +290,8 @@ class JourneyPlanner(Planner):
         tries."""
         planned, tried = set[int](), set[int]()
         for digest, attempt in self.attempts.items():
+            if attempt.only_observes:
+                continue
             numbers = [number_of(op) for op in attempt.draft.operations if op.f == "request"][-2:]
             (tried if digest in self.covered else planned).update(numbers)
         skipped = self._alone.keys() - planned - tried
@@ -308,8 +331,10 @@ class JourneyPlanner(Planner):
     # The failures ------------------------------------------------------------------------------------
 
     def is_minimal(self, case: Case) -> bool:
-        """A try can only be shrunk if it sends other requests before those that overlap."""
-        return sum(op.f == "request" for op in case.operations) <= 2
+        """A try can only be shrunk if it sends other requests before those that overlap. Before the stop of a
+        thread, these set its variables."""
+        has_stop = any(turn.turn == "stop" for turn in case.turns)
+        return has_stop or sum(op.f == "request" for op in case.operations) <= 2
 
     def rank(self, failed: Tried) -> tuple[int, ...]:
         """Among findings of equal harm, one that spoils more tables comes first, and then a shorter try."""

@@ -59,7 +59,9 @@ class ThreadStops:
         ]
         if len(self._spans) < len(self._operations):
             return
-        for visits in self._visits_by_variable(watched):
+        positions = {None, *range(self._needed, len(self._operations))}
+        for all_visits in visits_by_variable(watched):
+            visits = [visit for visit in all_visits if visit.position in positions]
             for place in dict.fromkeys(visit.place for visit in visits):
                 here = [visit for visit in visits if visit.place == place]
                 yield from self._of_operations(
@@ -67,22 +69,6 @@ class ThreadStops:
                 )
                 if here[0].position is None and _rivals(here[0], visits):
                     yield self._of_background(here[0])
-
-    def _visits_by_variable(self, watched: Tried) -> list[list[Visit]]:
-        visits: dict[object, list[Visit]] = {}
-        for use in watched.recording.uses:
-            position = None
-            if use.operation is not None:
-                position = watched.names.operations.get(use.operation, -1)
-                if not self._needed <= position < len(self._operations):
-                    continue
-            place, time_ns = (
-                Place(use.node, use.file, use.line, use.call),
-                use.time_ns - watched.recording.start_ns,
-            )
-            visit = Visit(place, position, use.thread, time_ns, use.changes)
-            visits.setdefault((use.node, use.variable), []).append(visit)
-        return list(visits.values())
 
     def _of_operations(self, here: Sequence[Visit], visits: Sequence[Visit]) -> Iterator[Attempt]:
         """The first operation that reaches a line may create something, and the last may be at a limit."""
@@ -144,6 +130,17 @@ class ThreadStops:
     def _name_of(self, visit: Visit) -> str:
         assert visit.position is not None
         return self._operations[visit.position].f
+
+
+def visits_by_variable(watched: Tried) -> list[list[Visit]]:
+    """An operation that is not in the script has the position -1."""
+    visits: dict[object, list[Visit]] = {}
+    for use in watched.recording.uses:
+        position = None if use.operation is None else watched.names.operations.get(use.operation, -1)
+        place = Place(use.node, use.file, use.line, use.call)
+        visit = Visit(place, position, use.thread, use.time_ns - watched.recording.start_ns, use.changes)
+        visits.setdefault((use.node, use.variable), []).append(visit)
+    return list(visits.values())
 
 
 def _rivals(own: Visit, visits: Sequence[Visit]) -> list[Visit]:

@@ -22,6 +22,8 @@ from stormcellar.harness.script.traffic import Traffic
 HOLDS_S: Final = 2.0
 """After a crash, the result must still be right this much later, because a restarted worker may repeat a
 job."""
+RECLAIM_MAX_S: Final = 930.0
+"""In the simulator, a queue may take this long to give a crashed worker's job out again."""
 JITTER_S: Final = {True: 0.04, False: 0.4}
 """How much the time of a request varies, in the simulator and on real processes."""
 
@@ -52,7 +54,7 @@ class Session:
         self._crash: Crash | None = None
         self._was_held = False
         self._known = setting.recording.known
-        self._changed_s = 0.0
+        self._waited_s = self._changed_s = 0.0
         self._stage.restore(self._before)
         self._stage.steer(Traffic.begin_try)
         self._began_s = time.time()
@@ -83,9 +85,10 @@ class Session:
             self._crash = Crash(tuple(self._when_broken), tuple(acknowledged))
         self._stage.release_jobs()
         self._stage.settle()
-        if self._is_judged:
-            may_repeat = has_crashed and self._stage.workers
-            self._wait_until_explained(HOLDS_S + self._stage.pause_s if may_repeat else 0.0)
+        if has_crashed:
+            self._wait_for_recovery()
+        elif self._is_judged and self._setting.recording.of_jobs:
+            self._wait_until_explained(self._setting.horizon_s)
 
     def facts(self) -> Facts | None:
         """Plays the experiments that the judge needs, which changes the contents. Returns None if the
@@ -107,7 +110,7 @@ class Session:
     def _prepare(self, left: Left) -> None:
         """Plays the orders that the tries after an observation will need, so that they can stop waiting
         early."""
-        if not self._setting.horizon_s:
+        if not (self._setting.horizon_s and (self._setting.recording.of_jobs or self._stage.workers)):
             return
         order = tuple([span.position for span in self._replies])
         for length in range(max(0, len(order) - 2), len(order) + 1):
@@ -116,22 +119,40 @@ class Session:
             if length:
                 self._setting.experiments.play(replace(plain, manner="shifted"), left)
 
-    def _wait_until_explained(self, holds_s: float) -> None:
-        horizon_s, known = self._setting.horizon_s, tuple(self._setting.experiments.kept.items())
-        waited_s, pause_s, has_held, is_explained = 0.0, 0.05, False, False
+    def _wait_for_recovery(self) -> None:
+        """A job may still be pending after the horizon, because its queue waits for a lease to expire. The
+        workers' statements usually name that time."""
+        stage, horizon_s = self._stage, self._setting.horizon_s
+        holds_s = HOLDS_S + stage.pause_s if stage.workers else 0.0
+        if self._wait_until_explained(horizon_s, holds_s) or not stage.workers:
+            return
+        if stage.is_simulated and not any(reply.is_error for reply in self._replies.values()):
+            named_s = stage.steer(Traffic.named_delays_s, time.time())
+            lease_s = max([delay_s for delay_s in named_s if delay_s <= RECLAIM_MAX_S], default=0.0)
+            self._wait_until_explained(horizon_s + lease_s, holds_s)
+        assert self._crash is not None
+        self._crash = replace(self._crash, waited_s=self._waited_s)
+
+    def _wait_until_explained(self, horizon_s: float, holds_s: float = 0.0) -> bool:
+        """Returns False if no serial order explains the data by the horizon."""
+        known = tuple(self._setting.experiments.kept.items())
+        pause_s, has_held, is_explained = 0.05, False, False
         changes: Sequence[Change] | None = None
         of_jobs = None if self._crash else self._setting.recording.of_jobs
-        while waited_s < horizon_s:
-            facts = self._so_far(self._stage.read())
+        while self._waited_s < horizon_s:
+            facts = self._so_far(self._stage.read_compared())
             if facts.got.changes != changes:
-                changes, self._changed_s = facts.got.changes, waited_s
+                if changes is not None:
+                    self._changed_s = self._waited_s
+                changes = facts.got.changes
                 is_explained = has_serial_data(replace(facts, serial=known), of_jobs)
             if is_explained and (has_held or not holds_s):
-                return
+                return True
             has_held, pause_s = is_explained, min(2 * pause_s, max(HOLDS_S, horizon_s / 10))
             step_s = holds_s if is_explained else pause_s
             self._stage.sleep(step_s)
-            waited_s += step_s
+            self._waited_s += step_s
+        return False
 
     def _so_far(self, contents: Contents) -> Facts:
         setting = self._setting

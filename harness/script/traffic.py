@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 
 from stormcellar.harness.script.gate import Clock
+from stormcellar.harness.steps.deadlines import delays_s
 from stormcellar.harness.steps.step import Step
 from stormcellar.harness.traces.recorder import CLIENTS
 
@@ -32,6 +33,8 @@ class Traffic:
         """For each node, the last step of each connection that is waiting or within a transaction."""
         self._began_ns = self._rest_ns = self._held_until_ns = self._first_wait_ns = 0
         self._held: list[Callable[[], None]] = []
+        self._of_workers: dict[str, Step] = {}
+        """The last step of each shape that a worker has sent since the try began."""
         self._of_try: list[Step] = []
         self._is_trying = self._holds_threads = False
         self._request: Step | None = None
@@ -48,6 +51,8 @@ class Traffic:
             return False
         if steps[0].receiver in self._workers:  # so it serves requests, which must not wait
             self._workers = [name for name in self._workers if name != steps[0].receiver]
+        if steps[0].sender in self._workers:
+            self._of_workers.update((step.shape, step) for step in steps)
         if self._is_trying:
             self._of_try += steps
         is_beginning = self._note_step(steps[-1]) and steps[0].receiver in self._stores
@@ -85,7 +90,7 @@ class Traffic:
         return bool(self._held)
 
     def begin_try(self) -> None:
-        self._of_try, self._is_trying = [], True
+        self._of_try, self._of_workers, self._is_trying = [], {}, True
 
     def is_holding(self) -> bool:
         """Whether a step of the try is being kept from its receiver."""
@@ -100,6 +105,13 @@ class Traffic:
             if step.operation is not None or step.interference:
                 self._waits[step.shape] = max(took_ns, self._waits.get(step.shape, 0))
         return any(step.interference for step in self._of_try)
+
+    def named_delays_s(self, now_s: float) -> list[float]:
+        """The lengths of time in the workers' statements. `now_s` is the time on their clock."""
+        found: list[float] = []
+        for step in self._of_workers.values():
+            found += delays_s(step, now_s - (self._clock.now - step.sent_ns) / 1e9)
+        return found
 
     def has_held_job(self) -> bool:
         return any(step.interference and step.operation is None for step in self._of_try)

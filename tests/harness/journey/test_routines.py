@@ -1,0 +1,60 @@
+"""A journey also aims at periodic jobs, and at the variables that threads share."""
+
+import sys
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+
+from stormcellar import Postgres, Service, journey, run
+from tests.support import programs
+from tests.support.box_office import MARKS, post
+
+pytestmark = MARKS
+
+
+@journey
+def add_one(node):
+    post(node, "/5")
+
+
+@journey
+def add_two(node):
+    post(node, "/5")
+    post(node, "/7")
+
+
+@journey
+def change_and_read(node):
+    post(node, "/5")
+    with urlopen(node.url) as response:
+        response.read()
+
+
+@pytest.mark.parametrize("bug", ["yes", ""], ids=["broken", "correct"])
+@pytest.mark.parametrize(
+    ("case", "walk", "name"),
+    [
+        ("rollup", add_one, "race: totals.amount"),
+        ("lease", add_one, "crash: jobs.state"),
+        ("reaper", add_one, "crash: jobs.state"),
+        ("user", add_two, "race: jobs.amount"),
+        ("memo", change_and_read, "stale: GET /"),
+    ],
+    ids=["rollup", "lease", "reaper", "user", "memo"],
+)
+def test_work_beside_the_statements(case, walk, name, bug, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    program = [sys.executable, "routines.py"]
+    nodes = {"app": [*program, "{host}", "{port}"], "db": Postgres()}
+    if walk is add_one:
+        nodes["worker"] = [*program, "work"]
+    env = {"DB": "{db_url}", "CASE": case, "BUG": bug}
+    service = Service(
+        nodes, env=env, prepare={"app": [*program, "migrate"]}, cwd=Path(programs.__file__).parent
+    )
+    skipped = ["twins", "holds"] if name.startswith("crash") else ["steps"]
+    result = run(service, walk, cluster="sim", seed=1, keep_going=False, skip_aims=skipped)
+    assert result.status == ("invalid" if bug else "valid"), result.text
+    if bug:
+        assert result.cause.kinds == (name,)
