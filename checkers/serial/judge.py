@@ -33,11 +33,10 @@ def judge(facts: Facts, play: Callable[[Experiment], Outcome] | None = None) -> 
 
 
 def completed(facts: Facts, play: Callable[[Experiment], Outcome]) -> Facts:
-    """Adds the outcomes that the judge asks for, until it can answer."""
-    while isinstance(answer := judge(facts), Needs):
-        played = [(experiment, play(experiment)) for experiment in answer.experiments]
-        facts = replace(facts, serial=(*facts.serial, *played))
-    return facts
+    """Adds the outcomes that the judge asks for."""
+    outcomes = dict(facts.serial)
+    judge(facts, lambda experiment: outcomes.setdefault(experiment, play(experiment)))
+    return replace(facts, serial=tuple(outcomes.items()))
 
 
 def has_serial_data(facts: Facts, of_jobs: Collection[str] | None = None) -> bool:
