@@ -17,6 +17,7 @@ from stormcellar.checkers.serial import times
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
 from stormcellar.checkers.serial.model import Model, Sample, has_written, matcher_of, models_of, sizes_of
+from stormcellar.checkers.serial.pieces import opened
 from stormcellar.checkers.serial.values import Mismatch
 
 ROUNDS: Final = 5
@@ -101,12 +102,14 @@ class References:
         without a trace, and gives a crash its two correct outcomes: once, and not at all. A request that
         fails alike in every order stays, because what it writes then is its ordinary work."""
         yield from self.whole
-        unusual = [
-            span
-            for span in self.failed
-            if any(play.status_of(span) != self.replies[span].status for play in self.first_plays())
-        ]
-        yield from self.partial(unusual)
+        yield from self.partial([span for span in self.replies if self._fails_unusually(span)])
+
+    def _fails_unusually(self, span: Span) -> bool:
+        reply, usual = self.replies[span], [play.replies_to(span)[0] for play in self.first_plays()]
+        if reply.has_failed:
+            return any(other.status != reply.status for other in usual)
+        is_read = self._facts.requests[span.position].is_read
+        return not is_read and any(_refuses_in_words(reply, other) for other in usual)
 
     def partial(self, optional: Sequence[Span]) -> list[Candidate]:
         found: list[Candidate] = []
@@ -232,6 +235,20 @@ class References:
         return change.kind == "changed" and all(
             without_times(change.values[name]) == without_times(change.before.get(name)) for name in written
         )
+
+
+def _refuses_in_words(reply: Reply, usual: Reply) -> bool:
+    """Whether the status 200 stands for a refusal: a form is shown again instead of a redirect, or JSON
+    reports an error, as in GraphQL."""
+
+    def reports_error(own: Reply) -> bool:
+        if not isinstance(body := opened(own.body), dict):
+            return False
+        has_error = any(body.get(name) and body[name] not in ("false", "0") for name in ("error", "errors"))
+        return has_error or "false" in (body.get("ok"), body.get("success"))
+
+    is_form_again = 300 <= usual.status < 400 and "<form" in reply.body.lower()
+    return reply.status == 200 and (is_form_again or (reports_error(reply) and not reports_error(usual)))
 
 
 def _with_durations(model: Model, delayed: Sample) -> Model:

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 _ISO: Final = r"\d{4}-\d\d-\d\d(?:[ T]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:[+-]\d\d(?::?\d\d)?|Z)?)?"
 _OF_MAIL: Final = r"[A-Z][a-z]{2}, \d\d? [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d (?:GMT|[+-]\d{4})"
 _OF_DAY: Final = r"\d\d?:\d\d(?::\d\d(?:\.\d+)?)?"
+_COMPACT: Final = re.compile(r"20\d{12}")
 TIME: Final = re.compile(f"{_ISO}|{_OF_MAIL}|{_OF_DAY}")
 NUMBER: Final = re.compile(r"-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?")
 UNITS_S: Final = (86_400, 3_600, 60)
@@ -36,6 +37,8 @@ class Period(NamedTuple):
 def seconds_of(text: str, now_s: float) -> float | None:
     """The moment that a date or a timestamp stands for, or that a number would stand for if it were one."""
     try:
+        if _COMPACT.fullmatch(text):
+            return datetime.strptime(text, "%Y%m%d%H%M%S").replace(tzinfo=UTC).timestamp()
         if NUMBER.fullmatch(text):
             scaled = [float(text) / scale for scale in (1, 1e3, 1e6, 1e9)]
             return next((moment for moment in scaled if abs(moment - now_s) < YEARS_S), None)

@@ -22,7 +22,6 @@ from stormcellar.harness.aim import holds
 from stormcellar.harness.aim.attempts import Attempt, Rank
 from stormcellar.harness.aim.background import BackgroundTries
 from stormcellar.harness.aim.observations import (
-    CLIENTS,
     SLACK_NS,
     Observation,
     Pace,
@@ -36,7 +35,7 @@ from stormcellar.harness.aim.routine import Routine
 from stormcellar.harness.aim.step_faults import step_faults
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.journey.accepted import advice_on
-from stormcellar.harness.journey.checker import NAME, findings_in, survey_in
+from stormcellar.harness.journey.checker import NAME, findings_in, routes_in, survey_in
 from stormcellar.harness.journey.survey import RequestSummary, Survey
 from stormcellar.harness.journey.workload import DEFERS, SURVEY, JourneyWorkload, number_of
 from stormcellar.harness.one_run.case import Case
@@ -355,9 +354,7 @@ class JourneyPlanner(Planner):
         if not has_faults and (cause := race_cause(failed.recording.steps, found.tables, is_bookkeeping)):
             return cause
         held = None if found.family == "crash" and turn.operation is not None else turn.step
-        own = {op.index for op in failed.case.operations if op.f == "request"}
-        names = [name for index, name in failed.names.of_requests.values() if index in own]
-        return found.family, held, frozenset(name.shape for name in names if name.sender == CLIENTS)
+        return found.family, held, routes_in(failed.history)
 
     def family(self, failed: Tried) -> str:
         """The name lists columns, and a random choice of the application may spoil one more or one less."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
@@ -25,6 +26,7 @@ OWN: Final = ("survey", "restore", "request", "jobs", "settle", "recover", "comp
 OLD_ENDING: Final = " and more"
 OLD_COLUMNS_MAX: Final = 3
 """Release 0.1 named at most this many columns of a finding."""
+_QUERY: Final = re.compile(r"\?\w+=\S*")
 
 
 @dataclass(frozen=True)
@@ -78,7 +80,10 @@ class LikeOneAtATime:
 
 def is_old_name(name: str, found: Finding) -> bool:
     """An old name that was cut short also stands for further columns, but only for those of the tables that
-    it names. Otherwise a known race in some statistics would accept the loss of money."""
+    it names. Otherwise a known race in some statistics would accept the loss of money. An old route had no
+    query."""
+    if not found.columns:
+        return name.lower() == _QUERY.sub("", found.name).lower()
     family, _, what = name.lower().rpartition(": ")
     named = what.removesuffix(OLD_ENDING).split(", ")
     was_cut = what.endswith(OLD_ENDING) or found.family in ("retry", "lost")
@@ -96,6 +101,13 @@ def _table_of(column: str) -> str:
 def survey_in(history: Sequence[Op]) -> Survey | None:
     result = _result(history, "survey")
     return None if result is None else msgspec.convert(result, Survey)
+
+
+def routes_in(history: Sequence[Op]) -> frozenset[str]:
+    """Those of the requests that were judged."""
+    if not (facts := (_result(history, "compare") or {}).get("facts")):
+        return frozenset()
+    return frozenset(facts["requests"][span["position"]]["route"] for span in facts["spans"])
 
 
 def findings_in(history: Sequence[Op]) -> Sequence[Finding]:

@@ -7,6 +7,7 @@ import re
 import zlib
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NamedTuple
+from urllib.parse import parse_qsl
 
 from stormcellar.harness.systems.node import Node
 from stormcellar.old_names import keep_attributes
@@ -15,6 +16,8 @@ keep_attributes(__name__)
 
 NO_PAGE: Final = "/stormcellar-no-such-page"
 _GENERATED: Final = re.compile(r"(?<=/)(?!v\d+(?:/|$))[^/]*\d[^/]*")
+_SCRIPT: Final = re.compile(r"/|.*\.(php|cgi|pl|aspx?|jsp|do)")
+_ACTIONS: Final = ("action", "controller", "do", "op", "r", "rest_route", "route", "task")
 
 Headers = tuple[tuple[str, str], ...]
 
@@ -71,7 +74,7 @@ class Request(NamedTuple):
     @property
     def shape(self) -> str:
         """The method and the path without ids, such as `POST /orders/?`. It is the same in every run."""
-        return f"{self.method} {_GENERATED.sub('?', self.target.partition('?')[0])}"
+        return f"{self.method} {_GENERATED.sub('?', self.target.partition('?')[0])}{action_in(self.target)}"
 
     def send(self, node: Node) -> Response:
         """The older spelling of `SocketTransport(node).send(request)`."""
@@ -104,3 +107,11 @@ def from_wire(headers: Iterable[tuple[bytes, bytes]]) -> Headers:
 
 def to_wire(headers: Headers) -> list[tuple[bytes, bytes]]:
     return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers]
+
+
+def action_in(target: str) -> str:
+    """The part of the query that chooses a route where one script serves many, as in
+    `/api.php?action=edit`."""
+    path, _, query = target.partition("?")
+    chosen = [f"{name}={_GENERATED.sub('?', value)}" for name, value in parse_qsl(query) if name in _ACTIONS]
+    return f"?{'&'.join(sorted(chosen))}" if chosen and _SCRIPT.fullmatch(path) else ""

@@ -35,13 +35,13 @@ def lose_update(db, user):
     return 200, ""
 
 
-def optimistic(status, trace=lambda db, user: None):
+def optimistic(status, trace=lambda db, user: None, body=""):
     def handle(db, user):
         seen = stock(db)
         yield
         if stock(db) != seen:
             trace(db, user)
-            return status, ""
+            return status, body
         db.increment("stock")
         db.insert("orders", user, "placed")
         return 200, ""
@@ -292,3 +292,12 @@ def test_heartbeat_only_excuses_times(value, fails):
     facts = model.race(1)
     facts = replace(facts, got=replace(facts.got, changes=(*facts.got.changes, beat(value))))
     assert (judge(facts) != Judged()) == fails
+
+
+@pytest.mark.parametrize(
+    ("body", "is_refusal"),
+    [('{"errors": ["conflict"]}', True), ('{"ok": false}', True), ('{"error": false}', False), ("", False)],
+)
+def test_refusal_with_status_200(body, is_refusal):
+    assert (not failures(service(optimistic(200, body=body)).race(1))) == is_refusal
+    assert failures(service(optimistic(200, lambda db, user: db.increment("stock"), body)).race(1))

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.serial.renaming import Renaming
-from stormcellar.checkers.serial.times import Period
+from stormcellar.checkers.serial.times import Period, seconds_of
 from stormcellar.checkers.serial.values import Matcher
 from tests.support.seeds import seeds
 
@@ -76,3 +76,8 @@ documents = st.recursive(
 @given(documents, documents)
 def test_steady_values_must_be_equal(got, expected):
     assert fits(json.dumps([got]), *[json.dumps([expected])] * 2) == (got == expected)
+
+
+def test_time_without_separators():
+    assert seconds_of("20231114221320", 0.0) == 1_700_000_000
+    assert seconds_of("20239914221320", 0.0) is None

@@ -4,6 +4,7 @@ import pytest
 
 from stormcellar.checkers.serial.findings import Finding
 from stormcellar.harness.journey.checker import is_old_name
+from stormcellar.harness.journey.messages import Request
 from stormcellar.harness.systems.fakes.effects import effects
 from stormcellar.harness.systems.fakes.messages import Email, Headers, HttpRequest
 
@@ -53,3 +54,21 @@ def test_repeat_of_an_earlier_call():
 
 def test_mail_keeps_its_text():
     assert effects("fake", [mail()], since=0)[0].values["text"] == "Hello"
+
+
+@pytest.mark.parametrize(
+    ("target", "route"),
+    [
+        ("/api.php?title=A&action=edit", "/api.php?action=edit"),
+        ("/?rest_route=%2Fwp%2Fv2%2Fposts%2F7", "/?rest_route=/wp/v2/posts/?"),
+        ("/orders/7?action=pay", "/orders/?"),
+    ],
+)
+def test_route_in_the_query(target, route):
+    assert Request("POST", target, (), b"").shape == f"POST {route}"
+
+
+def test_old_route_had_no_query():
+    found = Finding("error", "500: POST /api.php?action=edit", "")
+    assert is_old_name("500: POST /api.php", found)
+    assert not is_old_name("500: POST /api.php?action=move", found)
