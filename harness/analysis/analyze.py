@@ -36,6 +36,7 @@ from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import SIMULATED, Plan
 from stormcellar.harness.records.run_dir import RunDir, read_lines
 from stormcellar.harness.report.notes import in_words
+from stormcellar.harness.runner.followers import is_for_cluster
 from stormcellar.harness.runner.observer import Observer
 from stormcellar.harness.runner.processors import describe_shortages, united
 from stormcellar.harness.runner.quiet_phase import has_own_clients, served_by
@@ -79,7 +80,9 @@ def analyze(
     if has_own_clients(plan):
         everything = [*recorded.history, *recorded.quiet]
         overloaded = overload(plan, everything, entries)
-        slow = "" if overloaded else slow_recovery(everything, served_by(plan, workload), periods, entries)
+        if not overloaded:
+            is_served = served_by(plan, workload)
+            slow = slow_recovery(everything, is_served, periods, entries, is_for_cluster(plan))
     observed = {"overload": overloaded, "slow recovery": slow}
     remarks = [Remark(subject, text) for subject, text in observed.items() if text]
 

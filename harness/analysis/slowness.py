@@ -53,15 +53,21 @@ def slow_recovery(
     is_served: Callable[[Op], bool],
     periods: Sequence[FaultFreePeriod],
     entries: Sequence[FaultEntry],
+    of_cluster: bool = False,
 ) -> str:
-    """A sentence about the longest outage after a fault, if it lasted far longer than the fault."""
+    """A sentence about the longest outage after a fault, if it lasted far longer than the fault. An outage
+    `of_cluster` ends as soon as any node serves."""
+
+    def subject_of(op: Op) -> str:
+        return op.f if of_cluster else f"{op.f} at {op.node}"
+
     completions = timed(events)
     usual = usual_latencies(completions)
-    last_served = {(op.f, op.node): op.time for op, _ in completions if is_served(op)}
-    kinds: dict[tuple[str, str | None], list[Timed]] = defaultdict(list)
+    last_served = {subject_of(op): op.time for op, _ in completions if is_served(op)}
+    kinds: dict[tuple[str, str], list[Timed]] = defaultdict(list)
     for op, took_ns in completions:
-        if op.time <= last_served.get((op.f, op.node), -1):  # whatever never works again is not a recovery
-            kinds[op.f, op.node].append((op, took_ns))
+        if op.time <= last_served.get(subject_of(op), -1):  # whatever never works again is not a recovery
+            kinds[op.f, subject_of(op)].append((op, took_ns))
     longest_ns, sentence, previous_ns = 0, "", -1
     for period in periods:
         ended = [
@@ -73,13 +79,13 @@ def slow_recovery(
             continue
         fault = max(ended, key=lambda each: (each.healed_s or 0) - each.intended_s)
         fault_s = (fault.healed_s or 0) - fault.intended_s
-        for (f, node), own in kinds.items():
+        for (f, subject), own in kinds.items():
             outage_ns = _longest_outage(own, is_served, period)
             if outage_ns > max(longest_ns, OUTAGE_MIN_NS, FAR_LONGER * max(fault_s * 1e9, usual[f])):
                 longest_ns = outage_ns
                 sentence = (
-                    f"slow recovery: {fault_in_words(fault)} lasted {fault_s:.1f} s, but afterwards {f} at "
-                    f"{node} did not work for at least {outage_ns / 1e9:.1f} s"
+                    f"slow recovery: {fault_in_words(fault)} lasted {fault_s:.1f} s, but afterwards "
+                    f"{subject} did not work for at least {outage_ns / 1e9:.1f} s"
                 )
     return sentence
 

@@ -22,7 +22,7 @@ from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.runner.backlog import DRAIN_MAX_NS, largest_backlog
-from stormcellar.harness.runner.followers import is_for_cluster
+from stormcellar.harness.runner.followers import is_for_cluster, is_of_follower
 from stormcellar.harness.runner.node_logs import logs_of, name_of_log
 from stormcellar.harness.runner.processors import describe_shortages, united
 from stormcellar.harness.runner.quiet_phase import (
@@ -130,7 +130,16 @@ def with_quiet_phase(
         load = describe_shortages(short) or "the harness stalled"
         summary += f"; but {load}, so close other programs, or raise --recovery-limit"
         return Verdict(recovery.checker, Status.UNKNOWN, summary, details, explains_others=True)
+    if has_own_clients(plan) and _are_followers(failing, quiet):
+        summary += "; another node serves, so if followers may refuse, set every_node_serves=False"
     return Verdict(recovery.checker, Status.INVALID, summary, details, kinds=("stuck",))
+
+
+def _are_followers(failing: Sequence[Owed], quiet: Sequence[Op]) -> bool:
+    """Whether each of these was refused as by a follower, while it succeeded at another node."""
+    refused = {(op.f, op.node) for op in quiet if is_of_follower(op)}
+    working = {op.f for op in quiet if op.type == "ok"}
+    return all((f, node) in refused and f in working for f, node in failing)
 
 
 def _doubt(plan: Plan, quiet: Sequence[Op], entries: Sequence[FaultEntry]) -> str:

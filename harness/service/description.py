@@ -66,6 +66,8 @@ class Service(CommandLine):
 
     A node is ready once its program accepts connections, for which it has `ready_s` seconds. With a path such
     as `ready="/health"`, the nodes that clients use must also answer a GET of it with a status below 400.
+    After the faults, each of them must serve again. With `every_node_serves=False` one is enough, so
+    followers may refuse.
 
     `shared` lists the files and directories of yours that simulated programs may really use, relative to
     `cwd`. `outside` lists the databases that your programs may use although the harness neither compares nor
@@ -92,8 +94,12 @@ class Service(CommandLine):
         outside: Sequence[str | int] = (),
         fakes: Mapping[str, Fake] = {},
         files: Mapping[str, str | os.PathLike[str]] = {},
+        every_node_serves: bool = True,
     ) -> None:
         """Raises ValueError."""
+        if not isinstance(every_node_serves, bool):
+            raise ValueError(f"every_node_serves is {every_node_serves!r}; allowed: True or False")
+        self.every_node_serves = every_node_serves
         clients = arguments.list_of_names("clients", clients)
         supervised = arguments.list_of_names("supervised", supervised)
         self.cwd = arguments.directory("cwd", cwd)
