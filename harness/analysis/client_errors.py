@@ -7,6 +7,7 @@ found a value, not even one that was acknowledged after the last fault: its addr
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from math import inf
@@ -30,6 +31,8 @@ READS: Final = frozenset({"read", "get"})
 ENDS_NODES: Final = frozenset({"kill", "stop"})
 """Faults after which nodes do not run before the next operation of the nemesis."""
 MISTAKES: Final = ("NameError", "ImportError", "ModuleNotFoundError")
+TIMED_OUT: Final = re.compile(r": (\w+ )?(timeout|timed out)\.?( \(|$)", re.IGNORECASE)
+"""A timeout of a library that has one class for all its errors. Like any other, it is no bug of the client."""
 SENTENCES_MAX: Final = 5
 SOME: Final = 10
 """One in so many operations outside of faults must end in a bug, as a few may be due to an earlier fault."""
@@ -126,14 +129,21 @@ def _shares(counts: Mapping[str, int], asked: Counter[str]) -> str:
 
 def _mostly_raised(history: Sequence[Op], entries: Sequence[FaultEntry]) -> set[str]:
     """The kinds of operation of which more than half ended in a bug, either while no fault was active, or in
-    the whole run with some of them (`SOME`) while no fault was active."""
+    the whole run with some of them (`SOME`) while no fault was active.
+
+    A cluster serves nothing until it has elected its first leader, which may take most of the calm time of a
+    short run. So for a kind that works later, the time before the run's first success is not calm."""
+    successes = [op for op in history if op.type == "ok" and op.process != NEMESIS]
+    serving_ns, working = min([op.time for op in successes], default=0), {op.f for op in successes}
     ended, broken, ended_in_calm, broken_in_calm = (Counter[str]() for _ in range(4))
     for op, is_calm in _completions(history, entries):
-        is_bug = kind_of(op.error) is ErrorKind.EXCEPTION
+        is_bug = kind_of(op.error) is ErrorKind.EXCEPTION and not TIMED_OUT.search(str(op.error))
         ended[op.f] += 1
         broken[op.f] += is_bug
-        ended_in_calm[op.f] += is_calm
-        broken_in_calm[op.f] += is_calm and is_bug
+        is_starting = op.time < serving_ns and op.f in working
+        if is_calm and not is_starting:
+            ended_in_calm[op.f] += 1
+            broken_in_calm[op.f] += is_bug
     return {
         f
         for f in ended

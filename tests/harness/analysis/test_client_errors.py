@@ -71,6 +71,21 @@ def test_run_fails_when_bugs_dominate(ended, faults, failures, notes):
         assert ("raise Refused" in sentence) == (REFUSAL in ended)
 
 
+@pytest.mark.parametrize(("later", "failures", "notes"), [(None, 0, 1), (BUG, 1, 0)])
+def test_first_election_breaks_no_client(later, failures, notes):
+    found = client_errors(history(BUG, BUG, later, later, later), [fault(2.5, 9)], "raise Refused")
+    assert (len(found.failures), len(found.notes)) == (failures, notes)
+
+
+@pytest.mark.parametrize(
+    ("message", "failures"), [("Timeout", 0), ("request timed out", 0), ("timeout must be a number", 1)]
+)
+def test_librarys_timeout_is_only_noted(message, failures):
+    error = f"exception: lib.Error: {message} (client.py, line 12)"
+    found = client_errors(history(None, error, error), [], "raise Refused")
+    assert (len(found.failures), len(found.notes)) == (failures, 1 - failures)
+
+
 @pytest.mark.parametrize(
     ("via", "next_fault_s", "is_noted"),
     [(None, 9, True), ("n1", 9, True), ("n2", 9, False), (None, 3, False)],
