@@ -614,7 +614,8 @@ def test_service_that_starts_only_once(
 @pytest.mark.real
 @pytest.mark.needs("redis-server")
 def test_only_link_to_database_is_cut(pytester: pytest.Pytester) -> None:
-    """The service acknowledges writes before its database has them."""
+    """The service acknowledges writes before its database has them. The first run lasts until a client has
+    noticed that, which may be before the second fault. The other run lasts until both have taken effect."""
     pytester.makepyfile(
         app=Path(caching_service.__file__).read_text(),
         test_link="""
@@ -632,9 +633,13 @@ def test_only_link_to_database_is_cut(pytester: pytest.Pytester) -> None:
             db = ["redis-server", "--port", "{port}", "--dir", "{data}", "--save", ""]
             shop = chaos_cluster({"app": app, "db": db}, clients=["app"])
             link = {"model": "register", "faults": ["partition:halves", "packets:loss=0.3@app"]}
-            run = chaos_run(shop, {"read": read, "write": write}, **link, time_limit_s=6, rate=50)
+            clients = {"read": read, "write": write}
+            until_noticed = {"stop_on_violation": True, "time_limit_s": 150, "fault_interval_s": 2}
+            run = chaos_run(shop, clients, **link, **until_noticed, rate=50)
             assert run.status == "invalid", run.text
             assert {op.node for op in run.history if op.f == "read"} == {"app"}
+            run = chaos_run(shop, clients, **link, time_limit_s=6, rate=50)
+            assert run.status != "failed", run.text
             assert {entry.fault for entry in run.ledger if entry.observed} == {"partition", "packets"}
         """,
     )
