@@ -9,7 +9,7 @@ nothing about that fault.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any
+from typing import Any, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -18,6 +18,8 @@ from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Status, Verdict, worst
 from stormcellar.harness.cluster.base import chosen
 from stormcellar.harness.interfaces.fault import RequestedFault, asked_by
+
+OF_STEPS: Final = ("step", "power-step")
 
 
 class FaultEntry(Struct, frozen=True):
@@ -40,6 +42,12 @@ class FaultEntry(Struct, frozen=True):
     error: str | None = None
     asked: str = ""
     remedy: str = ""
+
+    @property
+    def from_s(self) -> float:
+        """When reports show it to begin. The fault of a step already does harm while it waits for that
+        step."""
+        return self.intended_s if self.applied_s is None or self.fault in OF_STEPS else self.applied_s
 
     @property
     def skipped(self) -> bool:

@@ -85,7 +85,7 @@ def describe(value: Any) -> str:
     parts = [
         _parameter(name, chosen)
         for name, chosen in amounts_last
-        if not (isinstance(chosen, str) or name == "seed")
+        if not (isinstance(chosen, str) or name in ("seed", "wait_s"))
     ]
     head, tail = ", ".join(words), "; ".join(parts)
     return tail if head.replace("+", " ") == tail else ": ".join(part for part in (head, tail) if part)
@@ -130,4 +130,4 @@ def _is_sound(entry: FaultEntry) -> bool:
 
 
 def _applied(entry: FaultEntry) -> str:
-    return f"{entry.intended_s if entry.applied_s is None else entry.applied_s:.1f}"
+    return f"{entry.from_s:.1f}"

@@ -66,7 +66,7 @@ def messages(run: RunSummary, window: Window, keys_of: Callable[[Op], Sequence[s
 def _faults(entries: Sequence[FaultEntry], window: Window) -> Iterator[Sent]:
     """Those in the window, each from its injection to its healing."""
     for fault in entries:
-        first_ns = int((fault.intended_s if fault.applied_s is None else fault.applied_s) * 1e9)
+        first_ns = int(fault.from_s * 1e9)
         last_ns = window.last_ns if fault.healed_s is None else int(fault.healed_s * 1e9)
         if first_ns <= window.last_ns and last_ns >= window.first_ns:
             yield Sent("faults", "faults", f"{fault.fault}, {describe(fault.value)}", first_ns, last_ns)

@@ -200,7 +200,7 @@ def _shades(entries: Sequence[FaultEntry], span_s: float) -> list[str]:
     for entry in entries:
         if entry.applied_s is not None:
             healed_s = span_s if entry.healed_s is None else min(entry.healed_s, span_s)
-            first = min(_PLOT_WIDTH - 1, int(_x(entry.applied_s, span_s)) - LEFT)
+            first = min(_PLOT_WIDTH - 1, int(_x(entry.from_s, span_s)) - LEFT)
             last = max(first + 1, round(_x(healed_s, span_s)) - LEFT)
             for column in columns[first:last]:
                 column.append(entry.fault)

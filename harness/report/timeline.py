@@ -90,7 +90,7 @@ def fault_bar(entries: Sequence[FaultEntry], columns: int, bucket_s: float, glyp
     for entry in entries:
         if entry.applied_s is None:
             continue
-        first = min(columns - 1, int(entry.applied_s / bucket_s))
+        first = min(columns - 1, int(entry.from_s / bucket_s))
         last = columns - 1 if entry.healed_s is None else min(columns - 1, int(entry.healed_s / bucket_s))
         for column in range(first, last + 1):
             if cells[column] != glyphs.effect:

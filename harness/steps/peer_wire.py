@@ -23,7 +23,7 @@ _REQUEST: Final = re.compile(r"([A-Z]+) (/[^ ?]*)\S* HTTP/1")
 _HEADERS: Final = re.compile(rb"([^\r]*HTTP/1\.\d[^\r]*)\r\n(?:[^\r]+\r\n)*(?:\r\n|[^\r]*\Z)")
 _TYPE_FIELDS: Final = [
     re.compile(rf"""["']{field}["']:? ?["']?([A-Za-z][\w.-]*|\d{{1,2}}\b)""")
-    for field in ("_?(?:msg_?|message_?)?[tT]ype", "(?:method|rpc|kind|op|cmd|action)")
+    for field in ("_?(?:msg_?|message_?)?[tT]ype", "(?:method|procedure|rpc|kind|op|cmd|action)")
 ]
 _FIRST_WORD: Final = re.compile(r"""(?:\[["']|\+)?([A-Za-z][A-Za-z_-]+)\b""")
 
@@ -62,6 +62,8 @@ class Written(Payload):
         if request := _REQUEST.match((self._head or self).text):
             path = re.sub(r"/(?!v\d\b)[^/]*\d[^/]*", "/N", request[2])
             return as_name(f"{request[1]}{path} {self._type}")
+        if self._type.isdigit():
+            return as_name(f"type-{self._type}")
         word = _FIRST_WORD.match(self.text)
         return as_name(self._type or (word[1] if word else ""))
 

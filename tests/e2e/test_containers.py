@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import caching_service, engines
+from tests.support import caching_service, engines, marked_redis
 from tests.support.command import LIMIT_S, doubts, eventually, part, result_of
 from tests.support.engines import IMAGE
 
@@ -240,6 +240,14 @@ def test_link_to_database_is_cut(engine, tmp_path):
     options = ("--nodes", "app,db", "--clients", "app", "--system", "shop:Shop", "--stop-on-violation")
     faults = ("--faults", "partition:halves", "--fault-interval", "4", "--time-limit", "150")
     assert part(result(engine, tmp_path, *options, *faults), "linearizable")["status"] == "invalid"
+
+
+def test_own_fault_is_undone(engine, tmp_path):
+    (tmp_path / "marked.py").write_text(Path(marked_redis.__file__).read_text())
+    write(tmp_path, db=service(REDIS))
+    options = ("--system", "marked:Marked", "--nodes", "db", "--faults", "mark")
+    first = result_after({"end-mark"}, engine, tmp_path, *options)["faults"][0]
+    assert (first["fault"], first["observed"], first["healed_s"] is not None) == ("mark", True, True)
 
 
 def test_clock_and_disk_take_effect(engine, tmp_path):

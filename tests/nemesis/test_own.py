@@ -106,3 +106,12 @@ def test_etcd_compacts_and_changes_members(tmp_path):
         call_harness(tmp_path, "run", "--system", "etcd", "--faults", "compact,add-member", *brief)
     )
     assert part(result, "faults")["status"] == part(result, "linearizable")["status"] == "valid"
+
+
+@pytest.mark.real
+@pytest.mark.needs("root", "sshd", "redis-server", "redis-sentinel")
+def test_fault_strikes_on_hosts(tmp_path):
+    place = "--system", "tests.support.marked_redis:Marked", "--cluster", "netns", "--nodes", "1"
+    brief = "--time-limit", "2", "--rate", "20", "--seed", "1", "--json"
+    first = result_of(call_harness(tmp_path, "run", *place, "--faults", "mark", *brief))["faults"][0]
+    assert (first["fault"], first["observed"], first["healed_s"] is not None) == ("mark", True, True)

@@ -5,12 +5,15 @@ from pathlib import Path
 
 import pytest
 
+from stormcellar import run
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.interfaces.step_failures import FAILURES
 from stormcellar.harness.one_run.trial import summarized
 from stormcellar.harness.planning.plan import PlanError
+from stormcellar.harness.report.fault_table import describe
 from tests.support.command import call_harness
+from tests.support.programs.raft import Raft
 
 BRIEF = {
     "cluster": "sim",
@@ -53,6 +56,14 @@ def test_one_failure_leads_to_another():
 
 
 @pytest.mark.slow
+def test_reports_begin_at_the_occasion():
+    plan = complete({**BRIEF, "faults": ("step:watch@outage",)}, ())
+    first = summarized(plan, catalog.assemble(plan)).entries[0]
+    assert first.from_s == first.intended_s < first.applied_s
+    assert describe(first.value) == "watch@outage"
+
+
+@pytest.mark.slow
 def test_missing_step_is_vacuous():
     plan = complete({**BRIEF, "faults": ("step:lose=Vote",)}, ())
     summary = summarized(plan, catalog.assemble(plan))
@@ -92,3 +103,16 @@ def test_maelstrom_shows_the_lost_copy(failure, tmp_path):
         tmp_path, "run", "--system", "maelstrom", *options, "--bin", sys.executable, "--", node, "gossip-once"
     )
     assert (done.returncode, "gossip {messages:[" in done.stdout) == (1, True), done.stdout
+
+
+@pytest.mark.real
+@pytest.mark.needs("linux")
+def test_shrunk_run_keeps_its_step(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    fault = "power-step:forget=vote@restart"
+    brief = {"concurrency": 6, "rate": 15, "time_limit": 6, "fault_interval": 2, "seed": 6}
+    result = run(Raft("late_vote"), cluster="sim", faults=[fault], shrink=60, **brief)
+    smallest = result.smallest
+    assert (smallest.status, smallest.plan.faults) == ("invalid", (fault,))
+    assert len(smallest.history) < len(result.history) / 10
+    assert any(row.mark and "vote" in row.text for row in smallest._explanation.rows)

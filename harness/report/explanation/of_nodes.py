@@ -16,7 +16,7 @@ from stormcellar.checkers.history import OpPair, pair
 from stormcellar.checkers.models import frozen, show
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import OF_STEPS, FaultEntry
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.counterexample import Counterexample
 from stormcellar.harness.report.explanation.exchanges import Exchange, about, end_ns, exchanges_of, rare
@@ -30,7 +30,7 @@ FAULTS_BEFORE: Final = 4
 FAULTS_MAX: Final = 8
 EXCERPTS_MAX: Final = 3
 LATE_NS: Final = 50_000_000
-OF_STEPS: Final = ("step", "power-step")
+UNDERWAY_NS: Final = 5_000_000
 
 
 class ShownFaults(NamedTuple):
@@ -114,7 +114,12 @@ def _is_late(sent_ns: int, arrived_ns: int | None, last_ns: int) -> bool:
 def _of_step(step: StoredStep, lanes: list[str], last_ns: int) -> Row:
     note, verb = step.fate, "arrived" if step.receiver else "completed"
     if not note and _is_late(step.sent_ns, step.arrived_ns, last_ns):
-        note = f"never {verb}" if step.arrived_ns is None else f"only {verb} at {step.arrived_ns / 1e9:.4f} s"
+        if step.arrived_ns is not None:
+            note = f"only {verb} at {step.arrived_ns / 1e9:.4f} s"
+        elif step.sent_ns + UNDERWAY_NS > last_ns:  # the run may have ended while it was on its way
+            note = f"had not {verb} by the end"
+        else:
+            note = f"never {verb}"
     text = f"-> {step.receiver}  {_compact(step.text)}" if step.receiver else step.text
     lane = lanes.index(step.sender)
     return Row(

@@ -14,12 +14,12 @@ from stormcellar.checkers.op_errors import without_url
 from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.escape import brief
 from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.interfaces.fault_ledger import OF_STEPS, FaultEntry
 from stormcellar.harness.planning.plan import SIMULATED
 from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.report.counterexample import Counterexample, counterexamples
 from stormcellar.harness.report.explanation.build import Fault, explain
-from stormcellar.harness.report.explanation.of_nodes import OF_STEPS, of_nodes
+from stormcellar.harness.report.explanation.of_nodes import of_nodes
 from stormcellar.harness.report.explanation.patterns import DEADLOCK
 from stormcellar.harness.report.explanation.scene import Request, time_of
 from stormcellar.harness.report.explanation.value import Explanation, Suspect

@@ -33,7 +33,7 @@ def active_faults(run: RunSummary, first: int, last: int) -> dict[Band, FaultEnt
     for entry in run.entries:
         if entry.applied_s is not None and entry.observed is not False:
             end = inf if entry.healed_s is None else _position(run, entry.healed_s)
-            band = Band(_name(entry), _position(run, entry.applied_s), end)
+            band = Band(_name(entry), _position(run, entry.from_s), end)
             if band.start < last and band.end > first:
                 found[band] = entry
     return found
@@ -91,4 +91,4 @@ def _name(entry: FaultEntry) -> str:
     if _unheard(entry.value):
         what = what.partition(":")[0]
     healed = "the end" if entry.healed_s is None else f"{entry.healed_s:.1f} s"
-    return f"{shortened(f'{entry.fault} {what}', NAME_CHARS_MAX)}, {entry.applied_s:.1f} s to {healed}"
+    return f"{shortened(f'{entry.fault} {what}', NAME_CHARS_MAX)}, {entry.from_s:.1f} s to {healed}"

@@ -138,7 +138,7 @@ def _fault(entry: FaultEntry) -> dict[str, Any]:
         "f": shown(entry.f),
         "what": shown(describe(entry.value)),
         "nodes": [shown(node) for node in nodes_of(entry.value)],
-        "from_s": entry.intended_s if entry.applied_s is None else entry.applied_s,
+        "from_s": entry.from_s,
         "to_s": entry.healed_s,
         "applied": entry.applied_s is not None,
         "observed": entry.observed,

@@ -20,6 +20,7 @@ VOTE = {"term": 7, "type": "vote"}
         (b'{"op": "put", "term": 7, "type": "vote"}\n', "vote"),
         (b"\0\0\0\x1a" + msgspec.json.encode(VOTE), "vote"),
         (msgspec.msgpack.encode(VOTE), "vote"),
+        (msgspec.msgpack.encode({"procedure": 3, "term": 7}), "type-3"),
         (b"\x30\0\0\0" + zlib.compress(pickle.dumps(VOTE, 2)), "vote"),
         (b"POST /v1/groups/12/vote?term=7 HTTP/1.1\r\nHost: n2\r\n\r\n", "POST/v1/groups/N/vote"),
         (b"*2\r\n$4\r\nvote\r\n$1\r\n7\r\n", "vote"),
