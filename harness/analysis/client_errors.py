@@ -32,7 +32,7 @@ ENDS_NODES: Final = frozenset({"kill", "stop"})
 """Faults after which nodes do not run before the next operation of the nemesis."""
 MISTAKES: Final = ("NameError", "ImportError", "ModuleNotFoundError")
 TIMED_OUT: Final = re.compile(r": (\w+ )?(timeout|timed out)\.?( \(|$)", re.IGNORECASE)
-"""A timeout of a library that has one class for all its errors. Like any other, it is no bug of the client."""
+"""A timeout of a library that has one class for all its errors. It is no bug of the client."""
 SENTENCES_MAX: Final = 5
 SOME: Final = 10
 """One in so many operations outside of faults must end in a bug, as a few may be due to an earlier fault."""
