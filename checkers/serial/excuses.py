@@ -111,6 +111,15 @@ def destroys(difference: Difference, crash: Crash) -> bool:
     return False
 
 
+def beyond_request_log(differences: Sequence[Difference], facts: Facts) -> list[Difference]:
+    """A request that is killed cannot complete its own entry in a log of all requests. Such a log gets a row
+    even for a missing page. Its further tables are those that all requests write, including a read."""
+    logs = {change.table for change in facts.habits.of_any_request if change.kind == "new"}
+    if logs and any(request.is_read for request in facts.requests):
+        logs |= set.intersection(*(set(request.tables) for request in facts.requests))
+    return [each for each in differences if each.table not in logs or each.key or each.kind == "extra"]
+
+
 def beyond_redelivery(differences: Sequence[Difference], got: Outcome, facts: Facts) -> list[Difference]:
     """Delivery at least once is correct, so after a crash, a mail may come twice and a job may have needed
     more attempts."""

@@ -173,6 +173,9 @@ class Rows:
         wrong = keep_only(left, "start", "the application writes when it starts")
         left = [difference for difference in wrong if difference.table != excuses.SESSIONS]
         wrong = keep_only(left, "session", "a crash loses a change of the session")
+        if self._unanswered:
+            left = excuses.beyond_request_log(wrong, self._facts)
+            wrong = keep_only(left, "log", "a crash leaves the log of its request incomplete")
         left = excuses.beyond_redelivery(wrong, got, self._facts)
         wrong = keep_only(left, "repeat", "a crash repeats a mail or the attempt of a job")
         return Compared(wrong, lesser, renaming)

@@ -301,3 +301,16 @@ def test_heartbeat_only_excuses_times(value, fails):
 def test_refusal_with_status_200(body, is_refusal):
     assert (not failures(service(optimistic(200, body=body)).race(1))) == is_refusal
     assert failures(service(optimistic(200, lambda db, user: db.increment("stock"), body)).race(1))
+
+
+@pytest.mark.parametrize(("logged", "found"), [("ends", []), ("other", ["crash: missing row in ends"])])
+def test_crash_before_the_request_log(logged, found):
+    def handle(db, user):
+        db.insert("orders", user, "placed")
+        yield
+        db.insert("ends", user, "200")
+        return 200, ""
+
+    facts = service(handle, habits=Habits(of_any_request=(new(logged, "eve", "404"),))).crash(1)
+    assert failures(facts) == found
+    assert found or lesser(facts) == ["log: missing row in ends"]
