@@ -92,7 +92,7 @@ class MySQL(SqlServer):
         self._system_tables = _system_tables(self._program) if self._program.name == "mariadbd" else None
 
     def files(self, node: Node) -> Mapping[str, str]:
-        """MariaDB's own installer is a shell script with pipes, which cannot be simulated."""
+        """MariaDB's own installer takes longer, and also makes users that we do not want."""
         if self._system_tables is None:
             first = "DROP USER root@localhost"  # it has no password
         else:

@@ -28,6 +28,7 @@ keep_attributes(__name__)
 
 
 SYNC_S = 0.0005
+LOCK_NS = 200_000
 PATH_MAX = 4096
 
 
@@ -116,6 +117,13 @@ def _bookkeeping() -> Iterator[None]:
         preloaded().sim_exempt(0)
 
 
+def _before_lock() -> None:
+    """Lets the program's other processes run before this one locks a file for writing. Otherwise no worker of
+    gunicorn could ever get between another one's read and write of SQLite, which take no time."""
+    if kernel.has_relatives:
+        kernel.stall(kernel.now + LOCK_NS)
+
+
 def set_clients_working(are_working: bool) -> None:
     """While the clients work, a private copy would pass for the service's file, so using one stops the run.
     While they import the test, it is harmless: many applications create their tables when imported."""
@@ -139,6 +147,7 @@ def begin(order: Order) -> None:
     kernel.c_monotonic = ctypes.c_longlong.in_dll(library, "sim_monotonic_ns")
     scheduler.foreign = ForeignThreads(library)
     _call(library, "sim_on_sync", ctypes.CFUNCTYPE(None, ctypes.c_char_p, ctypes.c_int)(disk.sync_in_c))
+    _call(library, "sim_on_lock", ctypes.CFUNCTYPE(None)(_before_lock))
     _call(library, "sim_on_copy", ctypes.CFUNCTYPE(None, ctypes.c_char_p)(disk.count_as_synced))
     _call(library, "sim_on_escape", ctypes.CFUNCTYPE(None, ctypes.c_int, ctypes.c_char_p)(refuse_escape))
     _call(library, "sim_on_socket", c_sockets.entry)

@@ -23,6 +23,7 @@ volatile int sim_calls_left;      /* until the process ends; 0: it does not */
 char sim_home[PATH_MAX];          /* the node's directory, whose files get simulated modification times */
 void (*volatile sim_on_sync)(const char *path, int can_wait);
 void (*volatile sim_on_sleep)(long long ns);
+void (*volatile sim_on_lock)(void);
 void (*volatile sim_on_copy)(const char *path);
 void (*volatile sim_on_escape)(int escape, const char *path);
 
@@ -85,6 +86,11 @@ static ssize_t taken(int file, size_t size, off64_t at)
 void sim_stop(int escape, const char *path)
 {
     if (sim_on_escape) sim_on_escape(escape, path);
+}
+
+void sim_before_lock(void)
+{
+    if (sim_on_lock && !is_exempt && is_python_thread()) sim_on_lock();
 }
 
 void sim_count_as_synced(const char *path)

@@ -120,6 +120,7 @@ REPLACE(int, fcntl, int file, int command, ...)
     va_end(more);
     if (sim_is_client && command == F_SETLK && lock && lock->l_type == F_RDLCK && path_of_descriptor(file, path) == 1)
         stop(CLIENTS_DATABASE, path);
+    if (sim_before_lock && command == F_SETLK && lock && lock->l_type == F_WRLCK) sim_before_lock();
     return REAL(fcntl)(file, command, lock);
 }
 ALSO(fcntl64, fcntl);

@@ -17,6 +17,7 @@
 /* The library in front of this one defines these two. */
 enum escape { REAL_SOCKET, REAL_PIPE, MOVED_FOLDER, CLIENTS_DATABASE, FILE_OF_NODE }; /* as in boundary.py */
 void sim_stop(int escape, const char *path) __attribute__((weak));
+void sim_before_lock(void) __attribute__((weak));
 void sim_count_as_synced(const char *path) __attribute__((weak));
 
 /* rules.c */

@@ -92,6 +92,14 @@ def test_scenario_needs_the_lock(begin, status):
     assert result.status == status, result.text
 
 
+def test_workers_race_on_plain_file():
+    env = {"DATABASE": "{data}/db", "BEGIN": "", "FORK": 1, "TIMEOUT": 5}
+    service = Service({"app": [sys.executable, sqlite_shop.__file__, "{host}", "{port}"]}, env=env)
+    result = run(service, Orders, cluster="sim", seed=1, runs=3, faults=[], jobs=1, shrink=False)
+    assert result.status == "invalid", result.text
+    assert "nothing_is_oversold failed" in result.text
+
+
 @pytest.mark.parametrize("fault", ["kill:db", "reset:request@db"])
 def test_file_takes_no_faults(fault):
     with pytest.raises(InvalidInput, match="inside your programs"):

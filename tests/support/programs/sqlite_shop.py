@@ -4,7 +4,7 @@ import os
 import sqlite3
 import sys
 from contextlib import closing
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
 
 SCHEMA = """
     CREATE TABLE IF NOT EXISTS Items AS SELECT 'book' AS name, 2 AS stock;
@@ -13,8 +13,8 @@ SCHEMA = """
 
 
 def connect():
-    """The timeout is shorter than any hold."""
-    return closing(sqlite3.connect(os.environ["DATABASE"], timeout=0.001))
+    """By default, the timeout is shorter than any hold."""
+    return closing(sqlite3.connect(os.environ["DATABASE"], timeout=float(os.environ.get("TIMEOUT", "0.001"))))
 
 
 def order():
@@ -41,4 +41,8 @@ class Handler(BaseHTTPRequestHandler):
 if __name__ == "__main__":
     with connect() as db:
         db.executescript(SCHEMA)
-    ThreadingHTTPServer((sys.argv[1], int(sys.argv[2])), Handler).serve_forever()
+    has_workers = "FORK" in os.environ
+    server = (HTTPServer if has_workers else ThreadingHTTPServer)((sys.argv[1], int(sys.argv[2])), Handler)
+    if has_workers:
+        os.fork()
+    server.serve_forever()

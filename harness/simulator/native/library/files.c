@@ -70,6 +70,24 @@ ssize_t __read_chk(int file, void *data, size_t size, size_t room)
     return read(file, data, size);
 }
 
+/* Streams read past this library, so wait before stdin refills its buffer. MariaDB's installer needs that. */
+char *fgets(char *line, int size, FILE *stream)
+{
+    struct stat64 status;
+    int file = fileno(stream), length = 0;
+    if (size < 2 || stream != stdin || !takes_turns() || kind_of(file, &status) != INNER || !S_ISFIFO(status.st_mode))
+        return REAL(fgets)(line, size, stream);
+    for (int byte = 0; length < size - 1 && byte != '\n'; line[length++] = byte) {
+        int refills = stream->_IO_read_ptr >= stream->_IO_read_end;
+        while (refills && wait_until_ready(file, POLLIN, 0)) continue;
+        if ((byte = getc(stream)) == EOF) break;
+        if (refills) wake(FILES); /* a writer may be waiting for room */
+    }
+    if (!length) return NULL;
+    line[length] = 0;
+    return line;
+}
+
 int eventfd_read(int file, eventfd_t *value)
 {
     return read(file, value, sizeof *value) < 0 ? -1 : 0;

@@ -78,6 +78,15 @@ def test_unsupported_call_fails_the_run(counter, mode, reason):
     assert reason in counting(counter, mode, faults=[]).failures[0]
 
 
+def test_lines_come_through_a_pipe(counter, tmp_path):
+    source = '#include <stdio.h>\nint main() { char s[4]; while (fgets(s, 4, stdin)) printf("<%s>", s); }'
+    subprocess.run(["cc", "-xc", "-o", tmp_path / "lines", "-"], input=source.encode(), check=True)
+    script = f"(printf ab; sleep 1; echo cd; sleep 1; printf e) | {tmp_path}/lines > {{data}}/seen"
+    service = Service([counter, "{port}", "{data}/sum", ""], nodes=1, prepare=["sh", "-c", script])
+    result = run(service, Counting, **SHORT, faults=[])
+    assert (result.path / "nodes/data/n1/data/seen").read_text() == "<abc><d\n><e>", result.text
+
+
 def test_static_program_is_refused(tmp_path):
     assert "is linked statically" in counting(built(tmp_path, "-static"), "", faults=[]).failures[0]
 
