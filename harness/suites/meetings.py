@@ -198,6 +198,13 @@ class Meetings:
         if visitor.flight.status in (429, 500):  # its worker may have used up a rate limit or a mock
             self.replays.retire(theirs.address)
             visitor = self._alone(guest.sighting, visitor.flight.replay, contents)
+        if visitor.flight.status == 401:  # its token may have expired since its test
+            again = self._alone(guest.sighting, guest.flight.replay, self.at_home(guest.sighting).contents)
+            if again.flight.status != guest.flight.status:
+                raise Unsteady(
+                    guest.sighting,
+                    f"a later replay got {again.flight.status} instead of {guest.flight.status}",
+                )
         does_its_work = guest.tables <= visitor.tables or visitor.flight.status == guest.flight.status
         return Meeting(contents, host, visitor) if visitor.works and does_its_work else None
 

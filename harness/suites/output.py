@@ -213,6 +213,8 @@ class Output:
         result = self._result
         if not result.results:
             return
+        if result.why_not_kept:
+            yield f"The results could not be kept for the next command: {result.why_not_kept}"
         new = [found for alike in by_cause(result.new) for found in alike]
         listed = [Listed(found.title, found.explanation, self._repetition(found)) for found in new]
         notes = self.coverage(is_whole=True)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 import sys
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from typing import Final
 
 from stormcellar.checkers.operations import counted
@@ -16,6 +17,7 @@ from stormcellar.harness.cluster.in_process.databases.choice import choose
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.journey.accepted import accepted_names
 from stormcellar.harness.one_run.tries import Tries
+from stormcellar.harness.records.atomic_write import ArtifactsError
 from stormcellar.harness.report.search_notes import EarlierFinding
 from stormcellar.harness.search.ledger import Entry, Ledger
 from stormcellar.harness.search.loop import Search
@@ -65,13 +67,24 @@ def search_suite(suite: Suite, options: Options) -> SuiteResult:
                 _search(result, ledger)
         finally:
             if result.tries:
-                memory.keep(pairs, result.results)
+                with _noting_failure(result):
+                    memory.keep(pairs, result.results)
         if options.accepts:
             _accept(result)
-        update_ledger(ledger, result)
+        with _noting_failure(result):
+            update_ledger(ledger, result)
     except (Failed, InvalidInput, OSError) as error:
         result.error = str(error)
     return result
+
+
+@contextmanager
+def _noting_failure(result: SuiteResult) -> Iterator[None]:
+    """A project that is read-only still gets its verdict."""
+    try:
+        yield
+    except (OSError, ArtifactsError) as error:
+        result.why_not_kept = str(error)
 
 
 def _search(result: SuiteResult, ledger: Ledger) -> None:

@@ -29,6 +29,7 @@ class SuiteResult:
     accepted: set[str] = field(default_factory=set)
     newly_accepted: int = 0
     error: str = ""
+    why_not_kept: str = ""
     database: Choice = field(default=Choice("postgres", ""))
     earlier: list[EarlierFinding] = field(default_factory=list)
     """The findings of earlier commands that this one lacks."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
 from functools import wraps
@@ -59,6 +60,8 @@ class Redirection:
                 "do_connect",
                 lambda dialect, _, __, given: self._connect(dialect, url, given, is_swapped),
             )
+            if is_swapped and engine.dialect.is_async and engine.driver != "psycopg":
+                listen(engine, "checkout", _stay_in_loop)
             _engines.add(engine)
             return engine
 
@@ -106,6 +109,15 @@ class Redirection:
             if self._makes_tables:
                 _make_tables(url.set(database=name), is_async)
         return name
+
+
+def _stay_in_loop(connection: Any, record: Any, proxy: Any) -> None:
+    """Tests may use a connection of aiosqlite in one event loop after another, which asyncpg does not allow.
+    So the pool is told to replace it."""
+    loop = asyncio.get_running_loop()
+    if record.info.setdefault("stormcellar_loop", loop) is not loop:
+        record.dbapi_connection = proxy.dbapi_connection = None
+        raise import_module("sqlalchemy.exc").DisconnectionError("it belongs to another event loop")
 
 
 def _make_tables(url: Any, is_async: bool) -> None:

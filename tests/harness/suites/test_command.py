@@ -138,9 +138,11 @@ def test_accepted_race_hides_no_other() -> None:
 
 def test_limits_appear_in_summary() -> None:
     copy("counters")
+    Path("runs").touch()
     output = run("python -m pytest checks.py --races-time 1ms --races-ignore counter", 0, BUG="")
     assert "9 pairs not searched" in output.splitlines()[-1]
     assert "no table or column counter." in output
+    assert "The results could not be kept" in output
 
 
 def test_runner_passes_correct_project() -> None:

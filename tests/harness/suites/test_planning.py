@@ -214,10 +214,7 @@ def test_missing_postgres_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
         choose("", {"sqlite"}, is_async=False)
 
 
-def test_sqlite_stays_without_driver(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_driver_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(KINDS["postgres"], "drivers", ())
-    kind, words = choose("", {"sqlite"}, is_async=False)
-    assert kind == "sqlite"
-    assert "pip install" in words
-    with pytest.raises(InvalidInput, match="needs a driver"):
-        choose("postgres", {"sqlite"}, is_async=False)
+    with pytest.raises(InvalidInput, match="pip install"):
+        choose("", {"sqlite"}, is_async=False)

@@ -42,8 +42,7 @@ class PrivateDatabase(ABC, Generic[C]):
 
     @classmethod
     def driver(cls, is_async: bool) -> str:
-        """The first one that is installed, or nothing. We install none, because Django would prefer ours to
-        the project's."""
+        """The first one that is installed, or nothing."""
         names = cls.async_drivers if is_async else cls.drivers
         return next((name for name in names if sys.modules.get(name) or find_spec(name)), "")
 

@@ -29,18 +29,15 @@ class Choice(NamedTuple):
 
 
 def choose(asked: str, vendors: Collection[str], is_async: bool) -> Choice:
-    """`vendors` are the databases of the tests. SQLite there usually stands for PostgreSQL in production,
-    unless the project has no driver for that. Raises `InvalidInput`."""
+    """`vendors` are the databases of the tests. SQLite there usually stands for PostgreSQL in production.
+    Raises `InvalidInput`."""
     used = [name for name, kind in KINDS.items() if kind.name in vendors]
     name = asked or next((name for name in used if name != "sqlite"), "postgres")
     kind = KINDS[name]
     titles = {kind.name: kind.title for kind in KINDS.values()}
     others = " and ".join(titles.get(vendor, vendor) for vendor in sorted(vendors) if vendor != kind.name)
     if others and not kind.driver(is_async):
-        if asked or used != ["sqlite"]:
-            raise InvalidInput(f"the search for races needs a driver for {kind.title}: {kind.driver_advice}")
-        advice = f"If production uses PostgreSQL, which allows more races, first run {kind.driver_advice}"
-        return Choice("sqlite", f"a private SQLite, because no driver for PostgreSQL is installed. {advice}")
+        raise InvalidInput(f"the search for races needs a driver for {kind.title}: {kind.driver_advice}")
     kind.check_programs()
     instead = f" instead of {others}" if others else ""
     advice = ". If production uses another database, name it with --races-db" if others and not asked else ""
