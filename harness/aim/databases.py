@@ -134,7 +134,7 @@ class DatabasePlanner(Planner):
 
     def notes(self) -> list[str]:
         steps = counted(len(self._occasions), "kind")
-        return [f"these tries aim at the {steps} of message or sync that the nodes have shown"]
+        return [f"the nodes have shown {steps} of message or sync to aim at"]
 
     def _follow_calm(self, seen: Mapping[str, int]) -> None:
         if all(step.startswith(SYNC) for step in seen):  # its nodes have nothing to do with each other
