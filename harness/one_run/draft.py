@@ -53,7 +53,8 @@ class Draft:
         self.turns.append(Turn("end", index, wait_ns=wait_ns))
 
     def pause(self, pause_ns: int) -> None:
-        self.turns += [Turn("pause", pause_ns=pause_ns)] * (pause_ns > 0)
+        if pause_ns > 0:
+            self.turns.append(Turn("pause", pause_ns=pause_ns))
 
     def reach(self, moment: Moment, step: Named, wait_ns: int = WAIT_NS) -> None:
         self.turns.append(Turn(moment, *step, wait_ns=wait_ns))

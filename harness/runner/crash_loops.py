@@ -3,7 +3,7 @@ writes into their logs.
 
 A worker may exit because of a fault, so its exits during the run prove nothing. But all faults are undone at
 the end, so a worker that has exited is then watched until it either stays up or has exited a few more times.
-A program that only ever fails, before any fault, ends the run at once.
+A program that only ever fails ends the run at once, unless a fault may be the reason.
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ POLL_S: Final = 0.25
 WATCHED_BYTES_MAX: Final = 500_000
 """A program that has written this much is at work, and its log is too long to read again and again."""
 LINES: Final = 5
+OF_THE_CODE: Final = ("ModuleNotFoundError", "ImportError", "SyntaxError", "IndentationError")
+"""The errors that no fault explains."""
 _EXIT: Final = re.compile(r"stormcellar: the program exited with status (-?\d+) after ([\d.]+) s, .*\n")
 _ERROR: Final = re.compile(r"^\S*(?:Error|Exception)\b.*", re.MULTILINE)
 
@@ -60,7 +62,7 @@ def exits_in(log: Path) -> list[Exit]:
 
 
 class StartWatch:
-    """Watches the `logs` of supervised nodes until `history` has a fault. Exits before now do not count,
+    """Watches the `logs` of supervised nodes during a run with this `history`. Exits before now do not count,
     because a program may need another node or the set-up. Neither do the errors that are `allowed`."""
 
     def __init__(self, logs: Mapping[str, Path], history: Sequence[Op], allowed: Sequence[str] = ()) -> None:
@@ -81,7 +83,8 @@ class StartWatch:
             del self._logs[node]
             is_allowed = any(text in exits[-1].output for text in self._allowed)
             has_fault = any(op.process == NEMESIS for op in self._history)
-            if len(errors) == 1 and all(errors) and not is_allowed and not has_fault:
+            is_excused = is_allowed or (has_fault and not exits[-1].error.startswith(OF_THE_CODE))
+            if len(errors) == 1 and all(errors) and not is_excused:
                 raise ClusterError(exits[-1].describe(node))
 
 

@@ -20,16 +20,26 @@ def exits(output="ImportError: celery", status=1, times=EXITS_MAX):
     ("before", "after", "history", "ends"),
     [
         ("", exits(), [], True),
-        ("", exits(), [Op(process=NEMESIS, f="kill")], False),
+        ("", exits("ConnectionError: refused"), [Op(process=NEMESIS, f="kill")], False),
+        ("", exits(), [Op(process=NEMESIS, f="kill")], True),
         (exits(), exits(times=1), [], False),
         ("", exits(status=0), [], False),
         ("", exits("took a job"), [], False),
         ("", exits("KnownError: as planned"), [], False),
         ("", exits("KeyError: 1", times=1) + exits("KeyError: 2"), [], False),
     ],
-    ids=["import", "fault", "during set-up", "job", "no error", "allowed", "different errors"],
+    ids=[
+        "import",
+        "fault",
+        "import in a fault",
+        "during set-up",
+        "job",
+        "no error",
+        "allowed",
+        "different errors",
+    ],
 )
-def test_exits_before_any_fault(tmp_path, before, after, history, ends):
+def test_exits_that_no_fault_explains(tmp_path, before, after, history, ends):
     (log := tmp_path / "worker.log").write_text(before)
     watch = StartWatch({"worker": log}, history, ["KnownError"])
     log.write_text(before + after)
