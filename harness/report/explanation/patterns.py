@@ -74,7 +74,7 @@ def find_patterns(
     tables = {
         (server, name): touches
         for (server, name), touches in scene.by_name.items()
-        if only in (None, name) and (not checked or name in checked)
+        if only in (None, name) and (not checked or (touches[0].step.uses_tables, name) in checked)
     }
     yield from _deadlocks(scene)
     for find in (_lost_updates, _checks_then_inserts, partial(_early_tasks, jobs=jobs), _write_skews):
@@ -82,21 +82,22 @@ def find_patterns(
             yield from islice(find(scene, touches), 1)
     yield from _repeated_calls(scene, jobs)
     for (server, name), touches in tables.items():
-        is_wrong = name in checked or name in spoiled or f"{server}:{name}" in spoiled
+        is_wrong = bool(checked) or name in spoiled or f"{server}:{name}" in spoiled
         if is_wrong or not (has_check or spoiled):
             yield from _repeated_changes(scene, touches, jobs)
 
 
-def _checked_names(scene: Scene) -> set[str]:
-    """The tables and keys that the failed check has read. Of a statement that we cannot parse, all words."""
+def _checked_names(scene: Scene) -> set[tuple[bool, str]]:
+    """The tables and keys that the failed check has read, each after whether it is a table, because a queue
+    may have the name of one. Of a statement that we cannot parse, all words count."""
     checks = {request.operation for request in scene.requests.values() if request.is_check}
-    names: set[str] = set()
+    names: set[tuple[bool, str]] = set()
     for step in scene.steps:
         if step.operation in checks and step.store is not None:
             own = {access.name for access in footprint(step).accesses}
-            names |= own - {EVERYTHING}
             if EVERYTHING in own and step.uses_tables:
-                names.update(re.findall(r"\w+", step.shape))
+                own.update(re.findall(r"\w+", step.shape))
+            names.update((step.uses_tables, name) for name in own - {EVERYTHING})
     return names
 
 

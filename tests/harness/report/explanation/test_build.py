@@ -314,3 +314,10 @@ def test_added_rows_hide_no_lost_update():
     payment = "INSERT INTO payments (id) VALUES (1) ON CONFLICT (id) DO NOTHING => 1 row"
     script = LOST_UPDATE.replace("A COMMIT", f"B {payment}\nA {payment}\nA COMMIT")
     assert explained(script, spoiled=["payments"]).diagnosis.name == "lost update"
+
+
+@pytest.mark.parametrize(
+    ("check", "is_named"), [("redis: GET n => 2", True), ("SELECT id FROM n => (2)", False)]
+)
+def test_key_is_no_table(check, is_named):
+    assert (explained(f"{IN_REDIS}    C {check}").diagnosis is not None) == is_named
