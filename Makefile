@@ -66,7 +66,7 @@ test-versions: setup
 	.venv/$(VERSIONS)/bin/python -m pip install --quiet --no-deps -r tests/queues.lock
 	$(call both_passes,.venv/$(VERSIONS)/bin/python)
 ifeq ($(VERSIONS),lowest)
-	.venv/lowest/bin/python -m pip install --quiet "pytest==$$(sed -n 's/^pytest = \["pytest>=\(.*\)"\]/\1/p' pyproject.toml)"
+	.venv/lowest/bin/python -m pip install --quiet "pytest==$$(sed -n 's/^pytest = \["pytest>=\([^"]*\)".*/\1/p' pyproject.toml)"
 	.venv/lowest/bin/python -m pytest -n $(WAITING_WORKERS) tests/harness/plugin
 endif
 
