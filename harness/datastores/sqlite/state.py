@@ -123,12 +123,16 @@ class SQLiteState:
                 schema.set_last_id(db, name, moved.value)
 
 
+def for_memory(image: bytes) -> bytes:
+    """A database in memory cannot have a write-ahead log, which bytes 18 and 19 would ask for."""
+    return image[:18] + b"\1\1" + image[20:]
+
+
 def _opened(image: bytes) -> closing[sqlite3.Connection]:
-    """A database in memory. That cannot have a write-ahead log, which bytes 18 and 19 would ask for."""
     db = sqlite3.connect(":memory:", isolation_level=None)
     db.text_factory = lambda data: data.decode(errors="backslashreplace")
     if image:
-        db.deserialize(image[:18] + b"\1\1" + image[20:])
+        db.deserialize(for_memory(image))
     return closing(db)
 
 

@@ -314,3 +314,18 @@ def test_crash_before_the_request_log(logged, found):
     facts = service(handle, habits=Habits(of_any_request=(new(logged, "eve", "404"),))).crash(1)
     assert failures(facts) == found
     assert found or lesser(facts) == ["log: missing row in ends"]
+
+
+@pytest.mark.parametrize(
+    ("page", "writes", "fails"), [("<form>", False, False), ("<form>", True, True), ("<p>", False, True)]
+)
+def test_form_instead_of_a_redirect(page, writes, fails):
+    def trace(db, user):
+        if writes:
+            db.increment("stock")
+
+    def handle(db, user):
+        status, _ = yield from optimistic(409, trace)(db, user)
+        return (200, page) if status == 409 else (302, "")
+
+    assert bool(failures(service(handle).race(1))) == fails

@@ -15,7 +15,7 @@ from stormcellar.harness.cluster.in_process.databases.base import (
 )
 from stormcellar.harness.datastores.errors import NotRestorable
 from stormcellar.harness.datastores.sqlite.schema import columns_of, compared_tables, identifier
-from stormcellar.harness.datastores.sqlite.state import SQLiteContents, SQLiteState
+from stormcellar.harness.datastores.sqlite.state import SQLiteContents, SQLiteState, for_memory
 from stormcellar.harness.datastores.sqlite.store import SQLITE
 
 WAITING_S: Final = 0.1
@@ -83,14 +83,13 @@ class PrivateSQLite(PrivateDatabase[SQLiteContents]):
         )
 
     def seen_by(self, connection: Any) -> SQLiteContents:
-        """Bytes 18 and 19 would ask for a write-ahead log, which a copy in memory cannot have."""
         if fetch(connection, "PRAGMA page_count") == [(0,)]:
             return SQLiteContents(b"", {})
         if hasattr(connection, "run_async"):
             image = connection.run_async(lambda aiosqlite: aiosqlite._execute(aiosqlite._conn.serialize))
         else:
             image = connection.serialize()
-        return SQLiteContents(image[:18] + b"\1\1" + image[20:], {})
+        return SQLiteContents(for_memory(image), {})
 
     def _path(self, name: str) -> str:
         return str(self.folder / f"{name}.sqlite3")
