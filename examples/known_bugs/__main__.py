@@ -9,6 +9,7 @@ import hunt
 import table
 import trial
 from releases import HERE, Problem, pytest
+from searches import DEFAULT_LIMIT_S
 
 
 def parser():
@@ -20,7 +21,7 @@ def parser():
         command.set_defaults(command=function)
         command.add_argument("names", nargs="*", metavar="NAME", help="entries of the list (default: all)")
         command.add_argument("--list", type=Path, default=HERE / file, help=f"the list (default: {file})")
-        if function is not make_trial:
+        if function in (make_table, make_hunt):
             command.add_argument(
                 "--shrink-time", type=float, default=30, help="CPU seconds for each failure (30)"
             )
@@ -38,7 +39,11 @@ def parser():
         help="the releases to search; the others keep their earlier results (default: both)",
     )
     command = with_list("trial", make_trial, "blind.toml", "run the default command on both releases")
-    command.add_argument("--seeds", type=int, default=3, help="searches of each release (3)")
+    command.add_argument("--seeds", type=int, default=1, help="searches of each release (1)")
+    command.add_argument(
+        "--time", type=float, default=DEFAULT_LIMIT_S, help=f"CPU seconds for each search ({DEFAULT_LIMIT_S})"
+    )
+    with_list("check", make_check, "blind.toml", "install both releases, and run their tests without faults")
     command = with_list("hunt", make_hunt, "hunt.toml", "search the current releases for new bugs")
     command.add_argument(
         "--time",
@@ -71,8 +76,12 @@ def make_table(options):
 
 def make_trial(options):
     bugs = chosen(options, table.Bug)
-    trial.measure(bugs, options.seeds)
+    trial.measure(bugs, options.seeds, options.time)
     return 0 if trial.report(bugs) else 1
+
+
+def make_check(options):
+    return 0 if trial.check(chosen(options, table.Bug)) else 1
 
 
 def make_hunt(options):

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from stormcellar import Failed
+from stormcellar.harness.journey.declaration import Journey
 
 
 def pytest_addoption(parser):
@@ -18,6 +19,7 @@ def pytest_addoption(parser):
     parser.addoption("--shrink-time", type=float, help="the processor time for shrinking, in seconds")
     parser.addoption("--keep", type=Path, help="a new folder for the runs, so that none is continued")
     parser.addoption("--replay", type=Path, help="a shrunk run, which is repeated in place of a search")
+    parser.addoption("--plain", action="store_true", help="one client, and neither faults nor overlaps")
 
 
 def processor_time_s():
@@ -34,6 +36,14 @@ def replayed(run, times):
     return replace(results[-1], runs=Counter(result.status for result in results))
 
 
+def plain(arguments, options):
+    """The options for a run without any try. A journey whose search has no time is only recorded."""
+    if isinstance(arguments[-1], Journey):
+        return options | {"search_time": 1e-9}
+    calm = {"skip_faults": None, "skip_aims": None, "faults": [], "concurrency": 1}
+    return options | calm | {"seed": 1, "rate": 2, "time_limit": 10}
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_pyfunc_call(pyfuncitem):
     chaos_run, option = pyfuncitem.funcargs["chaos_run"], pyfuncitem.config.getoption
@@ -45,6 +55,8 @@ def pytest_pyfunc_call(pyfuncitem):
             result = smallest = replayed(
                 partial(chaos_run, *arguments, **options, plan=shrunk), option("--chaos-runs")
             )
+        elif option("--plain"):
+            result = smallest = chaos_run(*arguments, **plain(arguments, options))
         else:
             result = smallest = chaos_run(*arguments, **options, shrink=False)
         cpu_s = processor_time_s() - began_s
@@ -58,7 +70,7 @@ def pytest_pyfunc_call(pyfuncitem):
             "cpu_s": round(cpu_s, 1),
             "operations": sum(not op.final for op in invoked),
             "faults": [entry.fault for entry in smallest.ledger],
-            "text": smallest.text,
+            "text": "\n".join(each.text for each in (smallest, *result.others)),
             "notes": [note for note in result.notes if " of the search, " in note],
             "path": str(smallest.path.absolute()),
         }

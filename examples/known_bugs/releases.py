@@ -25,12 +25,20 @@ def installed(requirements):
     if not folder.exists():
         unfinished = folder.with_name(f"{folder.name}.unfinished")
         shutil.rmtree(unfinished, ignore_errors=True)
-        command = [sys.executable, "-m", "pip", "install", "--quiet", "--target", unfinished, *requirements]
+        command = [*_installer(requirements), "--quiet", "--target", unfinished, *requirements]
         pip = subprocess.run(command, capture_output=True, text=True, check=False)
         if pip.returncode:
             raise Problem(f"pip could not install {' '.join(requirements)}:\n{pip.stderr}")
         unfinished.rename(folder)
     return folder
+
+
+def _installer(requirements):
+    """uv is much faster, but it does not know the options of pip that a list may have. The modules are
+    compiled now, because each simulated node would otherwise do that at each start."""
+    if shutil.which("uv") and not any(each.startswith("--") for each in requirements):
+        return ["uv", "pip", "install", "--python", sys.executable, "--compile-bytecode"]
+    return [sys.executable, "-m", "pip", "install"]
 
 
 def pinned(requirements):

@@ -9,15 +9,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from releases import HERE, Problem, pytest
+from releases import Problem, pytest
 
 from stormcellar.harness.one_run.processor_time import processor_time_s
 
-DEFAULT_LIMIT_S = 120
-"""A default search is stopped after this much processor time, which is twice what it may need for a bug."""
-JOURNEY_S = 90
-"""A journey would run its whole plan, and an interrupted search has no outcome, so it gets a time instead."""
+DEFAULT_LIMIT_S = 100
+"""A default search is interrupted after this much processor time."""
 STOPPED = "stopped"
+ANNOUNCEMENT = "stormcellar: found "
+"""How a search begins the line that it prints as soon as a try has failed."""
 
 
 @dataclass(frozen=True)
@@ -37,6 +37,8 @@ class Outcome:
 
     @property
     def has_failed(self):
+        if self.status == STOPPED:
+            return ANNOUNCEMENT in self.text
         return self.status in ("invalid", "failed")
 
     @property
@@ -53,14 +55,16 @@ def search(requirements, test, *, seed, runs, shrink_s, replay=""):
     return _measured(requirements, test, *options, *[f"--replay={replay}"] * bool(replay))
 
 
-def default_search(requirements, test, folder):
-    """What `pytest --chaos --chaos-sim` does the first time, with a random seed, but without shrinking. A
-    scenario stops at its first failure. The runs are kept in `folder`."""
-    if "@journey" in (HERE / test.partition("::")[0]).read_text():
-        return _measured(
-            requirements, test, f"--keep={folder}", f"--chaos-time={JOURNEY_S}", "--chaos-jobs=1"
-        )
-    return _measured(requirements, test, f"--keep={folder}", "--exitfirst", limit_s=DEFAULT_LIMIT_S)
+def default_search(requirements, test, folder, limit_s=DEFAULT_LIMIT_S):
+    """What `pytest --chaos-sim` does the first time, with a random seed, but in one process and without
+    shrinking. The runs are kept in `folder`. If the search has to be interrupted, the outcome's text is what
+    it has printed, which includes its findings."""
+    return _measured(requirements, test, f"--keep={folder}", "--chaos-jobs=1", limit_s=limit_s)
+
+
+def plain_run(requirements, test):
+    """Runs the test with one client, and without faults or overlaps."""
+    return _measured(requirements, test, "--plain")
 
 
 def _measured(requirements, test, *options, limit_s=math.inf):

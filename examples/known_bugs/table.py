@@ -21,7 +21,7 @@ HEADER = (
 
 @dataclass(frozen=True)
 class Bug:
-    """An entry of bugs.toml or blind.toml."""
+    """An entry of bugs.toml, or of a trial's list."""
 
     project: str
     summary: str

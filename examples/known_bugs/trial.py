@@ -8,7 +8,7 @@ from dataclasses import asdict
 from statistics import median
 
 from releases import RESULTS
-from searches import STOPPED, Outcome, default_search
+from searches import STOPPED, Outcome, default_search, plain_run
 
 FOLDER = RESULTS / "trial"
 OUTCOME = "outcome.json"
@@ -19,7 +19,18 @@ HEADER = (
 )
 
 
-def measure(bugs, seeds):
+def check(bugs):
+    """Installs both releases, and prints the result of a plain run of each. Returns whether none failed."""
+    outcomes = []
+    for name, bug in bugs.items():
+        for release in RELEASES:
+            outcome = plain_run(bug.requirements(getattr(bug, release)), bug.test)
+            print(f"{name}, {release} release: {outcome.status} after {outcome.cpu_s} CPU s\n{outcome.text}")
+            outcomes.append(outcome)
+    return not any(outcome.has_failed for outcome in outcomes)
+
+
+def measure(bugs, seeds, limit_s):
     """A search that has been made is not made again, so its first result stands."""
     for number in range(1, seeds + 1):
         for name, bug in bugs.items():
@@ -29,7 +40,8 @@ def measure(bugs, seeds):
                     continue
                 shutil.rmtree(folder, ignore_errors=True)
                 folder.mkdir(parents=True)
-                outcome = default_search(bug.requirements(getattr(bug, release)), bug.test, folder / "runs")
+                requirements = bug.requirements(getattr(bug, release))
+                outcome = default_search(requirements, bug.test, folder / "runs", limit_s)
                 (folder / OUTCOME).write_text(json.dumps(asdict(outcome), indent=1))
                 progress = f"{outcome.status} after {outcome.cpu_s} CPU s"
                 print(f"{name}, {release} release, search {number}: {progress}", file=sys.stderr)
@@ -42,7 +54,7 @@ def report(bugs):
     for name, bug in bugs.items():
         bad, fixed = (_outcomes(name, release) for release in RELEASES)
         hits = [each for each in bad if _shows(each, bug)]
-        alarms = [each for each in fixed if each.status not in ("valid", STOPPED)]
+        alarms = [each for each in fixed if each.has_failed or each.status not in ("valid", STOPPED)]
         cells = [bug.project, f"[{bug.summary}]({bug.link})"]
         cells += [bug.bad, *_cells(hits, bad), bug.fixed, *_cells(alarms, fixed)]
         print(f"| {' | '.join(cells)} |")
