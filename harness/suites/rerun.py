@@ -54,6 +54,7 @@ class Capturer(Numbering):
         self._rows: dict[str, Any] | None = None
         self._connections: set[int] = set()
         self._copies = 0
+        rerun.site.database.provide_driver()
         for_django.use_database(rerun.site.database, rerun.migrates)
         Redirection(rerun.site.database, rerun.makes_tables)
         clients.watch(self)

@@ -18,11 +18,21 @@ _OK, _CLEARTEXT, _MD5 = 0, 3, 5
 Row = tuple[str | None, ...]
 
 
+class Result(NamedTuple):
+    """The end of one statement. `tag` is like `UPDATE 3`, and `description` is the server's message about the
+    columns, if there are any. Its rows are those of the answer from `first_row` on."""
+
+    tag: str
+    description: bytes
+    first_row: int
+
+
 class Answer(NamedTuple):
     """The rows of all queries, and the data of each `COPY TO STDOUT`."""
 
     rows: list[Row]
     copies: list[bytes]
+    results: list[Result]
 
 
 class ServerError(NotRestorable):
@@ -30,15 +40,19 @@ class ServerError(NotRestorable):
 
     def __init__(self, message: str, code: str = "") -> None:
         super().__init__(message)
+        self.code = code
         self.is_contention = code in ("55P03", "40P01", "40001")
 
 
 class PostgresClient:
-    """All methods raise OSError, and `ServerError` for an error of the server."""
+    """All methods raise OSError, and `ServerError` for an error of the server. `settings` are those that the
+    server reports, such as `TimeZone`."""
 
-    def __init__(self, login: Login) -> None:
+    def __init__(self, login: Login, connected: socket.socket | None = None) -> None:
+        self.settings: dict[str, str] = {}
+        self.is_in_transaction = False
         self._login = login
-        self._socket = socket.create_connection((login.host, login.port), TIMEOUT_S)
+        self._socket = connected or socket.create_connection((login.host, login.port), TIMEOUT_S)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._stream = self._socket.makefile("rb")
         options = {"user": login.user, "database": login.database, "client_encoding": "UTF8"}
@@ -65,14 +79,23 @@ class PostgresClient:
         return [[value or "" for value in row] for row in self.run(sql).rows]
 
     def _answer(self) -> Answer:
-        answer, error, code = Answer([], []), "", ""
+        answer, error, code = Answer([], [], []), "", ""
         pieces: list[bytes] = []
+        description, first_row = b"", 0
         while True:
             if len(head := self._stream.read(5)) < 5:
                 raise ConnectionResetError(error or "PostgreSQL has closed the connection")
             kind, body = head[:1], self._stream.read(int.from_bytes(head[1:], "big") - 4)
             if kind == b"D":
                 answer.rows.append(_row(body))
+            elif kind == b"T":
+                description = body
+            elif kind == b"C":
+                answer.results.append(Result(body[:-1].decode(), description, first_row))
+                description, first_row = b"", len(answer.rows)
+            elif kind == b"S":
+                name, value, _ = body.decode(errors="replace").split("\0")
+                self.settings[name] = value
             elif kind == b"d":
                 pieces.append(body)
             elif kind == b"c":
@@ -84,6 +107,7 @@ class PostgresClient:
             elif kind == b"R":
                 self._authenticate(int.from_bytes(body[:4], "big"), body[4:])
             elif kind == b"Z":
+                self.is_in_transaction = body != b"I"
                 if error:
                     raise ServerError(f"PostgreSQL reported: {error}", code)
                 return answer

@@ -74,6 +74,10 @@ ONLY_PSYCOPG2 = """
 import sys
 sys.modules["psycopg"] = None
 """
+NO_DRIVER = """
+import sys
+sys.modules["psycopg"] = sys.modules["psycopg2"] = None
+"""
 WITHOUT_SANDBOX = """
 from stormcellar.harness.suites import search
 search.why_no_sandbox = lambda root: "it needs Linux"
@@ -87,6 +91,13 @@ def _in_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def copy(project: str) -> None:
     shutil.copytree(Path(__file__).parent / "projects" / project, ".", dirs_exist_ok=True)
+
+
+def without_drivers() -> str:
+    """Returns a `PYTHONPATH` with which Python finds no driver of PostgreSQL."""
+    Path("hiding").mkdir()
+    Path("hiding/sitecustomize.py").write_text(NO_DRIVER)
+    return os.path.abspath("hiding")
 
 
 def run(command: str, status: int, **variables: str) -> str:
@@ -147,7 +158,8 @@ def test_limits_appear_in_summary() -> None:
 
 def test_runner_passes_correct_project() -> None:
     copy("cinema")
-    output = run("python manage.py test checks --testrunner stormcellar.django_runner.Races", 0, BUG="")
+    command = "python manage.py test checks --testrunner stormcellar.django_runner.Races"
+    output = run(command, 0, BUG="", PYTHONPATH=without_drivers())
     assert "Ran 5 tests" in output
     assert "5 distinct writing requests" in output
     assert "No race was found" in output
@@ -159,7 +171,7 @@ def test_rolled_back_sessions_commit() -> None:
     output = run("python -m pytest checks.py --races", 0, BUG="")
     assert "Covered: 10 pairs of 4 distinct" in output
     assert "2 views: POST /untested/<id>, PUT /untested/{id}" in output
-    output = run("python -m pytest checks.py --races", 1, BUG="1")
+    output = run("python -m pytest checks.py --races", 1, BUG="1", PYTHONPATH=without_drivers())
     assert "RACE 1: POST /asgi/{id}" in output
     assert "also in: POST /flask/<id>, POST /starlette/{id}, POST /wsgi/<id>" in output
     assert "counters (id = 1): value is 1 instead of 2" in output

@@ -3,5 +3,6 @@
 base, server              the interface, and what the two servers share
 postgres, mysql, sqlite   one kind each
 postgres_drivers          lets an application that expects SQLite use them
+spare_driver              reaches PostgreSQL for a project that has no driver
 choice                    which kind a suite gets
 """

@@ -83,6 +83,10 @@ class PrivateDatabase(ABC, Generic[C]):
 
     # In the process of the tests ---------------------------------------------------------------------
 
+    def provide_driver(self) -> None:
+        """Makes sure that the ORM can import the `driver`."""
+        return
+
     @abstractmethod
     def create(self, name: str) -> None:
         """Does nothing if it exists."""

@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager
 from functools import partial
 from typing import Any, Final
 
+from stormcellar.harness.cluster.in_process.databases import spare_driver
 from stormcellar.harness.cluster.in_process.databases.base import (
     REPLAYS,
     Mixing,
@@ -58,7 +59,7 @@ _schemas: dict[tuple[str, str], Schema] = {}
 class PrivatePostgres(PrivateServer[PostgresContents]):
     name, title, store = "postgresql", "PostgreSQL", POSTGRES
     drivers, async_drivers = ("psycopg", "psycopg2"), ("psycopg", "asyncpg")
-    driver_advice = "pip install 'psycopg[binary]'"
+    driver_advice = "pip install asyncpg"
     programs_advice = (
         "`apt install postgresql`, `brew install postgresql` or `conda install -c conda-forge postgresql`"
     )
@@ -76,6 +77,10 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
             lock_timeout="20s",
             timezone="UTC",
         )
+
+    @classmethod
+    def driver(cls, is_async: bool) -> str:
+        return super().driver(is_async) or ("" if is_async else spare_driver.NAME)
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -117,6 +122,10 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
                 )
                 tables[name] = table._replace(rows=rows)
         return {REPLAYS: contents[REPLAYS]._replace(tables=tables)}
+
+    def provide_driver(self) -> None:
+        if not super().driver(is_async=False):
+            spare_driver.install()
 
     def create(self, name: str) -> None:
         with self._client() as client:
