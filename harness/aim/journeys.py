@@ -28,6 +28,7 @@ from stormcellar.harness.aim.observations import (
     for_any_worker,
     one_by_one,
 )
+from stormcellar.harness.aim.overlap import Overlap
 from stormcellar.harness.aim.planner import Allowed, Look, Planner
 from stormcellar.harness.aim.request_stops import RequestStops
 from stormcellar.harness.aim.routes import means_to_write, only_refused
@@ -69,6 +70,7 @@ class JourneyPlanner(Planner):
         self._survey = Survey([], 0.0, False, [], [])
         self._alone: dict[int, Observation] = {}
         self._of_workers = BackgroundTries(self, CRASHES_MAX)
+        self._overlap = Overlap()
         self._routine: Routine | None = None
         self._stops: RequestStops | None = None
         self._near: list[Sequence[Op]] = []
@@ -129,6 +131,8 @@ class JourneyPlanner(Planner):
 
     def follow_up(self, task: Look | Attempt, tried: Tried) -> None:
         self._of_workers.follow_up(task, tried)
+        if isinstance(task, Attempt) and (probe := self._overlap.learn(task, tried)):
+            self.add(probe)
         if self._stops is not None and task is self._stops.watch:
             for attempt in self._stops.attempts(tried):
                 self.add(attempt)
@@ -282,7 +286,7 @@ class JourneyPlanner(Planner):
             )
         if late := [request for request in untried if request.repeats]:
             gaps.append(f"{_routes(late)} worked, but had no try that could be judged")
-        return gaps
+        return [*gaps, *self._overlap.gaps()]
 
     def _untried(self) -> list[RequestSummary]:
         """The working requests of routes without a covered try, unless the user has skipped all their
@@ -298,7 +302,7 @@ class JourneyPlanner(Planner):
         return [request for request in self._survey.requests if request.works and request.route not in done]
 
     def notes(self) -> list[str]:
-        requests, notes = self._survey.requests, []
+        requests, notes = self._survey.requests, self._overlap.notes()
         if unrepeated := [request for request in requests if not request.repeats]:
             notes.append(
                 f"{counted(len(unrepeated), 'request')} got another status when sent again, and so had no "

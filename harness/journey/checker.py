@@ -21,7 +21,8 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.journey.survey import Survey
 
 NAME: Final = "journey"
-OWN: Final = ("survey", "restore", "request", "jobs", "settle", "recover", "compare")
+PROBE: Final = "overlap-probe"
+OWN: Final = ("survey", "restore", "request", "jobs", PROBE, "settle", "recover", "compare")
 """The operations of a journey. Any others are rules."""
 OLD_ENDING: Final = " and more"
 OLD_COLUMNS_MAX: Final = 3

@@ -5,6 +5,8 @@ Its set-up records the requests of the user's function. A try then consists of t
 - `restore` puts back the contents before one request.
 - `request` sends one request. Its key is the request's number, with a letter if the try sends it twice.
 - `jobs` lets the jobs run that an earlier request has deferred.
+- `overlap-probe` asks for a missing page, to see whether the application responds during a hold. Such a try
+  is not compared.
 - `settle`, or `recover` after a crash, waits for all jobs.
 - `compare` plays the serial orders, and returns the facts, from which the checker judges.
 """
@@ -15,6 +17,7 @@ import inspect
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, field
+from difflib import get_close_matches
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -26,16 +29,17 @@ from stormcellar.harness.datastores.base import HasPartitions, State
 from stormcellar.harness.generators import once, phases
 from stormcellar.harness.generators.generator import Generator
 from stormcellar.harness.interfaces.workload import OnClient, Target, Workload
-from stormcellar.harness.journey.checker import OWN, LikeOneAtATime
+from stormcellar.harness.journey.checker import OWN, PROBE, LikeOneAtATime
 from stormcellar.harness.journey.declaration import OWN_PARAMETERS, Journey
 from stormcellar.harness.journey.experiments import NEXT_SECOND_S, Experiments
+from stormcellar.harness.journey.messages import NO_PAGE, Request
 from stormcellar.harness.journey.proxy import Proxy
 from stormcellar.harness.journey.recording import Recorder
 from stormcellar.harness.journey.session import Session, Setting
 from stormcellar.harness.journey.stage import Stage
 from stormcellar.harness.journey.survey import WATCH_S, surveyed
 from stormcellar.harness.journey.transports import SocketTransport
-from stormcellar.harness.scenario.set_up import run_function
+from stormcellar.harness.scenario.set_up import UnusableStep, run_function
 from stormcellar.harness.scenario.workload import ScenarioWorkload
 from stormcellar.harness.script.traffic import Traffic
 from stormcellar.harness.systems.database import parameter_name
@@ -89,6 +93,7 @@ class JourneyWorkload(Workload):
         self._rules = ScenarioWorkload(rules, concurrency, nodes, only_rules=True) if rules else None
         self._stage: Stage | None = None
         self._session: Session | None = None
+        self._has_probed = False
 
     def check_names(self, of_service: Collection[str]) -> None:
         if self._rules:
@@ -185,7 +190,7 @@ class JourneyWorkload(Workload):
         if op.f == "survey":
             return msgspec.to_builtins(self._setting.recording.survey)
         if op.f == "restore":
-            self._session = Session(self._setting, self._position(op))
+            self._session, self._has_probed = Session(self._setting, self._position(op)), False
         elif session is None:  # the run only records the journey, or shrinking has removed the restore
             return None
         elif op.f == "request":
@@ -193,8 +198,13 @@ class JourneyWorkload(Workload):
                 return session.send(self._position(op), SocketTransport(node))
         elif op.f == "jobs":
             stage.release_jobs()
+        elif op.f == PROBE:
+            self._has_probed = True
+            stage.send(Request("GET", NO_PAGE, (), b""), is_traced=True)
         elif op.f == "compare":
-            return {"facts": msgspec.to_builtins(session.facts(), str_keys=True)}
+            return (
+                None if self._has_probed else {"facts": msgspec.to_builtins(session.facts(), str_keys=True)}
+            )
         else:
             session.settle(has_crashed=op.f == "recover")
         return None
@@ -236,4 +246,7 @@ def _check_ignored(ignore: Sequence[str], stage: Stage) -> None:
             known |= {table, *(f"{table}.{column}" for column in columns)}
     for name in ignore:
         if name not in known and name.partition(":")[0].partition(".")[0] not in stage.compared:
-            raise ValueError(f"ignore has {name!r}, which is neither a table nor a column as table.column")
+            similar = "".join(f"; did you mean {other!r}?" for other in get_close_matches(name, known, 1))
+            raise UnusableStep(
+                f"ignore has {name!r}, which is neither a table nor a column as table.column{similar}"
+            )

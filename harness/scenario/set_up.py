@@ -19,6 +19,10 @@ from stormcellar.harness.systems.event_loops import OtherLoop, needs_other_loop
 from stormcellar.harness.systems.node import Node
 
 
+class UnusableStep(Exception):
+    """The harness cannot continue with a step, for a reason that needs no traceback."""
+
+
 async def run_function(
     title: str, function: Callable[[Node], Any], on_client: Callable[[Callable[[Node], Any]], Awaitable[Any]]
 ) -> None:
@@ -41,6 +45,8 @@ async def run_step(
     incidents: list[Incident] = []
 
     def failure(error: Exception) -> str:
+        if isinstance(error, UnusableStep):
+            return f"{title} failed: {error}"
         lines = [line for each in incidents if each.kind != "http-500" for line in each.lines]
         if not lines:
             return f"{title} failed: {error if isinstance(error, Undecided) else recorded(error)}"

@@ -160,6 +160,22 @@ def test_journey_without_changes_is_vacuous():
     assert "changed nothing" in result.text
 
 
+@journey
+def buy_one(node):
+    post(node, "/buy/hamlet/a")
+
+
+@simulated
+@pytest.mark.parametrize(
+    ("bug", "status", "words"),
+    [("serial", "vacuous", "serves one request at a time"), ("locked", "valid", "a lock in the application")],
+)
+def test_requests_that_never_overlap(bug, status, words):
+    result = run(box_office(bug), buy_one, **SEARCH, skip_aims=["steps"])
+    assert result.status == status, result.text
+    assert words in "\n".join([result.verdict.summary, *result.notes])
+
+
 class NoTickets(Scenario):
     @invariant
     def nothing_is_sold(self, node):

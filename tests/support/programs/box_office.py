@@ -11,6 +11,8 @@
     error     lets the unique index of a double click end in a 500
     memory    is correct, but remembers in its memory which tickets it has sold
     start     is correct, but changes the show "closed" at each start
+    serial    serves one request at a time
+    locked    is correct, and lets one buyer in at a time
     late      is correct, but its worker needs four seconds to start
     move      lets two clients both move a ticket that can only be moved once
     stuck     has a lock for moving a ticket that never expires
@@ -24,7 +26,7 @@ import threading
 import time
 import uuid
 from contextlib import nullcontext
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
 
 import psycopg
 import redis
@@ -40,7 +42,7 @@ CREATE TABLE letters (ticket text PRIMARY KEY);
 CREATE TABLE django_session (message text PRIMARY KEY);
 CREATE TABLE visits (id serial, path text)
 """
-sold_here = set()
+sold_here, only_buyer = set(), threading.Lock()
 closed, lock_of_closed = set(), threading.Lock()
 """The closed shows are kept in memory, as a long-lived session of an ORM keeps its rows."""
 
@@ -147,8 +149,9 @@ REPORT = """SELECT json_build_object(
 class Handler(BaseHTTPRequestHandler):
     def handle_one(self):
         body, status = None, 404
+        is_locked = BUG == "locked" and self.path.startswith("/buy/")
         try:
-            with connect() as db:
+            with only_buyer if is_locked else nullcontext(), connect() as db:
                 db.execute("INSERT INTO visits (path) VALUES (%s)", (self.path,))
                 match self.path.split("/")[1:]:
                     case ["buy", show, id]:
@@ -204,4 +207,5 @@ if __name__ == "__main__":
         case ["serve", host, port]:
             if BUG == "start":
                 connect().execute("UPDATE shows SET free = free + 1 WHERE name = 'closed'")
-            ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
+            server = HTTPServer if BUG == "serial" else ThreadingHTTPServer
+            server((host, int(port)), Handler).serve_forever()
