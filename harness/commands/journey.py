@@ -21,6 +21,7 @@ from stormcellar.harness.commands.journey_settings import ACCEPTED_FILE, DATABAS
 from stormcellar.harness.commands.output import EXIT, print_json, print_line
 from stormcellar.harness.journey.shell import ShellJourney
 from stormcellar.harness.planning.plan import PlanError
+from stormcellar.harness.planning.settings import flag
 from stormcellar.harness.records.run_dir import ROOT, RunDir, find_run_dir, point_latest
 from stormcellar.harness.report import ci
 from stormcellar.harness.report.explanation.text import as_text
@@ -88,7 +89,9 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         raise PlanError(str(error)) from None
     keywords = {name: values[name] for name in OF_SEARCH if values[name]}
     if args.replay:
-        keywords["plan"] = find_run_dir(ROOT, args.replay).path
+        if keywords:
+            raise PlanError(f"--replay repeats one run, so leave out {flag(next(iter(keywords)))}")
+        keywords = _of_replay(find_run_dir(ROOT, args.replay))
     caller = Caller(identity=f"{cwd}: {settings.script}", replay_with=partial(_replay_argv, args, given))
     name, began_s = args.config.stem if args.config else "script", time.monotonic()
     with (
@@ -108,6 +111,12 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     if ci.is_requested(args):
         ci.publish(args, [_suite(name, result, findings, time.monotonic() - began_s)])
     return EXIT_FAILED if result.failures else EXIT[result.verdict.status]
+
+
+def _of_replay(run_dir: RunDir) -> dict[str, Any]:
+    """A run without a schedule has only recorded the journey, which is how each search begins."""
+    plan = run_dir.read_plan()
+    return {"plan": run_dir.path} if plan.schedule else {"seed": plan.seed}
 
 
 def _replay_argv(args: argparse.Namespace, given: dict[str, Any], path: str) -> tuple[str, ...]:

@@ -20,6 +20,11 @@ from stormcellar.harness.service.description import READY_S, Service
 APP: Final = "app"
 ACCEPTED_FILE: Final = "accepted-findings.txt"
 SHELL_WORDS: Final = frozenset({"&&", "||", "|", ";", "<", ">", ">>", "&"})
+QUOTED: Final = re.compile(r"""\\.|"(?:[^"\\]|\\.)*"|'[^']*\'""", re.DOTALL)
+SCRIPT_OPTION: Final = re.compile(r"\b(?:\w*sh -\w*c|php -r|node -e|ruby -e|perl -e) ")
+"""What follows it is a program, which has variables of its own."""
+PHP_WORKERS: Final = 4
+"""PHP's own server would otherwise serve one request at a time."""
 
 
 class Database(NamedTuple):
@@ -64,11 +69,6 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True, rename="kebab"):
 
     def service(self, cwd: Path) -> Service:
         """Raises ValueError."""
-        programs: dict[str, Any] = {APP: _words("start", self.start)}
-        for number, worker in enumerate(self.worker, 1):
-            programs[f"worker{number}"] = _words("--worker", worker)
-        for name in self.db:
-            programs[DATABASES[name].node] = getattr(stormcellar, DATABASES[name].server)()
         env = {"HOST": "{host}", "PORT": "{port}"}
         env |= {variable: f"{{{placeholder}}}" for variable, placeholder in self.urls.items()}
         for assignment in self.env:
@@ -76,11 +76,16 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True, rename="kebab"):
             if not (variable and equals):
                 raise ValueError(f"--env is {assignment!r}; allowed: NAME=VALUE")
             env[variable] = value
-        prepare = [_words("--prepare", command) for command in self.prepare]
+        programs: dict[str, Any] = {APP: _words("start", self.start, env)}
+        for number, worker in enumerate(self.worker, 1):
+            programs[f"worker{number}"] = _words("--worker", worker, env)
+        for name in self.db:
+            programs[DATABASES[name].node] = getattr(stormcellar, DATABASES[name].server)()
+        prepare = [_words("--prepare", command, env) for command in self.prepare]
         return Service(
             programs,
             clients=[APP],
-            env=env,
+            env={"PHP_CLI_SERVER_WORKERS": PHP_WORKERS, **env},
             prepare={APP: prepare} if prepare else (),
             cwd=cwd,
             ready=self.ready,
@@ -94,10 +99,19 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True, rename="kebab"):
         return Options(tuple(self.ignore), tuple(self.compare), cwd / self.accepted, settle_s, self.strict)
 
 
+FIELDS: Final = Settings.__struct_encode_fields__
+LISTS: Final = frozenset({"db", "prepare", "worker", "env", "outside", "ignore", "compare"})
+"""The fields that take one value or a list."""
+
+
 def read_settings(file: Path | None, given: Mapping[str, Any]) -> Settings:
     """What the command line has `given` replaces the field of the file. Raises `PlanError`."""
     try:
         fields = tomllib.loads(file.read_text("utf-8-sig")) if file else {}
+        if unknown := [name for name in fields if name not in FIELDS]:
+            raise ValueError(f"it has the unknown field `{unknown[0]}`; allowed: {', '.join(FIELDS)}")
+        for name in LISTS.intersection(fields):
+            fields[name] = fields[name] if isinstance(fields[name], list) else [fields[name]]
         settings = msgspec.structs.replace(msgspec.convert(fields, Settings), **given)
     except (OSError, ValueError) as error:
         raise PlanError(f"--config: {file} cannot be read: {getattr(error, 'strerror', error)}") from None
@@ -112,11 +126,17 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> Settings:
     return settings
 
 
-def _words(option: str, command: str) -> list[str]:
+def _words(option: str, command: str, env: Mapping[str, str]) -> list[str]:
+    """Refuses what only a shell understands, because the program would take it for its own arguments."""
     try:
         words = shlex.split(command)
     except ValueError as error:
         raise ValueError(f"{option} is {command!r}: {error}") from None
-    if not SHELL_WORDS.isdisjoint(words) or re.match(r"\s*\w+=", command):
+    has_operator = re.search(r"[;|<>`]|&&|\$\(|\S\s*\n\s*\S", QUOTED.sub("_", command))
+    if has_operator or not SHELL_WORDS.isdisjoint(words) or re.match(r"\s*\w+=", command):
         raise ValueError(f"{option} runs without a shell, so write: sh -c {shlex.quote(command)}")
+    for word in words if SCRIPT_OPTION.search(command) is None else ():
+        for name in re.findall(r"\$\{?(\w+)", word):
+            if name in env:
+                raise ValueError(f"{option} runs without a shell, so write {env[name]} instead of ${name}")
     return words

@@ -13,11 +13,12 @@ from tempfile import NamedTemporaryFile
 
 from stormcellar.harness.agent.faults.daemons import last_output
 from stormcellar.harness.journey.declaration import Journey, Options
+from stormcellar.harness.scenario.set_up import UnusableStep
 from stormcellar.harness.systems.function_session import service_values
 from stormcellar.harness.systems.node import Node
 
 
-class ScriptFailed(Exception):
+class ScriptFailed(UnusableStep):
     """The message has the script's exit status and its last output."""
 
 
@@ -37,8 +38,8 @@ class ShellJourney:
         def walk(node: Node, set_up: AbstractContextManager[None]) -> None:
             if self.set_up:
                 with set_up:
-                    self._run(self.set_up, node)
-            self._run(self.script, node)
+                    self._run("the set-up", self.set_up, node)
+            self._run("the script", self.script, node)
 
         walk.__name__ = name
         return Journey(walk, replace(options, skips_idle_reads=True))
@@ -48,7 +49,7 @@ class ShellJourney:
         for process in list(self._running):
             _kill_group(process)
 
-    def _run(self, script: str, node: Node) -> None:
+    def _run(self, title: str, script: str, node: Node) -> None:
         values = service_values.get()()
         env = {**os.environ, "BASE_URL": node.url}
         env |= {variable: str(values[name]) for variable, name in self.urls.items()}
@@ -70,7 +71,7 @@ class ShellJourney:
             _kill_group(process)
             if status:
                 raise ScriptFailed(
-                    f"the script exited with status {status}: {last_output(Path(output.name), 0)}"
+                    f"{title} exited with status {status}: {last_output(Path(output.name), 0)}"
                 )
 
 

@@ -88,6 +88,10 @@ def test_failed_script_shows_its_output(project):
     done = harness(project, *SEARCH, "--script", "echo no such button; exit 3")
     assert done.returncode == 255
     assert "exited with status 3: no such button" in done.stdout
+    assert "shell.py" not in done.stdout
+
+    again = harness(project, *SEARCH, "--script", "exit 4", "--replay", "latest")
+    assert "exited with status 4" in again.stdout, again.stderr
 
 
 @pytest.mark.real
@@ -114,6 +118,10 @@ def test_ctrl_c_ends_the_script(project):
         ("--db redis --db redis --script true -- true", "one Redis"),
         ("--db redis --worker 'a && b' --script true -- true", "sh -c"),
         ("--db redis --prepare 'A=1 migrate' --script true -- true", "sh -c"),
+        ("--db redis --prepare 'create; seed' --script true -- true", "sh -c"),
+        ("--db redis --prepare 'load <schema.sql' --script true -- true", "sh -c"),
+        ("--db redis --script true -- serve '--port=$PORT'", "write {port} instead of $PORT"),
+        ("--config windows.toml --replay latest --accept-all", "leave out --accept-all"),
         ("--db redis --ready-timeout 0 --script true -- true", "--ready-timeout"),
         ("--config absent.toml", "cannot be read"),
         ("--config typo.toml", "unknown field `scrip`"),
@@ -121,6 +129,8 @@ def test_ctrl_c_ends_the_script(project):
 )
 def test_unusable_settings_are_refused(tmp_path, words, reason):
     (tmp_path / "typo.toml").write_text('scrip = "true"')
+    windows = """\ufeffdb = "redis"\r\nscript = "true"\r\nstart = "sh -c 'cd app; serve $PORT'"\r\n"""
+    (tmp_path / "windows.toml").write_bytes(windows.encode())
     done = call_harness(tmp_path, "journey", *shlex.split(words))
     assert done.returncode == 254
     assert reason in done.stderr
