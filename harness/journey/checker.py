@@ -148,7 +148,7 @@ def _gap(survey: Survey) -> str:
     """Why no try of the journey could show anything; empty if one could."""
     requests = survey.requests
     if not requests:
-        return "the journey sent no request to node.url outside of its set-up"
+        return "the journey sent no request outside of its set-up; use node.url, or $BASE_URL in a script"
     if all(request.status >= 400 for request in requests):
         first = f"beginning with {requests[0].status} for {requests[0].title}"
         return f"every request of the journey failed, {first}"

@@ -73,7 +73,7 @@ def _covered(note: Covered) -> str:
 @in_words.register
 def _unfinished(note: Unfinished) -> str:
     amount = f"{'about' if note.is_known else 'at least'} {max(1, note.seconds):.0f} s more"
-    return f"the plan of tries was not finished, and needs {amount}; search_time and -x cut it short"
+    return f"the plan of tries was not finished, and needs {amount}; give it a longer search_time, without -x"
 
 
 @in_words.register
