@@ -15,6 +15,8 @@ from stormcellar.harness.one_run.processor_time import processor_time_s
 
 DEFAULT_LIMIT_S = 100
 """A default search is interrupted after this much processor time."""
+PLAIN_LIMIT_S = 40
+"""A plain run only takes this long if something is wrong, such as a worker that crashes at each start."""
 STOPPED = "stopped"
 ANNOUNCEMENT = "stormcellar: found "
 """How a search begins the line that it prints as soon as a try has failed."""
@@ -64,7 +66,7 @@ def default_search(requirements, test, folder, limit_s=DEFAULT_LIMIT_S):
 
 def plain_run(requirements, test):
     """Runs the test with one client, and without faults or overlaps."""
-    return _measured(requirements, test, "--plain")
+    return _measured(requirements, test, "--plain", limit_s=PLAIN_LIMIT_S)
 
 
 def _measured(requirements, test, *options, limit_s=math.inf):

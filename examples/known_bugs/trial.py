@@ -27,7 +27,7 @@ def check(bugs):
             outcome = plain_run(bug.requirements(getattr(bug, release)), bug.test)
             print(f"{name}, {release} release: {outcome.status} after {outcome.cpu_s} CPU s\n{outcome.text}")
             outcomes.append(outcome)
-    return not any(outcome.has_failed for outcome in outcomes)
+    return not any(outcome.has_failed or outcome.status == STOPPED for outcome in outcomes)
 
 
 def measure(bugs, seeds, limit_s):
