@@ -7,6 +7,7 @@ missing page during a hold, and only a server that can serve two requests at onc
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
@@ -17,6 +18,7 @@ from stormcellar.harness.aim.observations import CLIENTS, SLACK_NS
 from stormcellar.harness.journey.checker import PROBE
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried
+from stormcellar.harness.steps.step import Step
 
 PROBE_NS: Final = 3_000_000_000
 
@@ -41,8 +43,7 @@ class Overlap:
         held = next((step for step in names if names[step] == (hold.operation, hold.step)), None)
         if held is None or held.arrived_ns is None:
             return None
-        sent = [step.sent_ns for step in names if names[step].operation == other and step.sender != CLIENTS]
-        self._has_overlapped = any(sent_ns <= held.arrived_ns for sent_ns in sent)
+        self._has_overlapped = any(step.sent_ns <= held.arrived_ns for step in _sent_for(other, tried))
         if self._has_overlapped or self._probe is not None:
             return None
         draft = _probing(attempt.draft, position)
@@ -73,6 +74,12 @@ def _start_beside_hold(draft: Draft) -> int | None:
         if (hold.turn, start.turn) == ("sent", "start") and {hold.operation, start.operation} <= requests:
             return position
     return None
+
+
+def _sent_for(operation: int | None, tried: Tried) -> Iterator[Step]:
+    """Includes the steps without a name, because a `BEGIN IMMEDIATE` may be all that a request can send."""
+    positions = {position for position, index in tried.names.operations.items() if index == operation}
+    return (step for step in tried.recording.steps if step.operation in positions and step.sender != CLIENTS)
 
 
 def _probing(draft: Draft, position: int) -> Draft:

@@ -59,6 +59,7 @@ def test_lost_update_is_explained(cluster):
 def test_holds_cause_no_lock_timeout(cluster):
     result = run(shop("BEGIN IMMEDIATE"), sell_out, cluster=cluster, seed=1)
     assert result.valid, result.text
+    assert "a lock in the application" not in result.text
 
 
 def test_refused_upgrade_is_found():
