@@ -101,6 +101,7 @@ nav:
           - store/transactions.md
           - store/coordination.md
           - store/security.md
+          - store/testing.md
       - The course:
           - course/README.md
           - course/demos.md
