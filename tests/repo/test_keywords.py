@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 
 import pytest
 
 from docs.includes import ROOT, pages, with_tables
+from stormcellar import Service, journey
 from stormcellar.harness.api.options import Options
 from stormcellar.old_names import KEYWORDS
 
@@ -30,6 +32,17 @@ def test_outdated_table_is_replaced() -> None:
 def test_each_keyword_stands_once() -> None:
     listed = re.findall(r"^\| `(\w+)` \|", PAGE, re.MULTILINE)
     assert sorted(listed) == sorted(Options.__annotations__.keys() - KEYWORDS.keys())
+
+
+@pytest.mark.parametrize(
+    ("function", "page", "heading"),
+    [(Service, "reference/api.md", "The arguments of `Service`"), (journey, "how-to/journeys.md", "Options")],
+)
+def test_written_table_has_each_keyword(function, page: str, heading: str) -> None:
+    section = (ROOT / "docs" / page).read_text().partition(f"# {heading}\n")[2].partition("\n#")[0]
+    parameters = inspect.signature(function).parameters.values()
+    keywords = [parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY]
+    assert sorted(re.findall(r"^\| `(\w+)[`=]", section, re.MULTILINE)) == sorted(keywords)
 
 
 def test_old_keywords_are_listed() -> None:
