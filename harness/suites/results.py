@@ -71,8 +71,8 @@ class Searched(Struct, tag=True):
 
     `gaps` says why a route was not searched completely. A pair `is_apart` if we found no rows on which both
     of its requests work. It `relies_on` the pairs that have already made one of its tries. `code` has the
-    units that each of its requests has run. The `unproved` symptoms were accepted, or like a finding.
-    `unknown` has the ignored names that its database lacks."""
+    units that its tries, and each of its requests, have run. The `unproved` symptoms were accepted, or like a
+    finding. `unknown` has the ignored names that its database lacks."""
 
     digest: str
     tries: int = 0

@@ -14,6 +14,7 @@ from stormcellar.harness.cluster.in_process.replays import Stuck
 from stormcellar.harness.datastores.errors import NotRestorable
 from stormcellar.harness.suites.bench import Bench
 from stormcellar.harness.suites.causes import Blamed, Played
+from stormcellar.harness.suites.code import is_own_file, unit_of
 from stormcellar.harness.suites.meetings import Alone, Meetings, NotReplayable, Unsteady
 from stormcellar.harness.suites.pairs import Pair
 from stormcellar.harness.suites.results import Assignment, Found, Message, Proof, Searched, Symptom
@@ -33,9 +34,12 @@ class PairSearch:
         self._accepted, self._failing = assignment.accepted, set(assignment.failing)
         self._postponed: dict[Hashable, str] = {}
         """The origin of the failing race that was seen at each of these places."""
+        self._code_of_tries: set[str] = set()
+        """The units that have sent statements in the present pair's tries. A retry only runs there."""
 
     def search(self, pair: Pair) -> Searched:
         result = Searched(pair.digest)
+        self._code_of_tries.clear()
         try:
             self._search_steadily(pair, result)
         except NotReplayable as error:
@@ -44,6 +48,7 @@ class PairSearch:
             self._meetings.replays.abandon()
             self._meetings.replays.retire()
             result.gaps[" with ".join(dict.fromkeys([pair.first.route, pair.second.route]))] = str(error)
+        result.code.append(frozenset(self._code_of_tries))
         for sighting in (pair.first, pair.second):
             result.code.append(frozenset(self._meetings.code.get(sighting.id, ())))
         result.relies_on.discard(result.digest)
@@ -138,6 +143,10 @@ class PairSearch:
             raise Unsteady(
                 played.requests[0].sighting, "it sends other statements each time, so it could not be held"
             )
+        lines = {line for step in played.steps for line in (step.origin, *step.callers) if line}
+        self._code_of_tries.update(
+            unit_of(line.file, line.function) for line in lines if is_own_file(line.file)
+        )
         answer = bench.judged(played.facts, partial(bench.guess, played.facts))
         if isinstance(answer, Undecided):
             return self._prove(bench, played, result)

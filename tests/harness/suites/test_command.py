@@ -70,6 +70,49 @@ def test_profile(path):
     apps.flask.test_client().post(path)
     execute("DROP TABLE profiles")
 """
+LATE_HELPER = """
+import apps
+from sqlalchemy import exc, text
+
+def execute(sql):
+    with apps.engine.begin() as connection:
+        return connection.execute(text(sql)).all()
+
+def add():
+    execute("UPDATE tags SET uses = uses + 1 WHERE id = 1 RETURNING id")
+
+@apps.flask.post("/tag")
+def tag():
+    try:
+        if execute("SELECT id FROM tags WHERE id = 1"):
+            execute("UPDATE tags SET uses = uses + 1 WHERE id = 1 RETURNING id")
+        else:
+            execute("INSERT INTO tags VALUES (1, 1) RETURNING id")
+    except exc.IntegrityError:  # only an overlap gets here
+        add()
+    return ""
+
+@apps.flask.post("/add")
+def only_add():
+    add()
+    return ""
+
+@apps.flask.post("/other")
+def other():
+    execute("INSERT INTO others VALUES (1) RETURNING id")
+    return ""
+"""
+TAGS = """
+import apps, helper, pytest
+from sqlalchemy import text
+
+@pytest.mark.parametrize("path", ["/tag", "/add", "/other"])
+def test_tags(path):
+    with apps.engine.begin() as connection:
+        connection.execute(text("CREATE TABLE IF NOT EXISTS tags (id int PRIMARY KEY, uses int)"))
+        connection.execute(text("CREATE TABLE IF NOT EXISTS others (id int)"))
+    apps.flask.test_client().post(path)
+"""
 ONLY_PSYCOPG2 = """
 import sys
 sys.modules["psycopg"] = None
@@ -145,6 +188,19 @@ def test_accepted_race_hides_no_other() -> None:
     assert "tries of 1 pair wait" in run("python -m pytest --races", 1)
     Path("races-accepted.txt").write_text("race: profiles.visits in POST /visit")
     assert "credit is 0 instead of 1" in run("python -m pytest --races", 1)
+
+
+def test_change_reaches_overlapping_path() -> None:
+    """By itself, `/tag` never runs the function that changes."""
+    copy("counters")
+    Path("helper.py").write_text(LATE_HELPER)
+    Path("test_tags.py").write_text(TAGS)
+    run("python -m pytest --races", 0)
+    Path("developer.sqlite3").unlink()
+    Path("helper.py").write_text(LATE_HELPER.replace("uses + 1", "1 + 0 * uses", 1))
+    output = run("python -m pytest --races", 1)
+    assert "uses is 1 instead of 2" in output
+    assert "The code of 1 pair is unchanged" in output
 
 
 def test_limits_appear_in_summary() -> None:

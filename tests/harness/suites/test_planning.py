@@ -215,6 +215,9 @@ def test_missing_postgres_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_missing_driver_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The spare driver is not asynchronous."""
     monkeypatch.setattr(KINDS["postgres"], "drivers", ())
-    with pytest.raises(InvalidInput, match="pip install"):
-        choose("", {"sqlite"}, is_async=False)
+    monkeypatch.setattr(KINDS["postgres"], "async_drivers", ())
+    assert choose("", {"sqlite"}, is_async=False).kind == "postgres"
+    with pytest.raises(InvalidInput, match="pip install asyncpg"):
+        choose("", {"sqlite"}, is_async=True)

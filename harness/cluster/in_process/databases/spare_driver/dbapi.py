@@ -54,7 +54,13 @@ class ProgrammingError(DatabaseError): ...
 class DuplicateDatabase(ProgrammingError): ...
 
 
-ERRORS: Final = (Error, InterfaceError, DatabaseError, *DatabaseError.__subclasses__(), DuplicateDatabase)
+ERRORS: Final[tuple[type[Error], ...]] = (
+    Error,
+    InterfaceError,
+    DatabaseError,
+    *DatabaseError.__subclasses__(),
+    DuplicateDatabase,
+)
 _BY_STATE: Final[Mapping[str, type[Error]]] = {
     "0A": NotSupportedError,
     "22": DataError,
