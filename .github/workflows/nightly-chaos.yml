@@ -161,6 +161,7 @@ jobs:
         include:
           - {name: table, options: ""}
           - {name: trial, options: "--seeds=1"}
+          - {name: trial, options: "--list=examples/known_bugs/second_trial/jobs.toml"}
     env:
       COMMAND: ${{ matrix.name }} ${{ matrix.options }}
     steps:

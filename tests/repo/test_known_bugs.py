@@ -93,9 +93,22 @@ def test_listed_tests_exist():
     assert hunted == written - {"test_pyraft.py::test_writes_are_kept"}  # which is for real processes
 
 
-def test_each_blind_test_is_listed():
-    listed = {bug["test"] for bug in tomllib.loads((FOLDER / "blind.toml").read_text()).values()}
-    assert listed == {str(file.relative_to(FOLDER)) for file in FOLDER.glob("blind/*/test_*.py")}
+@pytest.mark.parametrize(
+    ("trial", "lists"),
+    [("blind", ["blind.toml"]), ("second_trial", ["second_trial/jobs.toml", "second_trial/requests.toml"])],
+)
+def test_each_blind_test_is_listed(trial, lists):
+    bugs = [bug for name in lists for bug in tomllib.loads((FOLDER / name).read_text()).values()]
+    listed = {bug["test"].partition("::")[0] for bug in bugs}
+    assert listed == {str(file.relative_to(FOLDER)) for file in FOLDER.glob(f"{trial}/*/test_*.py")}
+
+
+@pytest.mark.parametrize(("printed", "has_failed"), [("found 'race: items'", True), ("aimed try 7", False)])
+def test_stopped_search_keeps_its_findings(monkeypatch, printed, has_failed):
+    monkeypatch.syspath_prepend(FOLDER)
+    searches = import_module("searches")
+    outcome = searches.Outcome(searches.STOPPED, {}, 100, 0, [], f"stormcellar: {printed}")
+    assert outcome.has_failed is has_failed
 
 
 def test_hunt_passes_unused_time_on(monkeypatch):
