@@ -112,5 +112,5 @@ def reproduction(run: RunSummary, keys_of: Callable[[Op], Sequence[str]]) -> str
     explanation, found = explanation_of(run), next(counterexamples(run.verdict), None)
     if explanation.rows:
         return as_text(explanation)
-    sent = messages(run, Window(0, max(op.time for op in run.history)), keys_of)
+    sent = messages(run, Window(0, max((op.time for op in run.history), default=0)), keys_of)
     return account(found, sent) if found else f"{run.reason}\n{account(None, sent)}"

@@ -26,6 +26,7 @@ from stormcellar.harness.report.counterexample import (
     panels,
 )
 from stormcellar.harness.report.html import page
+from stormcellar.harness.report.messages import reproduction
 from stormcellar.harness.report.timeline import ASCII, UNICODE
 from tests.support.sample_run import WRONG, WRONG_HISTORY, invalid_verdict, summary, told
 
@@ -38,6 +39,11 @@ def drawn(verdict, width=80, glyphs=UNICODE):
     console = Console(file=io.StringIO(), width=width)
     console.print(Group(*panels(verdict, width, glyphs)))
     return console.file.getvalue()
+
+
+def test_run_that_failed_before_any_operation():
+    run = summary(Verdict("run", Status.UNKNOWN, ""), history=[], failures=["cannot start"])
+    assert "cannot start" in reproduction(run, list)
 
 
 def op(f, value=None, outcome="ok"):
