@@ -46,7 +46,10 @@ class Exit(NamedTuple):
         return errors[-1] if errors and self.status and self.after_s <= LIFETIME_MAX_S else ""
 
     def describe(self, node: str) -> str:
+        """The frames of a traceback are left to the log."""
         lines = [line.strip() for line in self.output.splitlines() if line.strip(" ^~")][-LINES:]
+        if self.error and lines[-1] == self.error.strip():
+            lines = lines[-1:]
         said = f"its log ends with: {' / '.join(lines)}" if lines else "it writes nothing"
         return (
             f"the supervised node {node} exits at every start, with status {self.status} after "

@@ -34,7 +34,7 @@ def test_worker_that_never_starts(cluster):
     result = run_with("import not_installed", cluster)
     (failure,) = result.failures
     assert failure.startswith("the supervised node worker exits at every start, with status 1")
-    assert failure.endswith("No module named 'not_installed'")
+    assert failure.endswith("its log ends with: ModuleNotFoundError: No module named 'not_installed'")
 
 
 @pytest.mark.parametrize("code", ["pass", "import time; time.sleep(6); exit(3)"])
