@@ -14,6 +14,7 @@ from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Future, wait
 from dataclasses import dataclass, field
 from typing import Any, Final, Generic, Protocol, TypeVar
 
+from stormcellar.checkers.notes import NodeExited, first_of
 from stormcellar.harness.analysis.summary import FAILED
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.one_run.tries import Tries
@@ -72,6 +73,7 @@ class Search(Generic[R]):
         self._most = most
         self._clock = clock
         self._began_s = clock()
+        self._has_passed = False
 
     def run(self) -> None:
         """Raises KeyboardInterrupt."""
@@ -95,8 +97,7 @@ class Search(Generic[R]):
 
     @property
     def has_enough(self) -> bool:
-        """A run that could not be completed ends the search, because nothing can pass over it."""
-        is_broken = any(finding.suspect.trial.status == FAILED for finding in self.findings)
+        is_broken = any(self._is_fatal(finding.suspect) for finding in self.findings)
         return is_broken or len(self.findings) >= self._most
 
     def worst_suspects(self) -> list[Suspect]:
@@ -106,6 +107,13 @@ class Search(Generic[R]):
             if not any(map(suspect.is_like, worst)):
                 worst.append(suspect)
         return worst
+
+    def _is_fatal(self, suspect: Suspect) -> bool:
+        """A run that could not be completed ends the search, because nothing can pass over it. But if a node
+        has exited although it worked in earlier runs, that is only one of its bugs."""
+        if suspect.trial.status != FAILED:
+            return False
+        return not (self._has_passed and first_of(NodeExited, suspect.trial.evidence.notes))
 
     def _play_phase(self, phase: Phase[Any]) -> Iterator[Any]:
         """A suspect that is refuted gives its phase more to do."""
@@ -162,6 +170,8 @@ class Search(Generic[R]):
             spent.processor_s += played.processor_s
         if (suspect := phase.observe(played.result)) is not None:
             self._add(suspect)
+        elif played.result is not None:
+            self._has_passed = True
         return played.result
 
     def _add(self, suspect: Suspect) -> None:

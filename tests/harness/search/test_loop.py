@@ -5,7 +5,10 @@ import signal
 from concurrent.futures import Future
 
 import pytest
+from msgspec.structs import replace
 
+from stormcellar.checkers.notes import NodeExited
+from stormcellar.harness.analysis.evidence import Evidence
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.harness.runner.signals import StopRequest, abandonment
 from stormcellar.harness.search import loop
@@ -87,6 +90,13 @@ def test_finding_ends_the_search(status, most):
     first, second = Listed(suspect("a", status), 2), Listed(3)
     assert names(searched(first, second, most=most)) == ["a"]
     assert (first.items, second.items) == ([2], [3])
+
+
+@pytest.mark.parametrize(("earlier", "found"), [([], ["exit"]), ([1], ["exit", "b"])])
+def test_exit_of_a_node_hides_nothing(earlier, found):
+    """A node that exits in the very first run may not work at all, so the user hears of that at once."""
+    exited = replace(trial("failed", "exit"), evidence=Evidence(notes=(NodeExited("web", "it crashed"),)))
+    assert names(searched(Listed(*earlier, Suspect(exited, Plan()), suspect("b")))) == found
 
 
 def test_later_phases_pass_over_findings():
