@@ -55,7 +55,8 @@ def _allows_tries(space: Space) -> bool:
         return False
     if usual.repair != "all" or usual.schedule or usual.min_operations:
         return False
-    if getattr(definition.create_system(usual.system, usual.set), "queried", ()):
+    system = definition.create_system(usual.system, usual.set)
+    if getattr(system, "queried", ()) or getattr(system, "servers", ()):
         return False
     return space.given.keys() >= {"level", "workload"} or space.must_pass(usual)
 

@@ -2,11 +2,12 @@
 
 import shlex
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from stormcellar import run
+from stormcellar import Postgres, Service, run
 from stormcellar.harness.assembly.definition import NAMES_ONLY
 from stormcellar.harness.fuzz.campaign import Campaign
 from stormcellar.harness.fuzz.draw import drawn, space_of
@@ -15,6 +16,7 @@ from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.report.search_notes import Covered
 from stormcellar.harness.search.phase import Budget
+from tests.support.box_office import Sales
 from tests.support.command import call_harness
 from tests.support.programs.raft import Raft
 from tests.support.seeds import seeds
@@ -51,6 +53,13 @@ def test_rare_background_step_fails_too():
 def test_only_allowed_harm_is_done():
     assert planned(("reset",), USUAL, {"watch": {"gc": 1}})[0] == ["watch", "lose=gc", "lose=append"]
     assert step_tries(space_of({"faults": ("kill:one", "pause")}), Budget()) is None
+
+
+def test_workers_of_a_database_are_no_cluster():
+    """Their statements have a planner of their own, also if the test's clients talk to the database."""
+    service = Service({"worker": [sys.executable, "-c", "pass"], "db": Postgres()}, clients=["db"])
+    definition = replace(NAMES_ONLY, system=service, workload=Sales)
+    assert step_tries(space_of({"faults": ("kill",)}, definition), Budget()) is None
 
 
 def test_unrelated_nodes_cost_one_try():
