@@ -177,8 +177,13 @@ class Steps:
 
     def take(self) -> list[Step]:
         """Returns the recorded steps, and begins a new run. Whatever a node still does for an operation of an
-        earlier run belongs to no operation, because the positions in the history start again."""
-        taken, self.recorded = self.recorded, []
+        earlier run belongs to no operation, because the positions in the history start again.
+
+        A worker's request that still awaits its response also belongs to the new run, because that response
+        may be the run's first job."""
+        taken = self.recorded
+        waiting = [step for step in taken if step.answered_ns is None and step.operation is None]
+        self.recorded = [step for step in waiting if step.protocol != "other"]
         self.run = f"{next(self._runs):016x}"
         return taken
 

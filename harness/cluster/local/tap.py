@@ -62,9 +62,7 @@ class Tap:
             self.gate.end()
         while self._alarms:
             self._alarms.pop().cancel()
-        waiting = {step for line in self._lines for step in line.dialogue.waiting.values()}
-        polls = [step for step in self.steps.take() if step in waiting and step.operation is None]
-        self.steps.recorded += polls
+        self.steps.take()
         self.gate, self.attribution = None, Attribution()
 
     def watch(self, source: str, target: str) -> Line | None:

@@ -158,9 +158,10 @@ class _Builder:
         is_of_jobs = not self._pattern or any(step.operation is None for step in self._marks)
         given = dict.fromkeys(queues if is_of_jobs else (), Weight.CONTESTED)
         for step in contested:
-            is_change = bool(footprint(step).writes)
+            # A read that found nothing may be the whole story, so other changes must not crowd it out.
+            is_telling = bool(footprint(step).writes) or (step.is_empty and focus is not None)
             given[step] = (
-                Weight.ESSENTIAL if self._pattern else Weight.CONTESTED if is_change else Weight.RELATED
+                Weight.ESSENTIAL if self._pattern else Weight.CONTESTED if is_telling else Weight.RELATED
             )
         given |= dict.fromkeys(struck, Weight.ESSENTIAL)
         at_most = Weight.CONTEXT if self._pattern else Weight.CONTESTED  # a pattern needs no more to be told

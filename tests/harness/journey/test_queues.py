@@ -70,6 +70,8 @@ def test_race_of_job_is_found(queue, bug, name):
     result = search(queue, bug, skip_aims=["steps", "twins"])
     assert result.status == "invalid", result.text
     assert result.cause.kinds == (name,), result.text
+    if (queue, bug) == ("rq", "early"):  # its worker has been waiting for a job since before the try
+        assert "Task sent before the commit" in result.text
 
 
 @pytest.mark.parametrize("bug", ["unlocked", "none"])

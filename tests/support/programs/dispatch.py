@@ -23,6 +23,7 @@ import psycopg
 QUEUE, BUG, REDIS = os.environ["QUEUE"], os.environ["BUG"], os.environ.get("REDIS", "")
 TABLES = """CREATE TABLE orders (name text PRIMARY KEY, state text);
 CREATE TABLE parcels (name text); CREATE TABLE refunds (name text); CREATE TABLE jobs (name text)"""
+NEW_ORDER = "INSERT INTO orders (name, state) VALUES (%s, 'paid') ON CONFLICT DO NOTHING"
 idle = []
 
 
@@ -105,7 +106,7 @@ elif QUEUE == "arq":
 
 def order(name):
     with transaction() as db:
-        if not db.execute("INSERT INTO orders VALUES (%s, 'paid') ON CONFLICT DO NOTHING", (name,)).rowcount:
+        if not db.execute(NEW_ORDER, (name,)).rowcount:
             return 409
         if QUEUE == "table":
             db.execute("INSERT INTO jobs VALUES (%s)", (name,))
