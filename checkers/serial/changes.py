@@ -22,6 +22,11 @@ class Change(msgspec.Struct, frozen=True):
     before: dict[str, str | None] = {}
 
     @property
+    def is_expiring_key(self) -> bool:
+        """Whether it leaves a key with a time to live. The table of a key is named `node:key`."""
+        return ":" in self.table and self.values.get("expires") == "yes"
+
+    @property
     def place(self) -> tuple[str, str]:
         """Is equal for changes of one old row, and for the new rows of one table."""
         return self.table, "" if self.kind == "new" else self.key

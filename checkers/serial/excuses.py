@@ -120,6 +120,13 @@ def beyond_request_log(differences: Sequence[Difference], facts: Facts) -> list[
     return [each for each in differences if each.table not in logs or each.key or each.kind == "extra"]
 
 
+def beyond_expiring_keys(differences: Sequence[Difference], facts: Facts) -> list[Difference]:
+    """A process that is killed cannot release its locks, which is why they have a time to live. This only
+    covers the keys that the try itself has left, and not those of a retry."""
+    left = [change.values for change in facts.got.changes if change.is_expiring_key]
+    return [each for each in differences if not (each.is_extra_new_row and each.got in left)]
+
+
 def beyond_redelivery(differences: Sequence[Difference], got: Outcome, facts: Facts) -> list[Difference]:
     """Delivery at least once is correct, so after a crash, a mail may come twice and a job may have needed
     more attempts."""

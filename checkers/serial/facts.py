@@ -13,6 +13,9 @@ READS: Final = ("GET", "HEAD", "OPTIONS")
 
 Order = tuple[int, ...]
 """Positions of requests in the journey, which count from 0."""
+Manner = Literal[
+    "plain", "shifted", "spaced", "delayed", "latest", "rested", "continued", "expired", "grafted"
+]
 
 
 class Reply(Struct, frozen=True, omit_defaults=True):
@@ -59,6 +62,7 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
     - `spaced` lets more than a second pass before each request.
     - `delayed` makes the statements wait that had to wait in the try.
     - `latest` is played after the try, and gives jobs as much time as they had there.
+    - `rested` comes after a minute without any request, if the place can skip that time.
 
     Three more manners use the contents that the try has left. `continued` begins with them, and so does
     `expired`, but without the new keys that have a time to live. `grafted` puts their rows in place just
@@ -67,9 +71,7 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
     base: int
     order: Order
     jobs: Literal["each", "arrival", "opposite"] = "each"
-    manner: Literal["plain", "shifted", "spaced", "delayed", "latest", "continued", "expired", "grafted"] = (
-        "plain"
-    )
+    manner: Manner = "plain"
     round: int = 0
     table: str = ""
 

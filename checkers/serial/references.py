@@ -189,11 +189,20 @@ class References:
             samples += self.play(replace(experiment, manner="spaced"))
         if depth == THOROUGH:
             samples += self.repetitions(experiment)[1:]
+            if self._has_further_heartbeat(samples):
+                rested = replace(experiment, manner="rested")
+                samples += self.play(rested, replace(rested, round=1))
         models = models_of(samples)
         if depth >= QUICK + 2:
             [delayed] = self.play(replace(experiment, manner="delayed"))
             return [_with_durations(model, delayed) for model in models]
         return models
+
+    def _has_further_heartbeat(self, samples: Sequence[Sample]) -> bool:
+        """Whether the try has put a new time into a row that no sample has changed. Many applications note a
+        user's last visit only now and then, so plays in quick succession do not show that."""
+        usual = {change.place for sample in samples for change in sample.outcome.changes}
+        return any(change.place not in usual and self._is_heartbeat(change) for change in self.got.changes)
 
     def _shifted(self, plain: Sample) -> list[Sample]:
         """If a request names the id of a row that an earlier one creates, then that sequence cannot move. So

@@ -170,12 +170,15 @@ class Rows:
 
         harmless = [each for each in self._of_restart(wrong) if not excuses.destroys(each, crash)]
         left = [difference for difference in wrong if difference not in harmless]
-        wrong = keep_only(left, "start", "the application writes when it starts")
+        wrong = keep_only(left, "start", "no serial order changes these rows, so the restart may have")
         left = [difference for difference in wrong if difference.table != excuses.SESSIONS]
         wrong = keep_only(left, "session", "a crash loses a change of the session")
         if self._unanswered:
             left = excuses.beyond_request_log(wrong, self._facts)
             wrong = keep_only(left, "log", "a crash leaves the log of its request incomplete")
+        if len(reference.candidate.spans) == len(self._facts.spans):
+            left = excuses.beyond_expiring_keys(wrong, self._facts)
+            wrong = keep_only(left, "expiring", "a crash leaves a key that expires by itself")
         left = excuses.beyond_redelivery(wrong, got, self._facts)
         wrong = keep_only(left, "repeat", "a crash repeats a mail or the attempt of a job")
         return Compared(wrong, lesser, renaming)

@@ -11,6 +11,7 @@ from stormcellar.harness.journey.survey import Recording
 from stormcellar.harness.script.traffic import Traffic
 
 NEXT_SECOND_S: Final = 1.05
+REST_S: Final = 65.0
 KEPT_MAX: Final = 2_000
 
 
@@ -55,6 +56,8 @@ class Experiments:
 
     def _played(self, experiment: Experiment, left: Left) -> Outcome:
         stage, manner, base = self._stage, experiment.manner, self._recording.before(experiment.base)
+        if manner == "rested" and stage.is_simulated:
+            stage.pass_time(REST_S)
         began_s = left.began_s if manner in ("continued", "expired") else time.time()
         if manner == "continued":
             stage.restore(left.contents)

@@ -57,14 +57,17 @@ class Tables:
     def changes(self):
         found = []
         for table, id in self.old | self.data:
-            before, after = (_columns(id, side.get((table, id))) for side in (self.old, self.data))
+            before, after = (_columns(table, id, side.get((table, id))) for side in (self.old, self.data))
             if before != after:
                 kind = "new" if not before else "changed" if after else "gone"
                 found.append(Change(table, kind, f"id = {id}", after, before))
         return tuple(found)
 
 
-def _columns(id, row):
+def _columns(table, id, row):
+    """A table with a colon in its name stands for a key of Redis, whose row says whether it expires."""
+    if row and ":" in table:
+        return {"key": table, "value": row[0], "expires": row[1]}
     return {"id": str(id), "name": row[0], "value": row[1]} if row else {}
 
 
@@ -110,6 +113,7 @@ class ModelService:
         db.restore(
             left if continues else db.old, lambda own: manner == "shifted" and experiment.table in ("", own)
         )
+        db.clock_s += 65 if manner == "rested" else 0
         began_s, replies = try_began_s if continues else db.now(), []
         for position in experiment.order:
             db.clock_s += 1.05 if manner == "spaced" else 0

@@ -135,6 +135,25 @@ def test_cache_that_stays_stale(clears, found):
     assert failures(service(show, refill, routes=("GET /", "POST /")).race(1)) == found
 
 
+@pytest.mark.parametrize(("is_throttled", "found"), [(True, []), (False, ["race: users.value"])])
+def test_timestamp_that_is_written_rarely(is_throttled, found):
+    """The application remembers in its memory when it last wrote the time, so a restore does not undo that."""
+    written_s = [0.0]
+
+    def visit(db, user):
+        seen = stock(db)
+        yield
+        is_due = db.now() - written_s[0] > 30 if is_throttled else stock(db) != seen
+        if is_due:
+            written_s[0] = db.now()
+            db.update("users", 1, str(written_s[0]))
+        db.increment("stock")
+        return 200, ""
+
+    rows = ROWS | {"users": [("ann", "1699999000.0")]}
+    assert failures(ModelService(visit, old_rows=rows).race(1)) == found
+
+
 def test_request_may_name_new_id():
     def create(db, user):
         yield db.insert("lists", user, None)
@@ -206,6 +225,25 @@ def test_crash_repeats_a_message():
     assert "repeat: extra row in mail" in lesser(service(announce("mail"), mails=("mail",)).crash(1))
     assert failures(service(announce("bank"), calls=("bank",)).crash(1)) == ["retry: extra row in bank"]
     assert failures(service(announce("orders")).crash(1)) == ["crash: stock.value"]
+
+
+@pytest.mark.parametrize(
+    ("expires", "steps", "found"),
+    [("yes", 2, []), ("no", 2, ["crash: extra row in db:lock"]), ("yes", 1, ["crash: stock.value"])],
+)
+def test_crash_leaves_a_lock(expires, steps, found):
+    """A retry that mistakes the lock for finished work loses the request, even if the lock expires."""
+
+    def handle(db, user):
+        if not db.rows("db:lock"):
+            yield (id := db.insert("db:lock", user, expires))
+            yield db.increment("stock")
+            db.delete("db:lock", id)
+        return 200, ""
+
+    facts = service(handle).crash(steps)
+    assert failures(facts) == found
+    assert found or lesser(facts) == ["expiring: extra row in db:lock"]
 
 
 def test_crash_may_leave_a_visit():

@@ -79,7 +79,7 @@ def beside_a_closed_show(node, set_up):
 def test_work_of_a_start_is_no_finding():
     result = run(box_office("start"), beside_a_closed_show, **SEARCH, skip_aims=["twins", "holds"])
     assert result.valid, result.text
-    assert [note for note in result.notes if note.endswith("writes when it starts: shows.free")]
+    assert [note for note in result.notes if note.endswith("so the restart may have: shows.free")]
 
 
 @journey
