@@ -137,7 +137,7 @@ def test_cache_that_stays_stale(clears, found):
 
 @pytest.mark.parametrize(("is_throttled", "found"), [(True, []), (False, ["race: users.value"])])
 def test_timestamp_that_is_written_rarely(is_throttled, found):
-    """The application remembers in its memory when it last wrote the time, so a restore does not undo that."""
+    """The application keeps the time of its last write in memory, so a restore does not undo that."""
     written_s = [0.0]
 
     def visit(db, user):
