@@ -16,7 +16,7 @@ from stormcellar.harness.suites.pairs import Pair
 from stormcellar.harness.suites.results import Searched
 from stormcellar.harness.suites.sightings import Suite
 
-FORMAT: Final = 2
+FORMAT: Final = 3
 
 
 class _Stored(msgspec.Struct):

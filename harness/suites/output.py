@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 from typing import Final
 
 from stormcellar.checkers.operations import counted
@@ -15,7 +16,7 @@ from stormcellar.harness.report.html.findings import Listed, findings_page
 from stormcellar.harness.report.notes import in_words
 from stormcellar.harness.suites.code import unwatched_libraries
 from stormcellar.harness.suites.options import ACCEPTED, FOLDER
-from stormcellar.harness.suites.results import Found, Kind
+from stormcellar.harness.suites.results import Fate, Found, Kind
 from stormcellar.harness.suites.verdict import SuiteResult
 
 BLOCK_LINES_MAX: Final = 40
@@ -29,6 +30,18 @@ SUMMARIES: Final[dict[Kind, str]] = {
     "error": "Server errors that only an overlap causes",
     "crash": "Left half done by a crash between two commits",
 }
+OTHER_FATES: Final[dict[Fate, tuple[str, str]]] = {
+    "needless": ("needs no try of its own", "need no try of their own"),
+    "apart": ("has no rows on which both requests work", "have no rows on which both requests work"),
+    "postponed": (
+        "has tries that wait until these races are fixed or accepted",
+        "have tries that wait until these races are fixed or accepted",
+    ),
+    "blocked": ("could not be searched completely", "could not be searched completely"),
+    "waiting": ("was not reached", "were not reached"),
+}
+"""The words for one pair and for several."""
+RUNNER: Final = "python manage.py test --testrunner stormcellar.django_runner.Races"
 
 
 class Output:
@@ -79,7 +92,7 @@ class Output:
 
     def coverage(self, is_whole: bool = False) -> list[str]:
         result, suite = self._result, self._result.suite
-        lines = [self._covered(), *self._not_compared()] if result.tries else []
+        lines = [*self._covered(), *self._not_compared()] if result.tries else []
         gaps = result.gaps
         routes = list(gaps)
         shown = routes if is_whole else routes[:GAPS_MAX]
@@ -90,10 +103,6 @@ class Output:
             lines.append(
                 f"The time ran out before {counted(waiting, 'pair')}. The next command continues with them, "
                 "or you can raise --races-time."
-            )
-        if postponed := sum(bool(searched.waits_for) for searched in result.results.values()):
-            lines.append(
-                f"Some tries of {counted(postponed, 'pair')} wait until these races are fixed or accepted."
             )
         if result.pairs.left_out:
             lines.append(f"Left out: {counted(result.pairs.left_out, 'pair')} of tests that lie far apart.")
@@ -111,12 +120,18 @@ class Output:
         if views := sorted(suite.writing_views - reached):
             named = _some(views, len(views) if is_whole else 2 * NAMED_MAX)
             lines.append(f"No test reached a write in {counted(len(views), 'view')}: {named}")
-        lines = list(map(one_line, lines))
+        lines = list(map(one_line, [*lines, *self._other_database(), *self._other_runner()]))
         if result.error:
             lines.append(f"The search could not be completed: {result.error}")
         elif not result.tries:
             lines.append(
                 f"Nothing could be tried{self._why_nothing()}, so this run says nothing about races."
+            )
+        elif blocked := result.mostly_blocked:
+            lines.append(
+                f"Too little was searched for this run to pass: it could not handle {blocked.number:,} of "
+                f"the {counted(blocked.reached, blocked.noun)} that it reached. Remove the reasons above, "
+                "or only select the tests that can be searched."
             )
         return lines
 
@@ -130,21 +145,42 @@ class Output:
             if count
         }
 
-    def _covered(self) -> str:
-        result = self._result
-        searched = [own for own in result.results.values() if not (own.gaps or own.is_apart)]
+    def _covered(self) -> Iterator[str]:
+        """A pair is only covered if it had tries of its own, and none of them is missing."""
+        result, fates = self._result, self._result.fates()
         distinct = sum(pair.kind == "itself" for pair in result.pairs.chosen)
         text = (
-            f"Covered: {counted(len(searched), 'pair')} of {counted(distinct, 'distinct writing request')} "
-            f"(of {result.suite.requests:,} sent), "
-            f"in {result.tries:,} {'try' if result.tries == 1 else 'tries'} "
-            f"on {KINDS[result.database.kind].title}."
+            f"Covered: {fates['covered']:,} of {counted(len(result.pairs.chosen), 'pair')} "
+            f"of {counted(distinct, 'distinct writing request')} (of {result.suite.requests:,} sent). "
+            f"The search made {counted(result.tries, 'try', 'tries')} on {KINDS[result.database.kind].title}."
         )
-        if apart := sum(own.is_apart for own in result.results.values()):
-            text += f" {counted(apart, 'other pair')} had no rows on which both requests work."
         if result.remembered:
             text += f" The code of {counted(result.remembered, 'pair')} is unchanged since an earlier search."
-        return text
+        yield text
+        if others := [counted(fates[fate], *words) for fate, words in OTHER_FATES.items() if fates[fate]]:
+            yield f"Other pairs: {'; '.join(others)}."
+
+    def _other_database(self) -> Iterator[str]:
+        """The remedy for tests that only work on their own kind of database."""
+        result = self._result
+        if not any(searched.lacks_replay for searched in result.results.values()):
+            return
+        used = KINDS[result.database.kind]
+        for name, kind in KINDS.items():
+            if kind is not used and kind.name in result.suite.vendors:
+                example = " (it ignores a text's length, and often foreign keys)" if name == "sqlite" else ""
+                yield (
+                    f"Your tests use {kind.title}, which may accept what {used.title} rejects{example}. "
+                    f"To search on {kind.title} instead, add --races-db {name}. "
+                    f"If production uses {used.title}, make these tests pass there."
+                )
+
+    def _other_runner(self) -> Iterator[str]:
+        """Without pytest-django, pytest usually finds no tests in a project of Django."""
+        result = self._result
+        command = result.options.command
+        if not (result.suite.has_run or command.script) and Path(command.cwd, "manage.py").exists():
+            yield f"If Django runs your tests, set up pytest-django, or search with `{RUNNER}`."
 
     def _not_compared(self) -> Iterator[str]:
         result = self._result
@@ -167,6 +203,8 @@ class Output:
             yield f"This search also lacks {counted(len(rest), 'other earlier finding')}."
 
     def _why_nothing(self) -> str:
+        if not self._result.suite.has_run:
+            return ": no test has run"
         if not self._result.suite.requests:
             return ": no test sent a request through the test client of Django, Flask, Starlette or httpx"
         if not self._result.pairs.chosen:

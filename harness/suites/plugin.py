@@ -122,7 +122,7 @@ class Watching(_Phases):
         if terminal and reports:  # so that the last line does not only say "passed"
             terminal._add_stats("race" if len(reports) == 1 else "races", reports)
         coverage = output.coverage()
-        whole = _report("search", [] if result.tries and not result.error else coverage)
+        whole = _report("search", coverage if result.error or result.is_vacuous else [])
         for words, count in output.shortfalls().items():
             if terminal:
                 terminal._add_stats(words, [whole] * count)

@@ -12,6 +12,9 @@ from stormcellar.harness.suites.pairs import Pair
 from stormcellar.harness.suites.rerun import Command
 
 Kind = Literal["race", "error", "crash", "lesser"]
+Fate = Literal["covered", "needless", "apart", "postponed", "blocked", "waiting"]
+"""What has become of a pair. A try of its own is `needless` if other pairs have made the same ones, or if the
+requests do not conflict after all. It is `waiting` until the search reaches it."""
 CONTINUE: Final = b"continue\n"
 PROVE: Final = b"prove\n"
 """A batch waits for one of these after each of its messages."""
@@ -85,6 +88,18 @@ class Searched(Struct, tag=True):
     code: list[frozenset[str]] = []
     waits_for: set[str] = field(default_factory=set)
     """The origins of the failing races because of which some of its tries were postponed."""
+    lacks_replay: bool = False
+    """Whether one of its requests does not work on the private database as it did in its test."""
+
+    @property
+    def fate(self) -> Fate:
+        if self.gaps:
+            return "blocked"
+        if self.is_apart:
+            return "apart"
+        if self.waits_for:
+            return "postponed"
+        return "covered" if self.tries else "needless"
 
 
 class Assignment(Struct, frozen=True):

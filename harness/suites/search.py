@@ -90,7 +90,7 @@ def _noting_failure(result: SuiteResult) -> Iterator[None]:
 def _search(result: SuiteResult, ledger: Ledger) -> None:
     """If the time may run out, the pairs of earlier findings come first."""
     suite, options, pairs = result.suite, result.options, result.waiting
-    progress.conclude(f"Searching {counted(len(pairs), 'pair')} of requests on {result.database.words}.")
+    progress.conclude(_announcement(result))
     if lack := why_no_sandbox(options.root):
         progress.conclude(
             f"There is no sandbox here ({lack}). Some tests run a second time, as they are. A replay "
@@ -106,6 +106,14 @@ def _search(result: SuiteResult, ledger: Ledger) -> None:
     assignments = (_assignment(part, result, has_sandbox=not lack) for part in parts)
     with closing(Overlaps(assignments, result)) as phase:
         Search([phase], Player(Tries(NAMES_ONLY)), phase, most=sys.maxsize).run()
+
+
+def _announcement(result: SuiteResult) -> str:
+    text = f"The requests of the tests form {counted(len(result.pairs.chosen), 'pair')} that may race."
+    if result.remembered:
+        text += f" An earlier search has the results of {result.remembered:,}, which leaves"
+        text += f" {len(result.waiting):,}."
+    return f"{text} Searching on {result.database.words}."
 
 
 def _assignment(pairs: list[Pair], result: SuiteResult, has_sandbox: bool) -> Assignment:

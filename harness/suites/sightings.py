@@ -60,6 +60,8 @@ class Suite(Struct):
     tests: dict[str, str] = {}
     """The file of each test, in the order of the suite."""
     sightings: list[Sighting] = []
+    has_run: bool = False
+    """Whether any test was carried out, and not just collected or skipped by a mark."""
     seconds: float = 0.0
     requests: int = 0
     concurrent: int = 0
@@ -78,6 +80,7 @@ class Suite(Struct):
         """Takes the part that another process has run."""
         self.tests |= other.tests
         self.sightings += other.sightings
+        self.has_run |= other.has_run
         self.seconds += other.seconds
         self.requests += other.requests
         self.concurrent += other.concurrent
@@ -126,6 +129,10 @@ class Observer(Numbering):
         self._functions: set[tuple[str, str]] = set()
         clients.watch(self)
         hook.listen(self._note)
+
+    def begin(self, test: str, phase: str) -> None:
+        super().begin(test, phase)
+        self.suite.has_run |= phase == "call"
 
     def finish(self) -> Suite:
         clients.watch(clients.Watcher())

@@ -44,6 +44,7 @@ class PairSearch:
             self._search_steadily(pair, result)
         except NotReplayable as error:
             result.gaps[error.route] = error.reason
+            result.lacks_replay = not isinstance(error, Unsteady)
         except (Stuck, NotRestorable) as error:
             self._meetings.replays.abandon()
             self._meetings.replays.retire()

@@ -2,18 +2,29 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass, field
+from typing import Literal, NamedTuple
 
 from stormcellar.harness.cluster.in_process.databases.choice import Choice
 from stormcellar.harness.report.search_notes import EarlierFinding
 from stormcellar.harness.suites.options import Options
 from stormcellar.harness.suites.pairs import Pair, Pairs
 from stormcellar.harness.suites.results import (
+    Fate,
     Found,
     Searched,
     Symptom,
 )
 from stormcellar.harness.suites.sightings import Suite
+
+
+class Blocked(NamedTuple):
+    """How many of the views or pairs that the search has `reached` could not be searched completely."""
+
+    noun: Literal["writing view", "pair"]
+    number: int
+    reached: int
 
 
 @dataclass
@@ -99,11 +110,40 @@ class SuiteResult:
     def tries(self) -> int:
         return sum(result.tries for result in self.results.values())
 
+    def fates(self) -> Counter[Fate]:
+        """Counts each chosen pair once."""
+        fates = Counter(result.fate for result in self.results.values())
+        fates["waiting"] = len(self.waiting)
+        return fates
+
+    @property
+    def mostly_blocked(self) -> Blocked | None:
+        """Is set if the search could not handle most of its views, or most of its pairs. What the time limit
+        has cut off does not count either way. A view is blocked if none of its requests could overlap
+        itself."""
+        of_views: dict[str, set[Fate]] = {}
+        for pair in self.pairs.chosen:
+            if pair.kind == "itself" and (result := self.results.get(pair.digest)):
+                of_views.setdefault(pair.first.route, set()).add(result.fate)
+        views = sum(fates - {"needless"} == {"blocked"} for fates in of_views.values())
+        for blocked in (
+            Blocked("writing view", views, len(of_views)),
+            Blocked("pair", self.fates()["blocked"], len(self.results)),
+        ):
+            if 2 * blocked.number > blocked.reached:
+                return blocked
+        return None
+
+    @property
+    def is_vacuous(self) -> bool:
+        """Whether too little was tried for the lack of a race to mean anything."""
+        return not self.tries or self.mostly_blocked is not None
+
     @property
     def exit_code(self) -> int:
-        """As pytest's: 1 for a failure, 3 for an error of our own, and 5 if nothing was tried."""
+        """As pytest's: 1 for a failure, 3 for an error of our own, and 5 if too little was tried."""
         if self.failing:
             return 1
         if self.error:
             return 3
-        return 0 if self.tries else 5
+        return 5 if self.is_vacuous else 0

@@ -12,13 +12,13 @@ import sys
 import traceback
 import unittest
 from argparse import ArgumentParser
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from django.core.management import CommandError
 from django.test.runner import DiscoverRunner
-from django.test.utils import iter_test_cases
 
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.interfaces.progress import Progress, showing
@@ -52,7 +52,7 @@ class Races(DiscoverRunner):  # type: ignore[misc]
 
     def build_suite(self, *arguments: Any, **keywords: Any) -> Any:
         suite = super().build_suite(*arguments, **keywords)
-        tests = {test.id(): test for test in iter_test_cases(suite)}
+        tests = {test.id(): test for test in _test_cases(suite)}
         if isinstance(self._watcher, rerun.Capturer):
             return self.test_suite([tests[name] for name in self._watcher.rerun.tests if name in tests])
         self._watcher.suite.tests = {
@@ -101,3 +101,12 @@ class Races(DiscoverRunner):  # type: ignore[misc]
         ]
         print(*Output(result, shlex.join(words)).lines(), sep="\n")
         return failures + 1 if result.exit_code else failures
+
+
+def _test_cases(suite: unittest.TestSuite) -> Iterator[unittest.TestCase]:
+    """Django only has a function for this since version 4.0."""
+    for test in suite:
+        if isinstance(test, unittest.TestSuite):
+            yield from _test_cases(test)
+        else:
+            yield test

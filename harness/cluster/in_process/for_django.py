@@ -77,6 +77,7 @@ def use_database(private: PrivateDatabase[Any], migrates: bool) -> None:
 
 def _redirect(database: dict[str, Any], private: PrivateDatabase[Any], name: str, migrates: bool) -> None:
     """On SQLite, the tests keep a database of that kind, and only the replays are led elsewhere."""
+    database.update({"ENGINE": "", "PASSWORD": "", "OPTIONS": {}, "TEST": {}} | database)  # for Django 3.2
     settings = private.django_settings(name)
     if not any(word in database["ENGINE"] for word in _ENGINES[private.name]):
         backend = "sqlite3" if private.name == "sqlite" else private.name
@@ -87,7 +88,7 @@ def _redirect(database: dict[str, Any], private: PrivateDatabase[Any], name: str
         options = {name: value for name, value in database["OPTIONS"].items() if name in _KEPT_OPTIONS}
     database.update(settings, OPTIONS=options)
     database["TEST"].update(NAME=None, TEMPLATE=None, CHARSET=None, COLLATION=None)
-    database["TEST"]["MIGRATE"] &= migrates
+    database["TEST"]["MIGRATE"] = migrates and database["TEST"].get("MIGRATE", True)
     private.create(name)
 
 

@@ -113,6 +113,26 @@ def test_tags(path):
         connection.execute(text("CREATE TABLE IF NOT EXISTS others (id int)"))
     apps.flask.test_client().post(path)
 """
+ONLY_FOR_SQLITE = """
+import apps, pytest
+from sqlalchemy import text
+
+def execute(sql):
+    with apps.engine.begin() as connection:
+        connection.execute(text(sql))
+    return ""
+
+for name in ("a", "b", "c"):
+    view = lambda name=name: execute(f"UPDATE {name} SET n = n + 1")
+    apps.flask.add_url_rule(f"/{name}", name, view, methods=["POST"])
+
+@pytest.mark.parametrize(("name", "word"), [("a", "ok"), ("b", "too long"), ("c", "too long")])
+def test_word(name, word):
+    execute(f"CREATE TABLE {name} (id int PRIMARY KEY, n int, word varchar(2))")
+    execute(f"INSERT INTO {name} VALUES (1, 0, '{word}')")
+    apps.flask.test_client().post(f"/{name}")
+    execute(f"DROP TABLE {name}")
+"""
 ONLY_PSYCOPG2 = """
 import sys
 sys.modules["psycopg"] = None
@@ -185,7 +205,7 @@ def test_accepted_race_hides_no_other() -> None:
     """Both races are at the same statement of the same view."""
     copy("counters")
     Path("test_profile.py").write_text(TWO_LOST_COLUMNS)
-    assert "tries of 1 pair wait" in run("python -m pytest --races", 1)
+    assert "1 has tries that wait" in run("python -m pytest --races", 1)
     Path("races-accepted.txt").write_text("race: profiles.visits in POST /visit")
     assert "credit is 0 instead of 1" in run("python -m pytest --races", 1)
 
@@ -201,6 +221,7 @@ def test_change_reaches_overlapping_path() -> None:
     output = run("python -m pytest --races", 1)
     assert "uses is 1 instead of 2" in output
     assert "The code of 1 pair is unchanged" in output
+    assert "An earlier search has the results of 1," in output
 
 
 def test_limits_appear_in_summary() -> None:
@@ -225,7 +246,7 @@ def test_runner_passes_correct_project() -> None:
 def test_rolled_back_sessions_commit() -> None:
     copy("counters")
     output = run("python -m pytest checks.py --races", 0, BUG="")
-    assert "Covered: 10 pairs of 4 distinct" in output
+    assert "Covered: 10 of 10 pairs of 4 distinct" in output
     assert "2 views: POST /untested/<id>, PUT /untested/{id}" in output
     output = run("python -m pytest checks.py --races", 1, BUG="1", PYTHONPATH=without_drivers())
     assert "RACE 1: POST /asgi/{id}" in output
@@ -260,7 +281,7 @@ def test_asyncpg_leaves_developers_server(tmp_path_factory: pytest.TempPathFacto
     with developers.running():
         login = developers.login._replace(database="postgres")
         url = f"postgresql+asyncpg://{login.user}:{login.password}@{login.host}:{login.port}/postgres"
-        assert "Covered: 3 pairs" in run("python -m pytest checks.py --races-accept", 0, URL=url)
+        assert "Covered: 3 of 3 pairs" in run("python -m pytest checks.py --races-accept", 0, URL=url)
         with closing(PostgresClient(login)) as client:
             assert not client.texts("SELECT * FROM wallets")
     assert Path("races-accepted.txt").read_text() == "race: wallets.cents in POST /careless\n"
@@ -292,3 +313,20 @@ def test_nothing_tried_does_not_pass() -> None:
     Path("test_plain.py").write_text("def test_plain(): pass")
     assert "no test sent a request" in run("python -m pytest --races --junitxml junit.xml", 5)
     assert len(ElementTree.parse("junit.xml").findall(".//failure")) == 1
+
+
+def test_rejected_fixtures_do_not_pass() -> None:
+    copy("counters")
+    Path("test_words.py").write_text(ONLY_FOR_SQLITE)
+    output = run("python -m pytest --races --junitxml junit.xml", 5)
+    assert "add --races-db sqlite" in output
+    assert "2 of the 3 writing views" in output
+    assert len(ElementTree.parse("junit.xml").findall(".//failure")) == 1
+    assert "Covered: 3 of 3 pairs" in run("python -m pytest --races-db sqlite", 0)
+
+
+def test_uncollected_django_tests_have_remedy() -> None:
+    copy("cinema")
+    output = run("python -m pytest --races", 5, PYTEST_ADDOPTS="-p stormcellar.harness.pytest_plugin")
+    assert "no test has run" in output
+    assert "python manage.py test --testrunner stormcellar.django_runner.Races" in output

@@ -2,6 +2,7 @@
 
 import random
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -26,6 +27,8 @@ from stormcellar.harness.suites.verdict import SuiteResult
 from tests.support.seeds import seeds
 
 COMMAND = Command([], ".", [])
+TRIED: dict[str, Any] = {"tries": 1}
+BLOCKED: dict[str, Any] = {"gaps": {"view": "its test fails"}}
 VIEWS = "LIMIT = 1\ndef buy(): return 2\ndef pay(): return 3\ndef make_app(): return 4\n"
 
 
@@ -221,3 +224,69 @@ def test_missing_driver_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     assert choose("", {"sqlite"}, is_async=False).kind == "postgres"
     with pytest.raises(InvalidInput, match="pip install asyncpg"):
         choose("", {"sqlite"}, is_async=True)
+
+
+def result_of_views(root: Path, *outcomes: dict[str, Any] | None) -> SuiteResult:
+    """Has a view and a pair for each outcome. With None, the time has run out before that pair."""
+    names = "abcdefgh"[: len(outcomes)]
+    suite = suite_of(*[sighting(name, name, f"UPDATE {name} SET n = 1") for name in names])
+    result = SuiteResult(Options(root, COMMAND, {}, 1), suite, pairs_of(suite))
+    for pair, outcome in zip(result.pairs.chosen, outcomes, strict=True):
+        if outcome is not None:
+            result.results[pair.digest] = Searched(pair.digest, **outcome)
+    return result
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "exit_code"),
+    [
+        ([TRIED, BLOCKED], 0),
+        ([TRIED, BLOCKED, BLOCKED], 5),
+        ([TRIED, TRIED | BLOCKED, TRIED | BLOCKED], 5),
+        ([TRIED, None, None], 0),
+        ([TRIED, BLOCKED, BLOCKED, None, None], 5),
+    ],
+)
+def test_mostly_blocked_search_fails(tmp_path: Path, outcomes: list[Any], exit_code: int) -> None:
+    result = result_of_views(tmp_path, *outcomes)
+    assert result.exit_code == exit_code
+    assert ("2 of the 3 writing views" in Output(result, "pytest").lines()[-1]) == bool(exit_code)
+
+
+@pytest.mark.parametrize(("lone_views", "blocked", "words"), [(5, "lone", "views"), (0, "other", "pairs")])
+def test_views_and_pairs_both_count(tmp_path: Path, lone_views: int, blocked: str, words: str) -> None:
+    sightings = [sighting(f"{at}", f"shared {at}", f"UPDATE a SET n{at} = 1") for at in range(4)]
+    sightings += [sighting(f"{at}", f"lone {at}", f"UPDATE t{at} SET n = 1") for at in range(lone_views)]
+    suite = suite_of(*sightings)
+    result = SuiteResult(Options(tmp_path, COMMAND, {}, 1), suite, pairs_of(suite))
+    for pair in result.pairs.chosen:
+        is_blocked = blocked == pair.kind or pair.first.route.startswith(blocked)
+        result.results[pair.digest] = Searched(pair.digest, **(BLOCKED if is_blocked else TRIED))
+    assert result.exit_code == 5
+    assert words in Output(result, "pytest").lines()[-1]
+
+
+def test_covered_pairs_had_tries(tmp_path: Path) -> None:
+    postponed, like_another = TRIED | {"waits_for": {"race"}}, {"relies_on": {"pair"}}
+    result = result_of_views(tmp_path, TRIED, postponed, like_another, {}, {"is_apart": True}, BLOCKED, None)
+    assert result.fates() == {
+        "covered": 1,
+        "postponed": 1,
+        "needless": 2,
+        "apart": 1,
+        "blocked": 1,
+        "waiting": 1,
+    }
+    assert Output(result, "pytest").coverage()[0].startswith("Covered: 1 of 7 pairs")
+
+
+@pytest.mark.parametrize(
+    ("vendor", "lacks_replay", "is_advised"),
+    [("sqlite", True, True), ("sqlite", False, False), ("postgresql", True, False)],
+)
+def test_rejected_fixtures_have_remedy(
+    tmp_path: Path, vendor: str, lacks_replay: bool, is_advised: bool
+) -> None:
+    result = result_of_views(tmp_path, BLOCKED | {"lacks_replay": lacks_replay})
+    result.suite.vendors.add(vendor)
+    assert ("--races-db sqlite" in "".join(Output(result, "pytest").lines())) == is_advised
