@@ -13,6 +13,7 @@ from stormcellar.checkers.verdict import Cause
 from stormcellar.errors import Failed, InvalidInput
 from stormcellar.harness.api.memory import append_lines
 from stormcellar.harness.assembly.definition import NAMES_ONLY
+from stormcellar.harness.cluster.in_process import for_django
 from stormcellar.harness.cluster.in_process.databases.choice import choose
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.journey.accepted import accepted_names
@@ -44,6 +45,7 @@ def search_suite(suite: Suite, options: Options) -> SuiteResult:
     if not (pairs := result.pairs.chosen):
         return result
     try:
+        for_django.check_version()
         result.database = choose(options.database, suite.vendors, suite.is_async)
     except InvalidInput as error:
         result.error = str(error)

@@ -16,6 +16,7 @@ from types import FrameType
 from typing import Any, Final
 from unittest import mock
 
+from stormcellar.errors import InvalidInput
 from stormcellar.harness.cluster.in_process.databases.base import (
     REPLAYS,
     PrivateDatabase,
@@ -96,12 +97,20 @@ def is_in_use() -> bool:
     return "django.conf" in sys.modules and bool(sys.modules["django.conf"].settings.configured)
 
 
+def check_version() -> None:
+    """Raises `InvalidInput` for a Django that lacks the methods which `use_database` replaces."""
+    if is_in_use() and (version := sys.modules["django"].VERSION) < (3, 2):
+        raise InvalidInput(
+            f"--races needs Django 3.2 or later, but this is {version[0]}.{version[1]}; upgrade it, or "
+            "write a journey, which works with any version"
+        )
+
+
 def leave_test(site: Site, on_error: Callable[[BaseException | None], None]) -> None:
     """Prepares a worker. Its thread is new, so Django gives it a connection outside of the test's
     transaction: commits are real, and the callbacks of `on_commit` run."""
     for database in import_module("django.db").connections.settings.values():
         database.update(site.database.django_settings(REPLAYS))
-    import_module("django.conf").settings.DEBUG = False
     import_module("asgiref.sync").SyncToAsync.single_thread_executor = ThreadPoolExecutor(1)
     import_module("django.test.signals").template_rendered.receivers.clear()
     failed = import_module("django.core.signals").got_request_exception

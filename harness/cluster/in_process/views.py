@@ -46,13 +46,20 @@ def writing_views() -> set[str]:
     found: set[str] = set()
     for app in _apps.values():
         if _is_django(app):
-            found.update(_writing_in_django(import_module("django.urls").get_resolver().url_patterns))
+            found.update(_writing_in_django(_root_patterns()))
         elif hasattr(app, "url_map"):
             for rule in app.url_map.iter_rules():
                 found.update(_writing(rule.methods, rule.rule))
         else:
             found.update(_writing_in_starlette(app))
     return found
+
+
+def _root_patterns() -> Any:
+    """A reusable application may have no URLs of its own, because each of its tests names some."""
+    if not getattr(import_module("django.conf").settings, "ROOT_URLCONF", None):
+        return []
+    return import_module("django.urls").get_resolver().url_patterns
 
 
 def _writing(methods: Any, view: str) -> list[str]:
