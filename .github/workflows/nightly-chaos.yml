@@ -162,6 +162,7 @@ jobs:
           - {name: table, options: ""}
           - {name: trial, options: "--seeds=1"}
           - {name: trial, options: "--list=examples/known_bugs/second_trial/jobs.toml"}
+          - {name: trial, options: "--list=examples/known_bugs/second_trial/requests.toml"}
     env:
       COMMAND: ${{ matrix.name }} ${{ matrix.options }}
     steps:
