@@ -36,7 +36,7 @@ from stormcellar.harness.aim.routine import Routine
 from stormcellar.harness.aim.step_faults import step_faults
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.journey.accepted import advice_on
-from stormcellar.harness.journey.checker import NAME, findings_in, routes_in, survey_in
+from stormcellar.harness.journey.checker import NAME, LikeOneAtATime, findings_in, routes_in, survey_in
 from stormcellar.harness.journey.survey import RequestSummary, Survey
 from stormcellar.harness.journey.workload import DEFERS, SURVEY, JourneyWorkload, number_of
 from stormcellar.harness.one_run.case import Case
@@ -338,6 +338,11 @@ class JourneyPlanner(Planner):
         thread, these set its variables."""
         has_stop = any(turn.turn == "stop" for turn in case.turns)
         return has_stop or sum(op.f == "request" for op in case.operations) <= 2
+
+    def causes(self, failed: Tried) -> list[Cause]:
+        checker = LikeOneAtATime(self._workload.journey.options.strict)
+        violations = checker.violations(list(failed.history))
+        return [Cause(NAME, violation.kinds) for violation in violations]
 
     def rank(self, failed: Tried) -> tuple[int, ...]:
         """Among findings of equal harm, one that spoils more tables comes first, and then a shorter try."""

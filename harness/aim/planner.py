@@ -113,6 +113,10 @@ class Planner(ABC):
         """Whether shrinking could take nothing away from a try."""
         return False
 
+    def causes(self, failed: Tried) -> list[Cause]:
+        """Each one that fails the try once all the others are accepted."""
+        return []
+
     def rank(self, failed: Tried) -> tuple[int, ...]:
         """Sorts failures by their harm, the worst first."""
         return ()

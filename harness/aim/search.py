@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import Accepted, LeftScript, NodeExited, Note, NotJudged, Remark
+from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.aim.attempts import Attempt, Rank
 from stormcellar.harness.aim.coverage import covered
 from stormcellar.harness.aim.observations import observations_of, one_by_one
@@ -44,11 +45,13 @@ Doubt = Literal["missed", "unjudged", "unrepeated"]
 
 
 class Try(NamedTuple):
-    """A task to play. If its first try has left a `doubt`, it gets a fresh start. `why` has details."""
+    """A task to play. If its first try has left a `doubt`, it gets a fresh start. `why` has details. The
+    try `accepts` the findings that it has already shown, so that it fails with the next one."""
 
     task: Look | Attempt
     doubt: Doubt | None = None
     why: str = ""
+    accepts: tuple[str, ...] = ()
 
 
 class AimedTries(Phase[Tried | None]):
@@ -85,6 +88,8 @@ class AimedTries(Phase[Tried | None]):
         self._observed = self._unreached = self._unrepeated = 0
         self._in_vain: list[tuple[Doubt, str]] = []
         """The reasons for the fresh starts that made no difference."""
+        self._causes: set[Cause] = set()
+        """Those that a try has failed with, or is going to be repeated for."""
         self._unjudged: list[str] = []
         self._advice: list[NotJudged] = []
         """What would settle the tries that could not be judged."""
@@ -114,7 +119,9 @@ class AimedTries(Phase[Tried | None]):
         is_fresh = chosen.doubt is not None or (
             isinstance(chosen.task, Attempt) and chosen.task.needs_fresh_start
         )
-        return Job(partial(_play, self._case_of(chosen.task), is_fresh, self._restores), self._workers)
+        case = self._case_of(chosen.task)
+        case = case._replace(plan=replace(case.plan, accept=(*case.plan.accept, *chosen.accepts)))
+        return Job(partial(_play, case, is_fresh, self._restores), self._workers)
 
     def _continue_watch(self, tries: Tries) -> Tried | None:
         """Returns None once the planner has watched enough."""
@@ -193,7 +200,7 @@ class AimedTries(Phase[Tried | None]):
             self._advice += [note for note in result.trial.evidence.notes if isinstance(note, NotJudged)]
         elif isinstance(played.task, Attempt):
             self._cover(played, played.task, result)
-        self._learn(played.task, result)
+        self._learn(played, result)
         return None
 
     def suspect_of(self, tried: Tried) -> Suspect:
@@ -225,8 +232,18 @@ class AimedTries(Phase[Tried | None]):
         suspect.on_refuted = partial(self._doubt, played, tried)
         suspect.on_accepted = partial(self._again.append, Try(task))  # its failure may have hidden another
         if suspect.can_wait:
-            self._learn(task, tried)
+            self._learn(played, tried)
+            self._uncover(played, tried, suspect.cause)
         return suspect
+
+    def _uncover(self, played: Try, tried: Tried, cause: Cause) -> None:
+        """A try fails with its worst finding alone. It is repeated if it has another one that is new."""
+        self._causes.add(cause)
+        causes = self.planner.causes(tried)
+        known = tuple([str(other) for other in causes if other in self._causes])
+        if new := [other for other in causes if other not in self._causes]:
+            self._causes.add(new[0])
+            self._again.append(Try(played.task, accepts=known))
 
     def _doubt(self, played: Try, tried: Tried) -> None:
         """Called if the try's failure did not repeat from a fresh start."""
@@ -236,7 +253,7 @@ class AimedTries(Phase[Tried | None]):
         if played.doubt == "unrepeated":
             self._unjudged.append(why)
             return
-        self._again.append(Try(played.task, "unrepeated", why))
+        self._again.append(played._replace(doubt="unrepeated", why=why))
         self._unrepeated += 1
         if self._unrepeated >= LOST_MAX:
             self._restores = False
@@ -265,11 +282,13 @@ class AimedTries(Phase[Tried | None]):
             self._in_vain.append((doubt, played.why))
         if not tried.before or self._in_vain.count((doubt, why)) >= SECOND_CHANCES_MAX:
             return False
-        self._again.append(Try(played.task, doubt, why))
+        self._again.append(played._replace(doubt=doubt, why=why))
         return True
 
-    def _learn(self, task: Look | Attempt, tried: Tried) -> None:
-        planner = self.planner
+    def _learn(self, played: Try, tried: Tried) -> None:
+        if played.accepts:  # the planner has seen this try before
+            return
+        planner, task = self.planner, played.task
         if isinstance(task, Look):
             planner.learn(task, list(observations_of(tried, planner.pace, planner.background)))
         planner.follow_up(task, tried)

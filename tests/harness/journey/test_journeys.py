@@ -68,6 +68,16 @@ def test_bug_is_found_without_rule(bug, skipped, name):
     assert run(box_office(bug), walk, plan=result.path).cause == result.cause
 
 
+@simulated
+def test_finding_hides_no_other_of_its_try(tmp_path):
+    walk = journey(accepted=tmp_path / "accepted.txt")(buy_two)
+    (tmp_path / "accepted.txt").touch()
+    options = SEARCH | {"skip_aims": ["steps", "holds"]}
+    result = run(box_office("hidden"), walk, **options, accept_all=True)
+    assert names(result)[0] == "race: extra row in receipts", result.text
+    assert "500: POST /buy/hamlet/?" in (tmp_path / "accepted.txt").read_text()
+
+
 @journey
 def beside_a_closed_show(node, set_up):
     with set_up:

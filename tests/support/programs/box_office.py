@@ -9,6 +9,7 @@
     lease     relies on a lock in Redis that expires
     sweep     has the worker delete the receipts after two minutes
     error     lets the unique index of a double click end in a 500
+    hidden    lets a double click leave a second receipt, and end in a 500, too
     memory    is correct, but remembers in its memory which tickets it has sold
     start     is correct, but changes the show "closed" at each start
     serial    serves one request at a time
@@ -58,6 +59,8 @@ def queue():
 def buy(db, show, id):
     if BUG == "memory" and id in sold_here:
         return 200
+    if BUG == "hidden":
+        return reserve(db, show, id)
     db.execute("INSERT INTO shows VALUES (%s, %s) ON CONFLICT DO NOTHING", (show, SEATS))
     with queue().lock(show, timeout=5) if BUG == "lease" else nullcontext():
         status = sell(db, show, id)
@@ -65,6 +68,13 @@ def buy(db, show, id):
         queue().rpush("letters", id)
     sold_here.add(id)
     return status
+
+
+def reserve(db, show, id):
+    if not db.execute("SELECT FROM tickets WHERE id = %s", (id,)).rowcount:
+        db.execute("INSERT INTO receipts VALUES (%s)", (id,))
+        db.execute("INSERT INTO tickets (id, show) VALUES (%s, %s)", (id, show))
+    return 200
 
 
 def sell(db, show, id):
