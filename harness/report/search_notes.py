@@ -73,7 +73,8 @@ def _covered(note: Covered) -> str:
 @in_words.register
 def _unfinished(note: Unfinished) -> str:
     amount = f"{'about' if note.is_known else 'at least'} {max(1, note.seconds):.0f} s more"
-    return f"the plan of tries was not finished, and needs {amount}; give it a longer search_time, without -x"
+    remedy = "let the search run to its end, without -x or a search_time that is too short"
+    return f"the plan of tries was not finished, and needs {amount}; {remedy}"
 
 
 @in_words.register

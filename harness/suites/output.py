@@ -208,7 +208,10 @@ class Output:
         if not self._result.suite.requests:
             return ": no test sent a request through the test client of Django, Flask, Starlette or httpx"
         if not self._result.pairs.chosen:
-            return ": no request wrote to a database through Django or SQLAlchemy"
+            return (
+                ": no request of a supported test client wrote to a database through Django or SQLAlchemy; "
+                "requests through WebTest and direct calls of views are not seen"
+            )
         return ""
 
     def _summaries(self) -> Iterator[str]:

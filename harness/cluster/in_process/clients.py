@@ -127,7 +127,14 @@ def _hook_werkzeug(module: Any) -> None:
 
 
 def _hook_django(module: Any) -> None:
-    usual, usual_async = module.ClientHandler.__call__, module.AsyncClientHandler.__call__
+    """An old Django has no asynchronous client. Its requests are seen, so that the search can refuse it."""
+    _hook_django_handler(module.ClientHandler)
+    if hasattr(module, "AsyncClientHandler"):
+        _hook_async_django_handler(module.AsyncClientHandler)
+
+
+def _hook_django_handler(handler_class: Any) -> None:
+    usual = handler_class.__call__
 
     def handle(handler: Any, environ: dict[str, Any]) -> Any:
         __tracebackhide__ = True
@@ -139,14 +146,20 @@ def _hook_django(module: Any) -> None:
             call.status = int(response.status_code)
         return response
 
-    async def handle_async(handler: Any, scope: dict[str, Any]) -> Any:
+    handler_class.__call__ = handle
+
+
+def _hook_async_django_handler(handler_class: Any) -> None:
+    usual = handler_class.__call__
+
+    async def handle(handler: Any, scope: dict[str, Any]) -> Any:
         __tracebackhide__ = True
         call = AsyncDjangoCall(handler, scope)
         if _watcher.needs_body(call) and "_body_file" in scope:
             call.body = copy.deepcopy(scope["_body_file"]).read()
         with _watcher.during(call):
-            response = await usual_async(handler, scope)
+            response = await usual(handler, scope)
             call.status = int(response.status_code)
         return response
 
-    module.ClientHandler.__call__, module.AsyncClientHandler.__call__ = handle, handle_async
+    handler_class.__call__ = handle
