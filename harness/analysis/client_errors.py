@@ -132,15 +132,16 @@ def _mostly_raised(history: Sequence[Op], entries: Sequence[FaultEntry]) -> set[
     the whole run with some of them (`SOME`) while no fault was active.
 
     A cluster serves nothing until it has elected its first leader, which may take most of the calm time of a
-    short run. So for a kind that works later, the time before the run's first success is not calm."""
+    short run. So for a kind that works later, what failed is not calm if it was sent before the run's first
+    success."""
     successes = [op for op in history if op.type == "ok" and op.process != NEMESIS]
     serving_ns, working = min([op.time for op in successes], default=0), {op.f for op in successes}
     ended, broken, ended_in_calm, broken_in_calm = (Counter[str]() for _ in range(4))
-    for op, is_calm in _completions(history, entries):
+    for op, sent_ns, is_calm in _completions(history, entries):
         is_bug = kind_of(op.error) is ErrorKind.EXCEPTION and not TIMED_OUT.search(str(op.error))
         ended[op.f] += 1
         broken[op.f] += is_bug
-        is_starting = op.time < serving_ns and op.f in working
+        is_starting = op.type != "ok" and sent_ns < serving_ns and op.f in working
         if is_calm and not is_starting:
             ended_in_calm[op.f] += 1
             broken_in_calm[op.f] += is_bug
@@ -155,7 +156,7 @@ def _mostly_raised(history: Sequence[Op], entries: Sequence[FaultEntry]) -> set[
 def _timeouts(history: Sequence[Op], entries: Sequence[FaultEntry]) -> list[str]:
     """Notes for timeouts of the client or the harness that are unsuitable: without any fault, the connection
     takes too long for one in a hundred operations, or late calls had to be limited."""
-    errors = [(str(op.error), is_calm) for op, is_calm in _completions(history, entries)]
+    errors = [(str(op.error), is_calm) for op, _, is_calm in _completions(history, entries)]
     in_calm = [error for error, is_calm in errors if is_calm]
     slow = [error for error in in_calm if is_op_timeout(error)]
     late = [error for error, _ in errors if is_held_back(error)]
@@ -185,11 +186,16 @@ def hidden_errors(history: Sequence[Op], entries: Sequence[FaultEntry]) -> list[
     ]
 
 
-def _completions(history: Sequence[Op], entries: Sequence[FaultEntry]) -> Iterator[tuple[Op, bool]]:
-    """The completions of the clients, each with whether no fault was active."""
+def _completions(history: Sequence[Op], entries: Sequence[FaultEntry]) -> Iterator[tuple[Op, int, bool]]:
+    """The completions of the clients, each with the time at which its operation was sent, and with whether no
+    fault has been active since then."""
+    invoked_ns: dict[int | str, int] = {}
     for op, _, healed_ns in _with_faults(history, entries):
-        if op.process != NEMESIS and op.type != "invoke":
-            yield op, op.time > healed_ns + SETTLING_NS
+        if op.type == "invoke":
+            invoked_ns[op.process] = op.time
+        elif op.process != NEMESIS:
+            sent_ns = invoked_ns.get(op.process, op.time)
+            yield op, sent_ns, sent_ns >= healed_ns + SETTLING_NS
 
 
 def _with_faults(history: Sequence[Op], entries: Sequence[FaultEntry]) -> Iterator[tuple[Op, bool, float]]:

@@ -77,6 +77,20 @@ def test_first_election_breaks_no_client(later, failures, notes):
     assert (len(found.failures), len(found.notes)) == (failures, notes)
 
 
+def test_operation_sent_during_fault_is_not_calm():
+    sent = Op(time=2 * 10**9, process=1, f="write")
+    events = [*history(None), sent, replace(sent, time=9 * 10**9, type="info", error=BUG)]
+    events += [replace(op, process=2) for op in events[2:]]
+    assert not client_errors(events, [fault(1, 3)], "raise Refused").failures
+
+
+def test_waiting_for_leader_breaks_no_client():
+    """These operations were sent before the first success, and ended just after it."""
+    waiting = [Op(time=0, process=process, f="write") for process in (1, 2)]
+    ended = [replace(op, time=2, type="info", error=BUG) for op in waiting]
+    assert not client_errors([*waiting, *history(None), *ended], [], "raise Refused").failures
+
+
 @pytest.mark.parametrize(
     ("message", "failures"), [("Timeout", 0), ("request timed out", 0), ("timeout must be a number", 1)]
 )
