@@ -206,11 +206,11 @@ class Output:
         if not self._result.suite.has_run:
             return ": no test has run"
         if not self._result.suite.requests:
-            return ": no test sent a request through the test client of Django, Flask, Starlette or httpx"
+            return ": no test sent a request through the client of Django, Flask, Starlette, WebTest or httpx"
         if not self._result.pairs.chosen:
             return (
                 ": no request of a supported test client wrote to a database through Django or SQLAlchemy; "
-                "requests through WebTest and direct calls of views are not seen"
+                "direct calls of views are not seen"
             )
         return ""
 

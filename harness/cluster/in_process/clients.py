@@ -1,4 +1,4 @@
-"""The hooks on the test clients of Django, Flask, Starlette and httpx.
+"""The hooks on the test clients of Django, Flask, Starlette, WebTest and httpx.
 
 Each lies where the client calls the application, so the request already has its cookies, and each step of a
 redirect is a request of its own.
@@ -42,6 +42,7 @@ def _install() -> None:
     after_import("django.test.client", _hook_django)
     after_import("werkzeug.test", _hook_werkzeug)
     after_import("starlette.testclient", lambda module: _hook_transport(module._TestClientTransport, _Asgi))
+    after_import("webtest.app", lambda module: _hook_transport(module.TestApp, _Wsgi))
     for name in ("httpx", "httpx2"):
         after_import(name, lambda module: _hook_transport(module.ASGITransport, _Asgi))
         after_import(name, lambda module: _hook_transport(module.WSGITransport, _Wsgi))

@@ -1,6 +1,7 @@
 """Projects of Django that differ from the usual one."""
 
 import sys
+from importlib import import_module
 from types import SimpleNamespace
 
 import pytest
@@ -33,6 +34,35 @@ def test_old_client_is_watched():
     usual = ClientHandler.__call__
     clients._hook_django(SimpleNamespace(ClientHandler=ClientHandler))
     assert ClientHandler.__call__ is not usual
+
+
+WEBTEST = """
+class TestApp:
+    def __init__(self, app):
+        self.app = app
+"""
+
+
+def test_requests_of_webtest_are_seen(tmp_path, monkeypatch):
+    """WebTest sends each request to the attribute `app` of its client."""
+    (tmp_path / "webtest").mkdir()
+    (tmp_path / "webtest/app.py").write_text(WEBTEST)
+    monkeypatch.syspath_prepend(tmp_path)
+    calls = []
+
+    class Recorder(clients.Watcher):
+        def during(self, call):
+            calls.append(call)
+            return super().during(call)
+
+    clients.watch(Recorder())
+    try:
+        client = import_module("webtest.app").TestApp(lambda _, start: start("201 Created", []))
+        client.app({"REQUEST_METHOD": "POST", "PATH_INFO": "/orders"}, lambda *_: None)
+    finally:
+        clients.watch(clients.Watcher())
+        del sys.modules["webtest.app"], sys.modules["webtest"]
+    assert [(call.route, call.status) for call in calls] == [("POST /orders", 201)]
 
 
 def test_urls_may_come_from_tests(monkeypatch):
