@@ -274,7 +274,9 @@ def elsewhere(node, key):
 )
 def test_it(chaos_cluster, chaos_run, service, reads, status):
     cluster = chaos_cluster([sys.executable, service, "{port}", "{data}/log"], nodes=1)
-    run = chaos_run(cluster, {"read": reads, "write": write}, model="register", faults=["kill"],
+    # A wrong address only shows in a read that no fault separates from its write.
+    faults = [] if reads is elsewhere else ["kill"]
+    run = chaos_run(cluster, {"read": reads, "write": write}, model="register", faults=faults,
                     time_limit_s=1.5, rate=50)
     assert run.status == status, run.text
 """
