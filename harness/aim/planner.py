@@ -114,7 +114,8 @@ class Planner(ABC):
         return False
 
     def causes(self, failed: Tried) -> list[Cause]:
-        """Each one that fails the try once all the others are accepted."""
+        """The causes of all findings of the try. Its verdict only names the worst one, so wrong data would
+        otherwise hide a server error of the same try."""
         return []
 
     def rank(self, failed: Tried) -> tuple[int, ...]:

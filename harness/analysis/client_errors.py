@@ -132,8 +132,8 @@ def _mostly_raised(history: Sequence[Op], entries: Sequence[FaultEntry]) -> set[
     the whole run with some of them (`SOME`) while no fault was active.
 
     A cluster serves nothing until it has elected its first leader, which may take most of the calm time of a
-    short run. So for a kind that works later, what failed is not calm if it was sent before the run's first
-    success."""
+    short run. So if operations of a kind succeed later, those that were sent before the run's first success
+    and failed do not count as calm."""
     successes = [op for op in history if op.type == "ok" and op.process != NEMESIS]
     serving_ns, working = min([op.time for op in successes], default=0), {op.f for op in successes}
     ended, broken, ended_in_calm, broken_in_calm = (Counter[str]() for _ in range(4))

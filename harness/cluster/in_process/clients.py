@@ -104,6 +104,7 @@ async def _receive_again(messages: list[Any], receive: Any) -> Any:
 
 
 def _hook_transport(transport_class: Any, around: type[_Around]) -> None:
+    """Works for any class that keeps the application in its attribute `app`, as WebTest's client does."""
     usual = transport_class.__init__
 
     @wraps(usual)
