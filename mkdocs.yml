@@ -124,6 +124,7 @@ nav:
           - design/simulator.md
           - design/search.md
           - design/journeys.md
+          - design/faults.md
       - The checkers:
           - design/linearizability.md
           - design/unique-values.md

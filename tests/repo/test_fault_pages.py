@@ -22,7 +22,7 @@ FIVE = ("n1", "n2", "n3", "n4", "n5")
 def links() -> list[tuple[str, str, str]]:
     """The name, the page and the anchor in each row of the index."""
     return re.findall(
-        r"^\| \[([\w-]+)\]\((\w+\.md|)#([\w-]+)\) \|", (PAGES / "README.md").read_text(), re.MULTILINE
+        r"^\| \[([\w-]+)\]\(([\w./]+\.md|)#([\w-]+)\) \|", (PAGES / "README.md").read_text(), re.MULTILINE
     )
 
 
@@ -73,6 +73,18 @@ def test_index_has_amounts() -> None:
         )
         for place, amount in AMOUNTS.items()
     ]
+
+
+def test_index_has_default_targets() -> None:
+    table = (PAGES / "README.md").read_text().partition("| faults | default targets |")[2].partition("##")[0]
+    listed = {}
+    for faults, targets in re.findall(r"^\| (`.*`) \| (`.*`) \|$", table, re.MULTILINE):
+        for fault in re.findall("`(.+?)`", faults):
+            listed[fault] = set(re.findall("`(.+?)`", targets))
+    for name, fault in FAULTS.items():
+        for kind, described in fault.kinds.items():
+            if name != "partition":  # its targets are shapes, which have their own table
+                assert listed.get(f"{name}:{kind}", listed.get(name, set())) == set(described.targets), name
 
 
 @pytest.mark.parametrize("name", [*FAULTS, "README"])
