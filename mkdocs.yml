@@ -126,6 +126,7 @@ nav:
           - design/journeys.md
           - design/faults.md
       - The checkers:
+          - design/checkers.md
           - design/linearizability.md
           - design/unique-values.md
           - design/collections.md
