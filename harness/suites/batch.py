@@ -23,8 +23,8 @@ from stormcellar.harness.cluster.in_process.databases.choice import KINDS
 from stormcellar.harness.cluster.in_process.messages import Capture, Site
 from stormcellar.harness.suites.meetings import Meetings
 from stormcellar.harness.suites.pairs import requests_of
-from stormcellar.harness.suites.rerun import Rerun
-from stormcellar.harness.suites.results import CONTINUE, PROVE, Assignment, Message
+from stormcellar.harness.suites.rerun import BEGUN, Rerun
+from stormcellar.harness.suites.results import CONTINUE, PROVE, Assignment, Captured, Message
 from stormcellar.harness.suites.sightings import RequestId
 from stormcellar.harness.suites.tries import PairSearch
 
@@ -66,25 +66,29 @@ class Captures:
         journal, log = site.folder / f"run{self._reruns}", site.folder / "tests.log"
         files = {test: file for test, file in assignment.tests.items() if test in tests}
         rerun = Rerun(assignment.command, site, files, wanted, journal, not assignment.makes_tables, migrates)
-        with log.open("w") as output, suppress(subprocess.TimeoutExpired):
-            subprocess.run(
-                [sys.executable, "-P", "-c", RERUN],
-                input=pickle.dumps(rerun),
-                stdout=output,
-                stderr=output,
-                pass_fds=[site.lifeline],
-                timeout=assignment.rerun_s,
-                check=False,
-            )
-        entries = dict(reversed(list(_entries(journal))))
+        has_ended = _run_tests(rerun, log, assignment.rerun_s)
+        written = list(_entries(journal))
+        last_test = dict(written).get(BEGUN, "")
+        entries = {key: value for key, value in reversed(written) if key is not BEGUN}
         last_words = log.read_text(errors="replace").strip().rpartition("\n")[2]
         for id in wanted:
             error = entries.get(id.test) or entries.get("") or ("" if entries else last_words)
-            if reason := self._flaw(id, entries.get(id), error):
+            if not has_ended and id not in entries and id.test not in entries:
+                self.missing.setdefault(id, self._why_stopped(last_test))
+            elif reason := self._flaw(id, entries.get(id), error):
                 self.missing.setdefault(id, reason)
             else:
                 self.found[id] = entries[id]
                 self.missing.pop(id, None)
+
+    def _why_stopped(self, test: str) -> str:
+        reason = (
+            f"the tests were stopped after {self._assignment.rerun_s:,.0f} s on the private "
+            f"{self._site.database.title}, without a network"
+        )
+        if test:
+            reason += f"; {test} was still running, so leave it out if it waits for a server"
+        return reason
 
     def _flaw(self, id: RequestId, capture: Capture | None, error: str) -> str:
         sighting = self._sightings[id]
@@ -93,6 +97,24 @@ class Captures:
         if error:
             return f"{id.test} fails on the private {self._site.database.title}, without a network: {error}"
         return f"{id.test} did not send it with the same result on the private {self._site.database.title}"
+
+
+def _run_tests(rerun: Rerun, log: Path, timeout_s: float) -> bool:
+    """Returns whether they have ended in time."""
+    with log.open("w") as output:
+        try:
+            subprocess.run(
+                [sys.executable, "-P", "-c", RERUN],
+                input=pickle.dumps(rerun),
+                stdout=output,
+                stderr=output,
+                pass_fds=[rerun.site.lifeline],
+                timeout=timeout_s,
+                check=False,
+            )
+        except subprocess.TimeoutExpired:
+            return False
+    return True
 
 
 def _entries(journal: Path) -> Iterator[tuple[Any, Any]]:
@@ -109,6 +131,7 @@ def search(assignment: Assignment, folder: Path) -> None:
         site = Site(folder, database, lifeline, assignment.has_sandbox)
         captures = Captures(assignment, site)
         captures.collect()
+        _tell(Captured())
         databases = [name for capture in captures.found.values() for name in capture.rows]
         database.clear(source=databases[-1] if databases else "")
         with closing(Meetings(site, captures.found, captures.missing)) as meetings:

@@ -16,6 +16,7 @@ from stormcellar.harness.suites.results import (
     CONTINUE,
     PROVE,
     Assignment,
+    Captured,
     Found,
     Message,
     Proof,
@@ -37,6 +38,7 @@ class Overlaps(Phase[Message]):
         self._settled = result.settled
         self._batch: BatchProcess | None = None
         self._pairs_left = 0
+        self._is_capturing = False
         self._codes: dict[frozenset[str], frozenset[str]] = {}
         """Lets all pairs of a request share its set of units."""
 
@@ -47,12 +49,15 @@ class Overlaps(Phase[Message]):
                 return None
             self._batch = BatchProcess(assignment, self._result.options)
             self._pairs_left = len(assignment.pairs)
+            self._is_capturing = True
         return Job(lambda _: self._ask(CONTINUE), is_measured=False)
 
     def observe(self, result: Message) -> Suspect | None:
         """The time limit only applies between two pairs, so that even a short command makes progress."""
         self.budget = Budget()
-        if isinstance(result, Searched):
+        if isinstance(result, Captured):
+            self._is_capturing = False
+        elif isinstance(result, Searched):
             self.budget = Budget(seconds=self._result.options.seconds)
             result.code = [self._codes.setdefault(code, code) for code in result.code]
             self._result.results[result.digest] = result
@@ -62,7 +67,10 @@ class Overlaps(Phase[Message]):
         return None
 
     def progress(self) -> str:
-        return f"pair {len(self._result.results) + 1:,} of {len(self._result.pairs.chosen):,}"
+        pair = f"pair {len(self._result.results) + 1:,} of {len(self._result.pairs.chosen):,}"
+        if self._is_capturing:
+            return f"running tests again on the private database, before {pair}"
+        return pair
 
     def announce(self, suspect: Suspect) -> None:
         progress.detail(f"{self.progress()}, checking {suspect.trial.summary}")

@@ -21,6 +21,8 @@ from stormcellar.harness.cluster.in_process.messages import Capture, Site
 from stormcellar.harness.drivers import hook
 from stormcellar.harness.suites.sightings import Numbering, RequestId
 
+BEGUN: Final = None
+"""The key of the journal's entries that name a test as it begins."""
 _USES_ROWS: Final = re.compile(r"\b(SELECT|INSERT|UPDATE|DELETE)\b", re.IGNORECASE)
 
 
@@ -59,6 +61,10 @@ class Capturer(Numbering):
         Redirection(rerun.site.database, rerun.makes_tables)
         clients.watch(self)
         hook.listen(self._prepare)
+
+    def begin(self, test: str, phase: str) -> None:
+        super().begin(test, phase)
+        self._append(BEGUN, test)
 
     def note_failure(self, test: str, error: str) -> None:
         self._append(test, error)

@@ -69,6 +69,10 @@ class Proof(Struct, frozen=True, tag=True):
     found: list[Found]
 
 
+class Captured(Struct, frozen=True, tag=True):
+    """The tests of a batch have run again, so its pairs come next."""
+
+
 class Searched(Struct, tag=True):
     """The result for the pair with this `digest`.
 
@@ -121,4 +125,4 @@ class Assignment(Struct, frozen=True):
     """The time that the tests get to run again."""
 
 
-Message = Symptom | Proof | Searched
+Message = Captured | Symptom | Proof | Searched
