@@ -97,8 +97,8 @@ _PLAIN: Final = frozenset({int, str, float, type(None)})
 
 
 class Model(ABC):
-    """A sequential specification of a data type, against which a history is checked for linearizability. Only
-    `name`, `summary`, `operations`, `initial` and `step` are required.
+    """A sequential specification of a data type, against which a history is checked for linearizability. A
+    model of your own only needs `operations`, `initial` and `step`.
 
     The other methods help the checker to search less and to explain more. The checker trusts them, so a wrong
     one leads to wrong verdicts."""

@@ -63,8 +63,8 @@ class FixtureOptions(RunOptions, PlaceOptions, total=False):
 
 class MakeRun:
     """`chaos_run(cluster, operations, ...)` is `stormcellar.run` with pytest's options as defaults. `cluster`
-    is the result of `chaos_cluster`, or a `Service`, a `Database` or a class. A result that is not valid
-    fails the test, unless the test looks at its outcome. See docs/reference/options.md."""
+    is a `Service`, a `Database`, a class, or the result of the older `chaos_cluster`. A result that is not
+    valid fails the test, unless the test looks at its outcome. See docs/reference/options.md."""
 
     def __init__(self, item: pytest.Item) -> None:
         self._config = config = item.config
@@ -88,7 +88,10 @@ class MakeRun:
                 place = _take_place(options)
                 cluster = MakeCluster(self._config, "chaos_run")(cluster, **place)
             if not isinstance(cluster, Placed):
-                raise InvalidInput(f"cluster is {cluster!r}; it must be the return value of chaos_cluster")
+                raise InvalidInput(
+                    f"cluster is {cluster!r}; it must be a Service, a Database, a class, "
+                    "or the return value of chaos_cluster"
+                )
             cluster, moved = _as_recorded(cluster, options)
             arguments, unused = self._with_defaults(cluster, options, not has_random_runs(operations))
             with calling(self.caller):

@@ -31,7 +31,8 @@ class Client:
     | `events(key, after)`, `follow(key, after)` | the events after an offset: `[(offset, event), ...]` |
     | `acquire(key)` | True or a fencing token, or False if another client has the lock |
     | `release(key)` | |
-    | `txn(steps)` | the steps, with the values that were read: `[["r", "x", [1, 2]], ["append", "y", 3]]` |
+    | `generate(key)` | an id that no other call gets |
+    | `txn(steps)` | the steps, with the values that were read: `[["r", 7, [1, 2]], ["append", 8, 3]]` |
 
     The steps of a transaction are `["r", key, None]`, `["w", key, value]`, `["append", key, element]` for a
     list, and `["expect", key, value]`: raise `Refused` unless the key has this value.

@@ -105,7 +105,7 @@ def test_entry_point_is_plugin() -> None:
         ("chaos_cluster('x {port}')", "chaos_cluster: argv is 'x {port}'; it is a list of words: *"),
         (
             "chaos_run(['x'], BOTH, model='register')",
-            "chaos_run: cluster is *x*; it must be the return value of chaos_cluster",
+            "chaos_run: cluster is *x*; it must be a Service, a Database, a class, or *",
         ),
         ("chaos_run(cluster, BOTH, model=dict)", "chaos_run: model is *dict*; it is the name of a model *"),
         (
