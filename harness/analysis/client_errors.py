@@ -1,14 +1,15 @@
 """Notes and failures of a run for the exceptions of its client.
 
 A run has failed if most operations of a kind ended in a bug of the client, as it then shows nothing about
-them. Bugs that occur only during faults are noted, but are no failure. It has also failed if the client never
-found a value, not even one that was acknowledged after the last fault: its address is probably wrong.
+them. Bugs that occur only during faults, or until a node has recovered, are noted, but are no failure. A run
+has also failed if the client never found a value, not even one that was acknowledged after the last fault:
+its address is probably wrong.
 """
 
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from math import inf
 from typing import Final, NamedTuple
@@ -65,7 +66,7 @@ def client_errors(
         each for each in found if each.type in forbidden or each.type.rpartition(".")[2] in forbidden
     ]
     found = [each for each in found if each not in violating]
-    worthless = _mostly_raised(history, entries) if found else set()
+    worthless = _mostly_raised(_without_recoveries(history, entries), entries) if found else set()
     blind = _never_found(history, entries, _found_no_key) if found else set()
     failures = [op.error for op in history if kind_of(op.error) is ErrorKind.MISTAKE][:1]
     notes = []
@@ -86,6 +87,8 @@ def client_errors(
             notes.append(sentence)
         elif of_nodes and exception.type not in MISTAKES:
             failures.append(f"the nodes logged {of_nodes[0]}, which may be why {sentence}")
+        elif entries and exception.type not in MISTAKES and _has_worked(exception, history):
+            failures.append(f"the client is broken, or the system has not recovered from a fault: {sentence}")
         else:
             failures.append(f"the client is broken: {sentence}")
     if len(found) > SENTENCES_MAX:
@@ -112,6 +115,12 @@ def _is_judged(exception: ClientException, history: Sequence[Op]) -> bool:
     return exception.type not in MISTAKES and not raised.isdisjoint(exception.operations)
 
 
+def _has_worked(exception: ClientException, history: Sequence[Op]) -> bool:
+    """Whether one of its operations also succeeded. After a fault, the run then cannot tell a client that
+    does not reconnect from a system that does not serve again."""
+    return any(op.type == "ok" and op.f in exception.operations for op in history)
+
+
 def _violation(exceptions: Sequence[ClientException], asked: Counter[str]) -> Verdict:
     summary = "; ".join(_sentence(exception, asked) for exception in exceptions[:SENTENCES_MAX])
     kinds = tuple(dict.fromkeys(exception.type for exception in exceptions))
@@ -120,11 +129,34 @@ def _violation(exceptions: Sequence[ClientException], asked: Counter[str]) -> Ve
 
 def _sentence(exception: ClientException, asked: Counter[str]) -> str:
     place = f" ({exception.file}, line {exception.line})" if exception.file else ""
-    return f"{_shares(exception.operations, asked)} ended in {exception.type}: {exception.message}{place}"
+    message = f": {exception.message}" if exception.message else ""
+    return f"{_shares(exception.operations, asked)} ended in {exception.type}{message}{place}"
 
 
 def _shares(counts: Mapping[str, int], asked: Counter[str]) -> str:
     return " and ".join(f"{count:,} of {asked[f]:,} {f}" for f, count in counts.items())
+
+
+def _without_recoveries(history: Sequence[Op], entries: Sequence[FaultEntry]) -> list[Op]:
+    """The history without the failures between a fault and the next success of that operation at that node.
+
+    The success shows that the client works. How long it took is for the recovery checker to judge."""
+    waiting = defaultdict[tuple[str | None, str], list[int]](list)
+    served = set[tuple[str | None, str]]()
+    recovering = set[int]()
+    for position, (op, has_begun, healed_ns) in enumerate(_with_faults(history, entries)):
+        if has_begun:
+            served.clear()
+        if op.type == "invoke" or op.process == NEMESIS or healed_ns == -inf:
+            continue
+        kind = (op.node, op.f)
+        if op.type != "ok":
+            if kind not in served:
+                waiting[kind].append(position)
+        elif op.time > healed_ns:
+            served.add(kind)
+            recovering.update(waiting.pop(kind, ()))
+    return [op for position, op in enumerate(history) if position not in recovering]
 
 
 def _mostly_raised(history: Sequence[Op], entries: Sequence[FaultEntry]) -> set[str]:

@@ -55,7 +55,9 @@ def test_place_may_be_unknown():
         ([None, REFUSAL, REFUSAL], [], 0, 1),
         ([None, *[BUG] * 9, None], [fault(0.5, 9.1)], 0, 1),
         ([None, *[BUG] * 9], [fault(0.5, None)], 0, 1),
-        ([None, *[BUG] * 9, None], [fault(0.5, 2), fault(1.5, 6)], 1, 0),
+        ([None, *[BUG] * 9], [fault(0.5, 2), fault(1.5, 6)], 1, 0),
+        ([None, *[BUG] * 9, None], [fault(0.5, 2)], 0, 1),
+        ([None, None, None, None, *[BUG] * 9, None], [fault(0.5, 2)], 1, 0),
         ([BUG, BUG, *["ConnectionError: reset"] * 9, None], [fault(1.5, 20)], 1, 0),
         ([*[None] * 5, *[BUG] * 9], [fault(4.5, 11)], 1, 0),
         ([*[None] * 20, *[BUG] * 30], [fault(19.5, 47.5)], 0, 1),
@@ -75,6 +77,33 @@ def test_run_fails_when_bugs_dominate(ended, faults, failures, notes):
 def test_first_election_breaks_no_client(later, failures, notes):
     found = client_errors(history(BUG, BUG, later, later, later), [fault(2.5, 9)], "raise Refused")
     assert (len(found.failures), len(found.notes)) == (failures, notes)
+
+
+@pytest.mark.parametrize(("last", "failures"), [(None, 0), (BUG, 1)])
+def test_each_node_recovers_by_itself(last, failures):
+    quick = [replace(op, node="n1", process=1) for op in history(None, BUG, BUG, None, None)]
+    slow = [replace(op, node="n2") for op in history(None, *[BUG] * 20, last)]
+    events = sorted([*quick, *slow], key=lambda op: op.time)
+    assert len(client_errors(events, [fault(0.5, 2)], "raise Refused").failures) == failures
+
+
+@pytest.mark.parametrize(
+    ("first", "error", "faults", "may_be_system"),
+    [
+        (None, BUG, [fault(0.5, 2)], True),
+        (None, BUG, [], False),
+        (BUG, BUG, [fault(0.5, 2)], False),
+        (None, BUG.replace("KeyError", "NameError"), [fault(0.5, 2)], False),
+    ],
+)
+def test_client_alone_is_blamed_with_evidence(first, error, faults, may_be_system):
+    [failure] = client_errors(history(first, *[error] * 9), faults, "").failures
+    assert ("has not recovered" in failure) == may_be_system
+
+
+def test_exception_without_a_message():
+    [note] = client_errors(history(None, "exception: lib.Error:  (client.py, line 12)"), [], "").notes
+    assert note.endswith("ended in lib.Error (client.py, line 12)")
 
 
 def test_operation_sent_during_fault_is_not_calm():
