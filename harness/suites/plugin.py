@@ -115,8 +115,7 @@ class Watching(_Phases):
 
         with showing(Progress(write, sys.stdout.isatty(), shutil.get_terminal_size().columns)):
             result = search_suite(suite, self._options)
-        from_here: Any = self._config.cwd_relative_nodeid
-        output = Output(result, self._program(), from_here)
+        output = Output(result, self._program(), self._argument_for)
         self._lines, self._exit_code = output.lines(), result.exit_code
         reports = [_report(alike[0].title, output.block(alike)) for alike in output.causes]
         if terminal and reports:  # so that the last line does not only say "passed"
@@ -132,6 +131,12 @@ class Watching(_Phases):
             for report in (*reports, whole):
                 junit.pytest_runtest_logreport(report)
                 junit.finalize(report)
+
+    def _argument_for(self, test: str) -> str:
+        """An id is relative to pytest's root folder, whereas an argument is relative to the user's."""
+        path = os.path.relpath(self._observer.suite.tests[test], self._config.invocation_params.dir)
+        _, separator, names = test.partition("::")
+        return path + separator + names
 
     def _program(self) -> str:
         """The user's command with the options that choose the settings, but without its tests."""

@@ -171,6 +171,11 @@ def run(command: str, status: int, **variables: str) -> str:
     return done.stdout + done.stderr
 
 
+def repetition_in(output: str) -> str:
+    [command] = [line.partition("repeat: ")[2] for line in output.splitlines() if "repeat: " in line]
+    return command
+
+
 def test_django_races_guard_ci() -> None:
     copy("cinema")
     command = "python -m pytest --ds settings checks.py"
@@ -197,8 +202,18 @@ def test_django_races_guard_ci() -> None:
 
     accepted.write_text(accepted.read_text().partition("\n")[2])
     output = run(f"{command} --races", 1, BUG="1")
-    [repetition] = [line.partition("repeat: ")[2] for line in output.splitlines() if "repeat: " in line]
-    assert "2 passed, 1 race" in run(repetition, 1, BUG="1")
+    assert "2 passed, 1 race" in run(repetition_in(output), 1, BUG="1")
+
+
+def test_race_is_repeated_from_subfolder(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The ids of tests are relative to the folder of pytest.ini, but arguments are relative to ours."""
+    Path("pytest.ini").touch()
+    Path("server").mkdir()
+    monkeypatch.chdir("server")
+    copy("counters")
+    output = run("python -m pytest checks.py -k flask --races", 1, BUG="1")
+    assert "Details: ../runs/races/report.html" in output
+    assert "RACE 1: POST /flask" in run(repetition_in(output), 1, BUG="1")
 
 
 def test_accepted_race_hides_no_other() -> None:
