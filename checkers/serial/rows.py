@@ -68,6 +68,7 @@ class Rows:
     def of_race(self, nearest: Reference) -> Finding:
         if len(self._facts.spans) == 1:
             return self._finding("race", "no order of the request and its job gives this result", nearest)
+        self._check_pace(nearest)
         return self._finding("race", "no order of the requests gives this result", nearest)
 
     def of_crash(self, nearest: Reference) -> list[Finding]:
@@ -152,6 +153,20 @@ class Rows:
 
     def routes(self, spans: Sequence[Span]) -> str:
         return " and ".join(dict.fromkeys(self._facts.requests[span.position].route for span in spans))
+
+    def _check_pace(self, reference: Reference) -> None:
+        """A difference proves nothing if waiting alone changes the same columns, as it does in the output of
+        a profiler. With a job, waiting may show a real race, because the job can overtake its request."""
+        serial, wrong = reference.candidate.experiment, self.compare(reference).wrong
+        has_job = any(self._facts.requests[span.position].has_job for span in self._facts.spans)
+        if has_job or not serial.order or any(difference.kind != "other" for difference in wrong):
+            return
+        [delayed] = self._references.play(replace(serial, manner="delayed"))
+        slowed = {name for each in reference.model.compare(delayed.outcome)[0] for name in each.names}
+        places = sorted({name for difference in wrong for name in difference.names})
+        if slowed.issuperset(places):
+            names = " and ".join(places)
+            raise CannotTell(f"waiting changes {names}, even if the requests come one at a time", places)
 
     def _compare(
         self, got: Outcome, failed: Sequence[Reply], reference: Reference, renaming: Renaming | None = None

@@ -50,9 +50,12 @@ class Bench:
         self._left = Left(meeting.contents, 0.0)
         self._waits_s: dict[str, float] = {}
         self._repeats_waits = False
+        self._takes_new_workers = False
 
     def send(self, request: Request) -> Response:
         alone = self.requests[int(request.target)]
+        if self._takes_new_workers:
+            self._replays.retire(alone.flight.replay.capture.address)
         flight = self._replays.run(alone.flight.replay, self._waits_s if self._repeats_waits else {})
         assert flight.ended is not None
         if re.search(r"Stop(Async)?Iteration", flight.ended.error):
@@ -74,6 +77,9 @@ class Bench:
         return answer
 
     def play(self, experiment: Experiment) -> Outcome:
+        """An overlap takes two workers, whereas one can serve a whole serial order. So the last repetition
+        gets new workers, which shows the values that depend on the process, such as its id."""
+        self._takes_new_workers = experiment.round == ROUNDS
         outcome = self._experiments.play(experiment, self._left)
         if experiment.order and experiment.manner in ("plain", "spaced", "latest"):
             alone, status = self.requests[experiment.order[0]], outcome.statuses[0]

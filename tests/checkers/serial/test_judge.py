@@ -186,6 +186,21 @@ def test_unsteady_table_is_undecided():
     assert not failures(service(noisy, ignored=("noise",)).race(1))
 
 
+def test_effect_of_waiting_is_undecided():
+    def profiled(db, user):
+        began_s = db.now()
+        yield
+        db.insert("profiles", user, "slow" if db.now() - began_s > 0.1 else "fast")
+        return 200, ""
+
+    def both(db, user):
+        yield from lose_update(db, user)
+        return (yield from profiled(db, user))
+
+    assert judge(service(profiled).race(1)).ignore == ("profiles.value",)
+    assert "stock.value" in failures(service(both).race(1))[0]
+
+
 def test_ignored_column_never_differs():
     assert not failures(service(lose_update, ignored=("stock.value",)).race(1))
     assert failures(service(lose_update, ignored=("stock.name",)).race(1))

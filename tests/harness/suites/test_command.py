@@ -70,6 +70,27 @@ def test_profile(path):
     apps.flask.test_client().post(path)
     execute("DROP TABLE profiles")
 """
+VALUE_OF_PROCESS = """
+import apps, os
+from sqlalchemy import text
+
+@apps.flask.post("/visit")
+def visit():
+    with apps.engine.begin() as connection:
+        lock = "" if os.environ["BUG"] or connection.dialect.name == "sqlite" else " FOR UPDATE"
+        visits = connection.scalar(text("SELECT visits FROM pages" + lock))
+        connection.execute(text(f"UPDATE pages SET visits = {visits + 1}, server = {os.getpid()}"))
+        connection.execute(text(f"INSERT INTO guests VALUES ('served by {os.getpid()}')"))
+    return {"server": os.getpid()}
+
+def test_visit():
+    with apps.engine.begin() as connection:
+        connection.execute(text("DROP TABLE IF EXISTS pages"))
+        connection.execute(text("CREATE TABLE pages (id int PRIMARY KEY, visits int, server int)"))
+        connection.execute(text("CREATE TABLE IF NOT EXISTS guests (note text)"))
+        connection.execute(text("INSERT INTO pages VALUES (1, 0, 0)"))
+    apps.flask.test_client().post("/visit")
+"""
 LATE_HELPER = """
 import apps
 from sqlalchemy import exc, text
@@ -223,6 +244,15 @@ def test_accepted_race_hides_no_other() -> None:
     assert "1 has tries that wait" in run("python -m pytest --races", 1)
     Path("races-accepted.txt").write_text("race: profiles.visits in POST /visit")
     assert "credit is 0 instead of 1" in run("python -m pytest --races", 1)
+
+
+def test_value_of_process_is_no_race() -> None:
+    """Overlapping requests need two processes, so they differ in whatever depends on the process."""
+    copy("counters")
+    Path("test_visit.py").write_text(VALUE_OF_PROCESS)
+    assert "Covered: 1 of 1 pair" in run("python -m pytest --races", 0, BUG="")
+    run("python -m pytest --races-accept", 0, BUG="1")
+    assert Path("races-accepted.txt").read_text() == "race: pages.visits in POST /visit\n"
 
 
 def test_change_reaches_overlapping_path() -> None:
