@@ -24,6 +24,10 @@ SCENARIOS = {
 }
 """The file with each example's scenario, and the rule that its bug breaks."""
 on_each = pytest.mark.parametrize("guide", SCENARIOS)
+on_each_scenario = pytest.mark.parametrize(
+    "guide", ["flask", *(pytest.param(guide, marks=pytest.mark.repeat) for guide in ("django", "fastapi"))]
+)
+"""The journeys already run each example in the simulator, and a scenario is searched alike in all three."""
 SHORT = """
 import pytest
 
@@ -85,7 +89,7 @@ def test_correct_journey_passes(guide, tmp_path):
     assert (done.returncode, "1 passed" in done.stdout) == (0, True), done.stdout + done.stderr
 
 
-@on_each
+@on_each_scenario
 def test_search_finds_planted_bug(guide, tmp_path):
     file, rule = SCENARIOS[guide]
     _, done = follow(
@@ -95,7 +99,7 @@ def test_search_finds_planted_bug(guide, tmp_path):
     assert re.search(rf"^{rule} (failed|did not come true)", done.stdout, re.M), done.stdout
 
 
-@on_each
+@on_each_scenario
 def test_correct_example_passes(guide, tmp_path):
     """Django gets a single run, because each start of its three processes takes seconds."""
     size = "time_limit=6" if guide == "django" else "runs=2, jobs=1, time_limit=4"
