@@ -6,6 +6,7 @@ calls, clients, views   a request of a test client, the hooks that catch it, and
 for_django, for_sqlalchemy   what leads each ORM to the private server, and out of the test's transaction
 copies, worker          a fork that stops at a request, and its forks that replay it
 guard                   what protects the machine if there is no sandbox
+sockets                 our own connections, in a suite that forbids sockets
 
 In the process of the search:
 

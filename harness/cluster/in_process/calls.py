@@ -13,7 +13,7 @@ from importlib import import_module
 from typing import Any, Final
 from urllib.parse import quote
 
-from stormcellar.harness.cluster.in_process import views
+from stormcellar.harness.cluster.in_process import sockets, views
 from stormcellar.harness.journey.messages import Headers, Request, Response, from_wire, to_wire
 
 _KEEPS_CONTEXT: Final = "werkzeug.debug.preserve_context"
@@ -153,7 +153,7 @@ class AsyncDjangoCall(AsgiCall):
 @cache
 def event_loop() -> asyncio.AbstractEventLoop:
     """All replays of a worker share it, because pooled connections belong to their loop."""
-    return asyncio.new_event_loop()
+    return sockets.new_event_loop()
 
 
 def _of_django(response: Any) -> Response:

@@ -31,8 +31,10 @@ class MySQLError(NotRestorable):
 class MySQLClient:
     """All methods raise OSError, and `MySQLError` for an error of the server."""
 
-    def __init__(self, login: Login, timeout_s: float = TIMEOUT_S) -> None:
-        self._socket = socket.create_connection((login.host, login.port), timeout_s)
+    def __init__(
+        self, login: Login, timeout_s: float = TIMEOUT_S, connected: socket.socket | None = None
+    ) -> None:
+        self._socket = connected or socket.create_connection((login.host, login.port), timeout_s)
         self._buffer = bytearray()
         self._number = 0
         try:

@@ -162,6 +162,17 @@ NO_DRIVER = """
 import sys
 sys.modules["psycopg"] = sys.modules["psycopg2"] = None
 """
+WITHOUT_SOCKETS = """
+import pytest, socket
+
+class Refused(socket.socket):
+    def __new__(cls, *arguments):
+        raise RuntimeError("this suite allows no sockets")
+
+@pytest.fixture(autouse=True)
+def no_sockets(monkeypatch):
+    monkeypatch.setattr(socket, "socket", Refused)
+"""
 WITHOUT_SANDBOX = """
 from stormcellar.harness.suites import search
 search.why_no_sandbox = lambda root: "it needs Linux"
@@ -318,6 +329,14 @@ def test_project_keeps_psycopg2() -> None:
     copy("counters")
     Path("conftest.py").write_text(ONLY_PSYCOPG2)
     assert "value is 1 instead of 2" in run("python -m pytest checks.py -k flask --races", 1, BUG="1")
+
+
+def test_suite_may_forbid_sockets() -> None:
+    """pytest-socket does so, but a replay needs an event loop and a connection."""
+    copy("counters")
+    Path("conftest.py").write_text(WITHOUT_SOCKETS)
+    output = run("python -m pytest checks.py -k flask --races", 1, BUG="1", PYTHONPATH=without_drivers())
+    assert "value is 1 instead of 2" in output
 
 
 def test_asyncpg_leaves_developers_server(tmp_path_factory: pytest.TempPathFactory) -> None:

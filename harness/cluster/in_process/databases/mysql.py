@@ -10,6 +10,7 @@ from functools import partial
 from importlib import import_module
 from typing import Any, Final
 
+from stormcellar.harness.cluster.in_process import sockets
 from stormcellar.harness.cluster.in_process.databases.base import (
     REPLAYS,
     Mixing,
@@ -17,7 +18,7 @@ from stormcellar.harness.cluster.in_process.databases.base import (
     mixed_rows,
 )
 from stormcellar.harness.cluster.in_process.databases.server import PrivateServer
-from stormcellar.harness.datastores.mysql.client import MySQLClient, Row, identifier
+from stormcellar.harness.datastores.mysql.client import TIMEOUT_S, MySQLClient, Row, identifier
 from stormcellar.harness.datastores.mysql.dialect import Mode, standard
 from stormcellar.harness.datastores.mysql.schema import IS_OWN, Layout, read_structure
 from stormcellar.harness.datastores.mysql.state import MySQLContents, MySQLState, Stored
@@ -123,7 +124,7 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
         return MySQLContents({REPLAYS: f"CREATE DATABASE {REPLAYS}"}, tables)
 
     def _client(self) -> closing[MySQLClient]:
-        return closing(MySQLClient(self.login))
+        return closing(MySQLClient(self.login, connected=sockets.connect(self.login, TIMEOUT_S)))
 
 
 def _next_id(connection: Any, table: str) -> int | None:

@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager
 from functools import partial
 from typing import Any, Final
 
+from stormcellar.harness.cluster.in_process import sockets
 from stormcellar.harness.cluster.in_process.databases import spare_driver
 from stormcellar.harness.cluster.in_process.databases.base import (
     REPLAYS,
@@ -19,7 +20,7 @@ from stormcellar.harness.cluster.in_process.databases.base import (
 )
 from stormcellar.harness.cluster.in_process.databases.postgres_drivers import lenient_options
 from stormcellar.harness.cluster.in_process.databases.server import PrivateServer
-from stormcellar.harness.datastores.postgres.client import PostgresClient, identifier, quoted
+from stormcellar.harness.datastores.postgres.client import TIMEOUT_S, PostgresClient, identifier, quoted
 from stormcellar.harness.datastores.postgres.rows import DatabaseContents, Row, Table
 from stormcellar.harness.datastores.postgres.schema import FINGERPRINT, QUERIES, Relation, Schema, schema_of
 from stormcellar.harness.datastores.postgres.state import PostgresContents, PostgresState
@@ -154,7 +155,8 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
         return {REPLAYS: _rows_seen_by(connection, self.name_of(connection))}
 
     def _client(self) -> closing[PostgresClient]:
-        return closing(PostgresClient(self.login._replace(database=TEMPLATE)))
+        login = self.login._replace(database=TEMPLATE)
+        return closing(PostgresClient(login, sockets.connect(login, TIMEOUT_S)))
 
 
 def _key(relation: Relation, record: str) -> str:

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import _socket
 import struct
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta, timezone, tzinfo
 from functools import lru_cache
-from socket import socket  # tests often replace the class in `socket`
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple, Self
 
+from stormcellar.harness.cluster.in_process import sockets
 from stormcellar.harness.cluster.in_process.databases.spare_driver import values
 from stormcellar.harness.datastores.base import Login
 from stormcellar.harness.datastores.postgres.client import Answer, PostgresClient, ServerError
@@ -110,13 +109,9 @@ class Connection:
         self.parsers = dict(values.PARSERS)
         self._cursor_factory = cursor_factory
         self._lock = threading.Lock()
-        self._socket = socket()
         try:
-            _socket.socket.settimeout(self._socket, None)
-            _socket.socket.connect(self._socket, (login.host, login.port))
-            self._client = PostgresClient(login, self._socket)
+            self._client = PostgresClient(login, sockets.connect(login, timeout_s=None))
         except (OSError, ServerError) as error:
-            self._socket.close()
             raise OperationalError(str(error)) from None
         major, minor = self._client.settings["server_version"].split()[0].partition(".")[::2]
         self.server_version = int(major.partition("beta")[0].partition("rc")[0]) * 10_000 + int(minor or 0)
@@ -127,7 +122,8 @@ class Connection:
 
     def __del__(self) -> None:
         """Otherwise Python would warn about the socket, and some suites fail for a warning."""
-        self._socket.close()
+        if hasattr(self, "_client"):
+            self._client.close()
 
     def cursor(self, *arguments: Any, **keywords: Any) -> Cursor:
         """Even a cursor with a name gets all its rows at once."""
