@@ -33,11 +33,16 @@ class Bug:
     beside: list[str] = field(default_factory=list)
     is_missed: bool = False
     fixed_fails_too: bool = False
+    fixed_is_vacuous: bool = False
     finding: str = ""
     """Words of the explanation that tell this bug from the others of its release."""
 
     def requirements(self, version):
         return [f"{self.package}=={version}", *self.beside]
+
+    def expects_of_fixed(self, status):
+        """Whether the list says that the fixed release does not pass, but ends with this status."""
+        return self.fixed_fails_too or (self.fixed_is_vacuous and status == "vacuous")
 
 
 def measure(bugs, options):
@@ -89,7 +94,7 @@ def report(bugs):
         found += verdict == "yes" and bad.cpu_s <= TARGET_S
         if bad and bad.status != "invalid" and not bug.is_missed:
             surprises.append(f"{name} was not found:\n{bad.text}")
-        if fixed and fixed.status != "valid" and not bug.fixed_fails_too:
+        if fixed and fixed.status != "valid" and not bug.expects_of_fixed(fixed.status):
             surprises.append(f"The fixed release of {name} is {fixed.status}:\n{fixed.text}")
     print(
         f"\n{found} of {len(bugs)} bugs were found within {TARGET_S} CPU seconds each.",

@@ -61,8 +61,8 @@ def report(bugs):
         found += (is_found := 2 * len(hits) > len(bad))
         if not (is_found or bug.is_missed):
             surprises.append(f"{name} was not found:\n{bad[-1].text}")
-        if alarms and not bug.fixed_fails_too:
-            surprises.append(f"The fixed release of {name} is {alarms[0].status}:\n{alarms[0].text}")
+        if new := [each for each in alarms if not bug.expects_of_fixed(each.status)]:
+            surprises.append(f"The fixed release of {name} is {new[0].status}:\n{new[0].text}")
     summary = f"{found} of {len(bugs)} bugs were found. To search again, remove the explanations in {FOLDER}."
     print(f"\n{summary}", *surprises, sep="\n\n")
     return not surprises

@@ -111,6 +111,15 @@ def test_stopped_search_keeps_its_findings(monkeypatch, printed, has_failed):
     assert outcome.has_failed is has_failed
 
 
+@pytest.mark.parametrize(
+    ("status", "is_expected"), [("vacuous", True), ("invalid", False), ("unknown", False)]
+)
+def test_vacuous_entry_excuses_no_failure(monkeypatch, status, is_expected):
+    monkeypatch.syspath_prepend(FOLDER)
+    bug = import_module("table").Bug(**tomllib.loads(BUG), fixed_is_vacuous=True)
+    assert bug.expects_of_fixed(status) is is_expected
+
+
 def test_hunt_passes_unused_time_on(monkeypatch):
     monkeypatch.syspath_prepend(FOLDER)
     hunt, searches = import_module("hunt"), import_module("searches")
