@@ -17,6 +17,7 @@ from stormcellar.checkers.serial.model import Difference, Sample, has_written
 from stormcellar.checkers.serial.references import ROUNDS, Reference, References
 from stormcellar.checkers.serial.renaming import Renaming
 from stormcellar.checkers.serial.times import TIME
+from stormcellar.checkers.serial.values import Path
 
 TRY_LATER: Final = (429, 503)
 _BOOKKEEPING: Final = re.compile(
@@ -155,16 +156,16 @@ class Rows:
         return " and ".join(dict.fromkeys(self._facts.requests[span.position].route for span in spans))
 
     def _check_pace(self, reference: Reference) -> None:
-        """A difference proves nothing if waiting alone changes the same columns, as it does in the output of
+        """A difference proves nothing if waiting alone changes the same values, as it does in the output of
         a profiler. With a job, waiting may show a real race, because the job can overtake its request."""
         serial, wrong = reference.candidate.experiment, self.compare(reference).wrong
         has_job = any(self._facts.requests[span.position].has_job for span in self._facts.spans)
         if has_job or not serial.order or any(difference.kind != "other" for difference in wrong):
             return
         [delayed] = self._references.play(replace(serial, manner="delayed"))
-        slowed = {name for each in reference.model.compare(delayed.outcome)[0] for name in each.names}
-        places = sorted({name for difference in wrong for name in difference.names})
-        if slowed.issuperset(places):
+        after_waiting, _ = reference.model.compare(delayed.outcome)
+        if _paths(wrong) <= _paths(after_waiting):
+            places = sorted({name for difference in wrong for name in difference.names})
             names = " and ".join(places)
             raise CannotTell(f"waiting changes {names}, even if the requests come one at a time", places)
 
@@ -305,6 +306,10 @@ def _places(change: Change) -> list[str]:
     if change.kind != "changed":
         return [change.table]
     return [f"{change.table}.{column}" for column in change.values if has_written(change, column)]
+
+
+def _paths(differences: Sequence[Difference]) -> set[Path]:
+    return {mismatch.path for difference in differences for mismatch in difference.mismatches}
 
 
 def _lines(reference: Reference, differences: Sequence[Difference]) -> list[str]:

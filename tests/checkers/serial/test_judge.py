@@ -201,6 +201,17 @@ def test_effect_of_waiting_is_undecided():
     assert "stock.value" in failures(service(both).race(1))[0]
 
 
+def test_waiting_hides_no_other_member():
+    def numbered(db, user):
+        began_s, number = db.now(), len(db.rows("visits"))
+        yield
+        pace = "slow" if db.now() - began_s > 0.1 else "fast"
+        db.insert("visits", user, json.dumps({"pace": pace, "number": number}))
+        return 200, ""
+
+    assert failures(service(numbered).race(1)) == ["race: visits.value"]
+
+
 def test_ignored_column_never_differs():
     assert not failures(service(lose_update, ignored=("stock.value",)).race(1))
     assert failures(service(lose_update, ignored=("stock.name",)).race(1))
