@@ -13,10 +13,9 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Callable
+from collections.abc import AsyncIterator
 from contextlib import ExitStack
 from datetime import UTC, datetime
-from functools import partial
 from importlib.util import find_spec
 from typing import Any, Final
 
@@ -88,13 +87,26 @@ def serve(config: NodeConfig, orphans_end: bool) -> int:
     if config.traces is not None and not _has_telemetry():
         _log.error("key 'traces' needs OpenTelemetry's SDK: %s", install_command(EXTRAS["traces"]))
         return EXIT_NOT_STARTED
-    with ExitStack() as opened:
+    try:
+        security = _security(config)
+    except (SecurityError, OSError) as error:
+        _log.error("%s", error)
+        return EXIT_NOT_STARTED
+    try:
+        return interrupt.run(_open_and_run, config, security)
+    except KeyboardInterrupt:  # before `_open_and_run` handles signals
+        return 0
+
+
+async def _open_and_run(config: NodeConfig, security: Security) -> int:
+    """Receives signals before it listens, because whoever sees the open port takes the node to be up and may
+    stop it. A signal that arrives while the storage opens takes effect afterwards."""
+    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals, ExitStack() as opened:
         try:
-            security = _security(config)
             listener = opened.enter_context(_listen(config.listen))
             http = None if config.http is None else opened.enter_context(_listen(config.http))
             storage = _open(config)
-        except (SecurityError, OSError, StorageError) as error:
+        except (OSError, StorageError) as error:
             _log.error("%s", error)
             is_disk = isinstance(error, StorageError) and not isinstance(error, NotOwned)
             return EXIT_DISK if is_disk else EXIT_NOT_STARTED
@@ -102,9 +114,10 @@ def serve(config: NodeConfig, orphans_end: bool) -> int:
         gc.freeze()
         gc.set_threshold(GARBAGE_OBJECTS)
         try:
-            return interrupt.run(_run, config, partial(Runtime, config, storage, listener, security, http))
-        except KeyboardInterrupt:  # before `_run` handles signals
-            return 0
+            runtime = Runtime(config, storage, listener, security, http)
+        except StorageError as error:
+            return _end_by_disk(config, error)
+        return await _run(config, runtime, signals)
 
 
 def _security(config: NodeConfig) -> Security:
@@ -141,26 +154,21 @@ def _storage(config: NodeConfig) -> RocksStorage:
     return RocksStorage(config.data, config.cluster, config.name, config.reserve_mb << 20)
 
 
-async def _run(config: NodeConfig, make: Callable[[], Runtime]) -> int:
-    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
-        try:
-            runtime = make()
-        except StorageError as error:
-            return _end_by_disk(config, error)
-        async with trio.open_nursery() as nursery:
+async def _run(config: NodeConfig, runtime: Runtime, signals: AsyncIterator[int]) -> int:
+    async with trio.open_nursery() as nursery:
 
-            async def end_at_signal() -> None:
-                async for signum in signals:
-                    _log.info("ends: %s", signal.Signals(signum).name)
-                    nursery.cancel_scope.cancel()
+        async def end_at_signal() -> None:
+            async for signum in signals:
+                _log.info("ends: %s", signal.Signals(signum).name)
+                nursery.cancel_scope.cancel()
 
-            nursery.start_soon(end_at_signal)
-            _say_ready(config.name, runtime)
-            await runtime.run()
-            nursery.cancel_scope.cancel()
-        if runtime.disk_error is not None:
-            return _end_by_disk(config, runtime.disk_error)
-        return 0
+        nursery.start_soon(end_at_signal)
+        _say_ready(config.name, runtime)
+        await runtime.run()
+        nursery.cancel_scope.cancel()
+    if runtime.disk_error is not None:
+        return _end_by_disk(config, runtime.disk_error)
+    return 0
 
 
 def _end_by_disk(config: NodeConfig, error: StorageError) -> int:

@@ -169,9 +169,10 @@ def main(host: str, port: str, data: str) -> None:
         elif isinstance(instance, AbstractContextManager):
             exits.enter_context(instance)
         node = ObjectNode(instance, (home / SECRET_FILE).read_bytes(), loop, runner.run(_context_variables()))
+        # The handler comes first, because the harness may stop a node as soon as its port is open.
+        loop.add_signal_handler(signal.SIGTERM, node.stop)
         listener = socket.create_server((host, int(port)))
         threading.Thread(target=node.accept, args=(listener,), name="listener", daemon=True).start()
-        loop.add_signal_handler(signal.SIGTERM, node.stop)
         loop.run_forever()
         node.finish_calls()
         runner.run(exits.aclose())

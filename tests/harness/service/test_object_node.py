@@ -1,10 +1,18 @@
-"""The values that a node with an object sends to its clients."""
+"""A node with an object: the values that it sends to its clients, and how it stops."""
 
+import base64
+import pickle
+import signal
+import tempfile
 import threading
 from io import BytesIO
 
-from stormcellar.harness.service.frames import receive
+import pytest
+
+from stormcellar.harness.service import object_node
+from stormcellar.harness.service.frames import OBJECT_FILE, SECRET_FILE, receive
 from stormcellar.harness.service.object_node import send_value
+from tests.support.early_signal import run_with_early_signal
 
 
 def test_unpicklable_value_becomes_text():
@@ -12,3 +20,15 @@ def test_unpicklable_value_becomes_text():
     stream.seek(0)
     kind, value = receive(stream)
     assert (kind, "lock" in value) == ("chosen", True)
+
+
+@pytest.mark.real
+def test_early_sigterm_closes_instance(tmp_path):
+    """A temporary directory is a context manager whose exit can be seen from outside."""
+    pickled = pickle.dumps((tempfile.TemporaryDirectory, {"dir": str(tmp_path), "prefix": "open-"}))
+    (tmp_path / OBJECT_FILE).write_bytes(base64.b64encode(pickled))
+    (tmp_path / SECRET_FILE).write_bytes(b"secret")
+    data = str(tmp_path / "data")
+    ended = run_with_early_signal(signal.SIGTERM, object_node.__name__, "127.0.0.1", "0", data)
+    assert ended.returncode == 0, ended.stderr
+    assert not list(tmp_path.glob("open-*"))

@@ -20,6 +20,7 @@ from stormcellar.store.__main__ import main
 from stormcellar.store.client import Client, StoreError, connect
 from stormcellar.store.core.messages import Done, Put
 from stormcellar.store.node_process import FILES_NEEDED
+from tests.support.early_signal import run_with_early_signal
 from tests.support.nodes import ROOT, RealNode, command, free_ports, kv, real_nodes
 
 SINGLE = 'name = "n1"\ncluster = "demo"\nlisten = "127.0.0.1:{port}"\ndata = "n1"\n'
@@ -280,6 +281,17 @@ def test_interrupt_while_node_is_silent(value: str) -> None:
                 assert process.stderr is not None
                 assert process.stderr.read() == "kv: interrupted\n"
     assert process.returncode == 1
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_signal_while_node_starts(tmp_path: Path, number: signal.Signals) -> None:
+    node = single(tmp_path)
+    ended = run_with_early_signal(number, "stormcellar.store", "node", "--config", str(node.config))
+    assert ended.returncode == 0, ended.stderr
+    assert f"ends: {number.name}" in ended.stderr
+    node.start()
+    assert node.end(signal.SIGTERM) == 0
 
 
 @pytest.mark.real
