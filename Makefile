@@ -140,20 +140,22 @@ EDITABLE := $(if $(wildcard src/stormcellar/harness/__init__.py),-e)
 
 # The lock files carry versions and hashes only; the dev lock is a superset of the other.
 # They are complete, and `--no-deps` keeps an old pip from choosing a newer release for an extra, such as coverage[toml].
+INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps
+
 .venv/run.stamp: requirements.lock pyproject.toml src/_stormcellar_old_names.py
 	$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is needed, this is " + sys.version.split()[0]) if sys.version_info < (3, 11) else None'
 	test -x $(BIN)/python || $(PYTHON) -m venv .venv
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r requirements.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation $(EDITABLE) .
+	$(INSTALL) --require-hashes -r requirements.lock
+	$(INSTALL) --no-build-isolation $(EDITABLE) .
 	touch $@
 
 .venv/dev.stamp: .venv/run.stamp requirements-dev.lock tests/queues.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r requirements-dev.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps -r tests/queues.lock
+	$(INSTALL) --require-hashes -r requirements-dev.lock
+	$(INSTALL) -r tests/queues.lock
 	touch $@
 
 .venv/check.stamp: .venv/dev.stamp requirements-check.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r requirements-check.lock
+	$(INSTALL) --require-hashes -r requirements-check.lock
 	touch $@
 
 lock:

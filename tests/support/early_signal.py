@@ -1,9 +1,11 @@
-"""Runs a server that gets a signal as soon as its port is open, which is the earliest that a harness or a
-service manager would take it to be up."""
+"""Runs a server, and sends it a signal as soon as its port is open. A harness or a service manager may stop
+the server that early, because an open port tells them that it is up."""
 
 import signal
 import subprocess
 import sys
+
+from tests.support.nodes import ROOT
 
 _PROGRAM = """
 import os, runpy, socket, sys
@@ -28,4 +30,4 @@ def run_with_early_signal(
 ) -> subprocess.CompletedProcess[str]:
     """Runs `python -m module arguments` to its end."""
     words = [sys.executable, "-c", _PROGRAM, str(number.value), module, *arguments]
-    return subprocess.run(words, capture_output=True, text=True, timeout=60)
+    return subprocess.run(words, cwd=ROOT, capture_output=True, text=True, timeout=60)

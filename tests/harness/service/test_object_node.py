@@ -3,7 +3,6 @@
 import base64
 import pickle
 import signal
-import tempfile
 import threading
 from io import BytesIO
 
@@ -15,6 +14,14 @@ from stormcellar.harness.service.object_node import send_value
 from tests.support.early_signal import run_with_early_signal
 
 
+class Announcing:
+    def __enter__(self):
+        print("entered")
+
+    def __exit__(self, *_):
+        print("left")
+
+
 def test_unpicklable_value_becomes_text():
     send_value(stream := BytesIO(), "chosen", threading.Lock())
     stream.seek(0)
@@ -24,11 +31,9 @@ def test_unpicklable_value_becomes_text():
 
 @pytest.mark.real
 def test_early_sigterm_closes_instance(tmp_path):
-    """A temporary directory is a context manager whose exit can be seen from outside."""
-    pickled = pickle.dumps((tempfile.TemporaryDirectory, {"dir": str(tmp_path), "prefix": "open-"}))
-    (tmp_path / OBJECT_FILE).write_bytes(base64.b64encode(pickled))
+    (tmp_path / OBJECT_FILE).write_bytes(base64.b64encode(pickle.dumps((Announcing, {}))))
     (tmp_path / SECRET_FILE).write_bytes(b"secret")
     data = str(tmp_path / "data")
     ended = run_with_early_signal(signal.SIGTERM, object_node.__name__, "127.0.0.1", "0", data)
     assert ended.returncode == 0, ended.stderr
-    assert not list(tmp_path.glob("open-*"))
+    assert ended.stdout == "entered\nleft\n"
