@@ -147,7 +147,8 @@ class Member:
             self.kill(STUCK_SIGNAL)
             name, place = self._family.name, computed_line(self._family.log, before)
             raise ClusterError(
-                f"{name} has computed for {fork_server.STUCK_S:g} s without waiting{place}; {WAY_OUT}"
+                f"{name} has been stuck for {fork_server.STUCK_S:g} s, because it computes without a pause, "
+                f"or waits inside C code that the simulator cannot see{place}; {WAY_OUT}"
             ) from None
         except (EOFError, ConnectionError):  # a signal has ended it
             return world.now, None, [Killed(None) if self.is_doomed else Exit(None)]

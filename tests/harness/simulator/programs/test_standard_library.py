@@ -109,6 +109,19 @@ threading.Thread(target=spin).start()
         output_of(code, tmp_path)
 
 
+def test_wait_in_c_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Locking a mutex twice makes the process sleep for ever, so the reason must not be computation alone."""
+    monkeypatch.setattr(fork_server, "STUCK_S", 1.0)
+    code = """
+import ctypes
+mutex = ctypes.create_string_buffer(128)
+for _ in range(2):
+    ctypes.CDLL(None).pthread_mutex_lock(mutex)
+"""
+    with pytest.raises(ClusterError, match=r"waits inside C code.*line 5 in"):
+        output_of(code, tmp_path)
+
+
 def test_signals_reach_only_the_process_itself(tmp_path: Path) -> None:
     code = """
 import os, signal
