@@ -12,6 +12,7 @@ import os
 import signal
 import sys
 from collections.abc import Iterator
+from tempfile import TemporaryDirectory
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -23,6 +24,10 @@ from tests.support.tiers import Tier
 
 CORPORA = "STORMCELLAR_CORPORA"
 OPTIONAL = "STORMCELLAR_OPTIONAL"
+TIME_LIMIT_S = 600
+"""After this long, a test counts as hanging. No test comes near it, even on a busy machine."""
+LONG_TIME_LIMIT_S = 3600
+"""The same for the nightly tier and for the tests marked `optional`."""
 GARBAGE_OBJECTS = 50_000
 """As in a node of the store (`store/node_process.py`)."""
 
@@ -40,9 +45,6 @@ for variable in ("COLUMNS", "LINES", "NO_COLOR", "FORCE_COLOR"):
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
-# Tests must neither fill the user's cache of prepared data nor depend on it.
-os.environ["STORMCELLAR_CACHE_MB"] = "0"
-
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
@@ -54,10 +56,15 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+@pytest.hookimpl(tryfirst=True)  # before pytest-timeout reads its option
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(process_guard)
+    if not hasattr(config, "workerinput"):  # the workers of xdist inherit the environment
+        _use_temporary_cache(config)
     tiers.current = Tier(config.getoption("tier"))
     is_fresh = tiers.current is Tier.NIGHTLY
+    if config.getoption("timeout") is None:
+        config.option.timeout = LONG_TIME_LIMIT_S if is_fresh or OPTIONAL in os.environ else TIME_LIMIT_S
     settings.register_profile(
         "stormcellar",
         settings.get_profile("default"),
@@ -68,6 +75,14 @@ def pytest_configure(config: pytest.Config) -> None:
         suppress_health_check=[HealthCheck.too_slow],  # it measures the load of the machine
     )
     settings.load_profile("stormcellar")
+
+
+def _use_temporary_cache(config: pytest.Config) -> None:
+    """Lets all tests share prepared data, without filling the user's cache or depending on it."""
+    folder = TemporaryDirectory(prefix="stormcellar-cache-", ignore_cleanup_errors=True)
+    config.add_cleanup(folder.cleanup)
+    os.environ["XDG_CACHE_HOME"] = folder.name
+    os.environ.pop("STORMCELLAR_CACHE_MB", None)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.conftest import TIME_LIMIT_S
+
 ROOT = Path(__file__).resolve().parents[2]
 SAMPLES = """
 import pytest
@@ -62,6 +64,15 @@ def test_marked(process): pass
 
 def test_innocent(): pass
 """
+HANGS = """
+import threading, pytest
+
+def test_hangs():
+    threading.Event().wait()
+
+@pytest.mark.timeout(60)
+def test_next(): pass
+"""
 
 pytestmark = pytest.mark.real
 
@@ -71,7 +82,7 @@ def run(folder, text, *words):
     for name in ("pyproject.toml", "tests/conftest.py"):
         shutil.copy(ROOT / name, folder)
     (folder / "test_it.py").write_text(text)
-    options = ("-o", f"pythonpath={ROOT}", "--disable-plugin-autoload", "-p", "trio", "-rA")
+    options = ("-o", f"pythonpath={ROOT}", "--disable-plugin-autoload", "-p", "trio", "-p", "timeout", "-rA")
     command = (sys.executable, "-m", "pytest", *options, "test_it.py", *words)
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False).stdout
 
@@ -88,6 +99,12 @@ def test_fast_and_rest_cover_all(tmp_path):
     assert "examples=10, same=True" in fast
     assert "examples=50, same=True" in rest
     assert "examples=50, same=False" in nightly
+
+
+def test_every_test_has_time_limit(tmp_path):
+    assert f"timeout: {TIME_LIMIT_S}s" in run(tmp_path, HANGS, "--collect-only")
+    output = run(tmp_path, HANGS, "--timeout", "0.1", "-o", "timeout_func_only=true")
+    assert (named("FAILED", output), named("PASSED", output)) == ({"hangs"}, {"next"})
 
 
 def test_unmarked_process_fails_test(tmp_path):
