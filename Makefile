@@ -12,11 +12,14 @@ run: setup
 
 # The plugins are named because pytest otherwise rewrites the assertions of all that their packages contain, in
 # each process.
-PYTEST := -m pytest --disable-plugin-autoload -p xdist -p trio -p hypothesispytest -p chaos --dist worksteal
+PYTEST := -m pytest --disable-plugin-autoload -p xdist -p trio -p timeout -p hypothesispytest -p chaos --dist worksteal \
+    --durations 10
 
 # The fast tier needs neither root nor system packages. tests/README.md explains the tiers.
+# TESTS=tests/store limits this target, and the others that run tests, to some files or folders.
+TESTS :=
 test: .venv/dev.stamp
-	$(BIN)/python $(PYTEST) -n logical --tier fast
+	$(BIN)/python $(PYTEST) -n logical --tier fast $(TESTS)
 
 # Every test, or with TIER=rest those that `make test` has not run in full. MARKERS="not containers" selects by
 # markers. Tests of real processes mostly wait, so they run after the others, with more workers than cores.
@@ -25,8 +28,8 @@ TIER ?= all
 WAITING_WORKERS ?= 4
 ONLY = $(if $(MARKERS), and ($(MARKERS)))
 define both_passes
-	$(1) $(PYTEST) $(2) --tier $(TIER) -n logical -m "not real$(ONLY)"; first=$$?; \
-	$(1) $(PYTEST) $(2) --tier $(TIER) -n $(WAITING_WORKERS) -m "real$(ONLY)" && { test $$first = 0 || test $$first = 5; }
+	$(1) $(PYTEST) $(2) --tier $(TIER) -n logical -m "not real$(ONLY)" $(TESTS); first=$$?; \
+	$(1) $(PYTEST) $(2) --tier $(TIER) -n $(WAITING_WORKERS) -m "real$(ONLY)" $(TESTS) && { test $$first = 0 || test $$first = 5; }
 endef
 test-all: .venv/dev.stamp
 	$(call both_passes,$(BIN)/python)
@@ -38,7 +41,7 @@ test-nightly: TIER = nightly
 test-nightly: .venv/dev.stamp
 	rm -f .coverage
 	export STORMCELLAR_FIRST_SEED=$(FIRST_SEED); \
-	$(call both_passes,$(BIN)/python,-p pytest_cov --cov --cov-append --cov-report html)
+	$(call both_passes,$(BIN)/python,--hypothesis-seed $(FIRST_SEED) -p pytest_cov --cov --cov-append --cov-report html)
 
 # `make check`, and the fast tests nearest to the files that differ from the last commit of main, or from SINCE=HEAD~1.
 SINCE ?= main
@@ -46,9 +49,10 @@ quick: .venv/dev.stamp
 	$(BIN)/python -m tests.quick --since $(SINCE)
 
 # For Pythons without the storage engine of nodes.
+test-without-nodes: TESTS = tests/checkers tests/nemesis tests/workloads tests/harness/generators tests/harness/analysis \
+    tests/harness/runner tests/harness/report
 test-without-nodes: .venv/dev.stamp
-	$(BIN)/python $(PYTEST) -n logical -m "not real" tests/checkers tests/nemesis tests/workloads tests/harness/generators \
-	    tests/harness/analysis tests/harness/runner tests/harness/report
+	$(BIN)/python $(PYTEST) -n logical -m "not real" $(TESTS)
 
 # Also the examples of large databases, where those are installed.
 test-systems: .venv/dev.stamp
@@ -86,8 +90,10 @@ format: .venv/dev.stamp
 	$(BIN)/clang-format -i $(C_FILES)
 
 # The shop, with the simulator's C libraries built under UBSan. It needs PostgreSQL and Redis.
+SHOP_TESTS := tests/harness/simulator/native/test_example_shop.py
+ubsan: TESTS = $(SHOP_TESTS)
 ubsan: .venv/dev.stamp
-	STORMCELLAR_NO_SKIPS=1 .ci/ubsan $(BIN)/python -m pytest tests/harness/simulator/native/test_example_shop.py
+	STORMCELLAR_NO_SKIPS=1 .ci/ubsan $(BIN)/python -m pytest $(TESTS)
 
 # The manual as a web site in site/, after copying the examples into the pages that include them. A broken link fails
 # the build. `.venv/bin/mkdocs serve` shows it while you write.
@@ -99,21 +105,23 @@ bench: .venv/dev.stamp
 	$(BIN)/python -m benchmarks
 
 # Many simulated runs, each with settings drawn from its own seed; ten times as many short ones of transactions; and the
-# random runs of the store's core, in any order of messages.
+# random runs of the store's core, in any order of messages. In each campaign, FIRST is the first seed.
 SEEDS ?= 100
+FIRST ?= 0
+campaign: TESTS = tests/store/core
 campaign: .venv/dev.stamp
-	$(BIN)/harness fuzz --runs $(SEEDS)
-	$(BIN)/python -m tests.campaign transactions --seeds $$(($(SEEDS) * 10))
-	STORMCELLAR_VOYAGES=$$(($(SEEDS) * 2)) $(BIN)/python -m pytest -q -n auto tests/store/core
+	$(BIN)/harness fuzz --runs $(SEEDS) $(if $(filter-out 0,$(FIRST)),--seed $(FIRST))
+	$(BIN)/python -m tests.campaign transactions --seeds $$(($(SEEDS) * 10)) --first $(FIRST)
+	STORMCELLAR_VOYAGES=$$(($(SEEDS) * 2)) STORMCELLAR_FIRST_SEED=$(FIRST) $(BIN)/python $(PYTEST) -q -n logical $(TESTS)
 
 # How soon each planted bug of the store and of some services is found. Replaces the tables of benchmarks/mutants.md.
+ALL_MUTANTS := $(sort $(wildcard tests/mutants/*.toml))
 mutants: .venv/dev.stamp
 	sed -i '/^## /,$$d' benchmarks/mutants.md
-	$(BIN)/harness fuzz $(addprefix --mutants ,$(sort $(wildcard tests/mutants/*.toml))) >>benchmarks/mutants.md
+	$(BIN)/harness fuzz $(addprefix --mutants ,$(ALL_MUTANTS)) >>benchmarks/mutants.md
 
 # The checkers of linearizability and isolation against some that try every order; damaged files.
 HISTORIES ?= 100000
-FIRST ?= 0
 checker-campaign: .venv/dev.stamp
 	$(BIN)/python -m tests.checker_campaign --histories $(HISTORIES) --first $(FIRST)
 	$(BIN)/python -m tests.transactions_campaign --histories $$(($(HISTORIES) / 10)) --first $(FIRST)
@@ -134,6 +142,9 @@ vagrant-box:
 
 vagrant-test: wheels vagrant-box
 	$(BIN)/harness run --cluster vagrant --faults partition,clock,kill
+
+# `make nightly`, and a target for each job of the workflows.
+include .ci/jobs.mk
 
 # A copy without symbolic links, such as an unpacked zip file, cannot be installed in editable mode.
 EDITABLE := $(if $(wildcard src/stormcellar/harness/__init__.py),-e)

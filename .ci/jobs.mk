@@ -1,0 +1,89 @@
+# The jobs of the workflows in .github/workflows/. Each job is one target, which also installs all that it needs. So
+# you can repeat any job on your own machine, in the same environment. tests/README.md describes them.
+#
+# SIZE=small takes seconds for each job, and shows that it works. medium takes minutes, and the workflows use full.
+SIZE ?= full
+by_size = $(strip $(if $(filter small,$(SIZE)),$(1),$(if $(filter medium,$(SIZE)),$(2),$(3))))
+
+# All new seeds derive from NIGHT, so the same number repeats a night. It is the date, except at the size small, which
+# must give the same result every day because .ci/run includes it.
+NIGHT := $(or $(NIGHT),$(if $(filter small,$(SIZE)),1,$(shell date -u +%Y%m%d)))
+
+KNOWN_BUGS_JOBS := $(addprefix nightly-bugs-,libraries blind jobs requests)
+NIGHTLY_JOBS := $(addprefix nightly-,sim local netns tests demos ubsan campaign mutants checker membership) \
+    $(KNOWN_BUGS_JOBS) nightly-vagrant
+CI_JOBS := $(addprefix ci-,fast without-nodes lowest newest containers all)
+.PHONY: nightly night size packages $(NIGHTLY_JOBS) $(CI_JOBS)
+
+nightly $(NIGHTLY_JOBS) $(CI_JOBS): size
+size:
+	$(if $(filter $(SIZE),small medium full),,$(error SIZE is '$(SIZE)'; allowed: small, medium, full))
+
+nightly:
+	+NIGHT=$(NIGHT) .ci/each $(NIGHTLY_JOBS)
+
+packages:
+	.ci/packages
+
+# All nightly jobs share one environment, so none of them can rely on something that only another one installs.
+$(NIGHTLY_JOBS): night
+night: packages .venv/dev.stamp
+	@echo "To repeat this job with the same seeds: make $(MAKECMDGOALS) SIZE=$(SIZE) NIGHT=$(NIGHT)"
+
+nightly-sim nightly-local nightly-netns: nightly-%:
+	$(BIN)/python -m tests.nightly_runs $* --size $(SIZE) --seed $(NIGHT)00
+
+nightly-vagrant:
+	SIZE=$(SIZE) SEED=$(NIGHT)00 .ci/vagrant $(VAGRANT_CACHE)
+
+SOME_TESTS := $(call by_size,tests/test_smoke.py tests/test_duration.py,tests/test_smoke.py tests/nemesis tests/workloads,)
+nightly-tests:
+	$(MAKE) test-nightly MARKERS="not containers" FIRST_SEED=$(NIGHT)000 TESTS="$(SOME_TESTS)"
+
+ALL_DEMOS := cap pacelc quorum sharding transactions events services metrics traces
+DEMOS := $(call by_size,traces,$(ALL_DEMOS),$(ALL_DEMOS))
+nightly-demos:
+	status=0; for demo in $(DEMOS); do $(BIN)/harness demo $$demo --assert --seed $(NIGHT) || status=1; done; exit $$status
+
+nightly-ubsan:
+	$(MAKE) ubsan TESTS=$(SHOP_TESTS)$(if $(filter small,$(SIZE)),::test_correct_shop_is_valid)
+
+CAMPAIGN_SEEDS ?= 1000
+nightly-campaign:
+	$(MAKE) campaign SEEDS=$(call by_size,2,30,$(CAMPAIGN_SEEDS)) FIRST=$(NIGHT)00000 \
+	    $(if $(filter small,$(SIZE)),TESTS=tests/store/core/data/test_stale.py)
+
+# Each search begins with the seed of its file, or else with 1, because it must find its bug.
+MUTANTS := $(call by_size,runs/first-mutant.toml,tests/mutants/transactions.toml,$(ALL_MUTANTS))
+nightly-mutants: $(MUTANTS)
+	$(BIN)/harness fuzz $(addprefix --mutants ,$(MUTANTS))
+
+runs/first-mutant.toml: tests/mutants/registers.toml
+	mkdir -p runs
+	awk '/^\[\[mutants]]/ && seen++ { exit } { print }' $< >$@
+
+nightly-checker:
+	$(MAKE) checker-campaign HISTORIES=$(call by_size,500,100000,3000000) FIRST=$(NIGHT)0000000
+
+nightly-membership:
+	$(MAKE) membership-campaign SCENES=$(call by_size,20,3000,30000) FIRST=$(NIGHT)00000
+
+ci-fast: check run
+	$(MAKE) test TESTS="$(SOME_TESTS)"
+
+# For a Python on which nodes of the store do not run, because their storage engine has no build for it.
+ci-without-nodes: run
+	$(MAKE) test-without-nodes $(if $(filter small,$(SIZE)),TESTS=tests/harness/generators)
+
+# The other jobs have the versions in the lock files.
+ci-lowest ci-newest: ci-%:
+	$(MAKE) test-versions VERSIONS=$* TESTS="$(SOME_TESTS)"
+
+# On the Docker that already runs on this machine. Only the installation has root.
+ci-containers:
+	sudo .ci/containers --only-install installed
+	PYTEST_ADDOPTS="$(call by_size,-k own_fault,-k 'own_fault or users or clock',)" .ci/containers installed
+
+# Every test but those of containers: real processes, network namespaces, SSH, the browser and real databases.
+ci-all: packages
+	$(MAKE) test-all MARKERS="not containers" TESTS="$(SOME_TESTS)"
