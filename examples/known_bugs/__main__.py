@@ -8,8 +8,48 @@ from pathlib import Path
 import hunt
 import table
 import trial
+from entries import RELEASES, Bug
+from gate import Gate, Settings
 from releases import HERE, Problem, pytest
-from searches import DEFAULT_LIMIT_S
+
+SAFETY_NET_S = 900
+"""The processor time after which a search is stopped. It is several times what the longest one needs."""
+
+
+def count(text: str) -> int:
+    if not text.isdecimal():
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from 0")
+    return int(text)
+
+
+def positive(text: str) -> int:
+    if not text.isdecimal() or int(text) == 0:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from 1")
+    return int(text)
+
+
+def add_gate_options(command: argparse.ArgumentParser, *fixed_runs_flags: str) -> None:
+    command.add_argument("--seed", type=int, help="the seed of each search (default: that of its entry)")
+    command.add_argument("--runs", type=positive, default=60, help="the most runs of each bad release (60)")
+    command.add_argument(
+        *fixed_runs_flags, type=positive, help="runs of each fixed release (default: those of its entry)"
+    )
+    command.add_argument(
+        "--releases", nargs="*", choices=RELEASES, default=RELEASES, help="the releases to search (both)"
+    )
+    command.add_argument(
+        "--new-seeds",
+        type=count,
+        default=0,
+        metavar="N",
+        help="more searches of each bad release, with random seeds, which only report their rate (0)",
+    )
+    command.add_argument(
+        "--time",
+        type=float,
+        default=SAFETY_NET_S,
+        help=f"CPU seconds after which a search is stopped, which fails the command ({SAFETY_NET_S})",
+    )
 
 
 def parser():
@@ -28,20 +68,14 @@ def parser():
         return command
 
     command = with_list("table", make_table, "bugs.toml", "search for the known bugs, and print the table")
-    command.add_argument("--seed", type=int, default=1, help="the first seed of each search (1)")
-    command.add_argument("--runs", type=int, default=60, help="the most runs of each bad release (60)")
-    command.add_argument("--seeds", type=int, default=50, help="runs of each fixed release (50)")
+    add_gate_options(command, "--fixed-runs", "--seeds")
+    command = with_list("trial", make_trial, "blind.toml", "repeat a blind trial, with fixed seeds")
+    add_gate_options(command, "--fixed-runs")
     command.add_argument(
-        "--releases",
-        nargs="*",
-        choices=("bad", "fixed"),
-        default=("bad", "fixed"),
-        help="the releases to search; the others keep their earlier results (default: both)",
-    )
-    command = with_list("trial", make_trial, "blind.toml", "run the default command on both releases")
-    command.add_argument("--seeds", type=int, default=1, help="searches of each release (1)")
-    command.add_argument(
-        "--time", type=float, default=DEFAULT_LIMIT_S, help=f"CPU seconds for each search ({DEFAULT_LIMIT_S})"
+        "--seeds",
+        type=positive,
+        default=1,
+        help="searches of each bad release; all but one get new seeds (1)",
     )
     with_list("check", make_check, "blind.toml", "install both releases, and run their tests without faults")
     command = with_list("hunt", make_hunt, "hunt.toml", "search the current releases for new bugs")
@@ -68,20 +102,36 @@ def chosen(options, kind):
     return {name: entries[name] for name in options.names or entries}
 
 
+def gate_of(options: argparse.Namespace, shrink_s: float, new_seeds: int) -> Gate:
+    settings = Settings(
+        releases=tuple(options.releases),
+        seed=options.seed,
+        bad_runs=options.runs,
+        fixed_runs=options.fixed_runs,
+        limit_s=options.time,
+        shrink_s=shrink_s,
+        new_seeds=new_seeds,
+    )
+    return Gate(settings)
+
+
 def make_table(options):
-    bugs = chosen(options, table.Bug)
-    table.measure(bugs, options)
-    return 0 if table.report(bugs) else 1
+    bugs = chosen(options, Bug)
+    gate = gate_of(options, options.shrink_time, options.new_seeds)
+    table.measure(bugs, gate)
+    table.report(bugs, gate.settings.releases)
+    return 0 if gate.conclude() else 1
 
 
 def make_trial(options):
-    bugs = chosen(options, table.Bug)
-    trial.measure(bugs, options.seeds, options.time)
-    return 0 if trial.report(bugs) else 1
+    bugs = chosen(options, Bug)
+    gate = gate_of(options, shrink_s=0, new_seeds=options.new_seeds + options.seeds - 1)
+    trial.report(bugs, trial.measure(bugs, gate))
+    return 0 if gate.conclude() else 1
 
 
 def make_check(options):
-    return 0 if trial.check(chosen(options, table.Bug)) else 1
+    return 0 if trial.check(chosen(options, Bug)) else 1
 
 
 def make_hunt(options):

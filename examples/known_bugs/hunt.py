@@ -6,7 +6,7 @@ import sys
 from dataclasses import asdict, dataclass
 
 from releases import RESULTS, pinned
-from searches import Outcome, search
+from searches import Limits, Outcome, search
 
 RUNS_MIN, RUNS_MAX = 17, 100
 """The length of one search. Each begins with short runs, and needs about 16 of them to try every fault."""
@@ -74,7 +74,7 @@ def hunt(project, options):
     requirements = pinned(project.install)
     while step := next_search(project.tests, _searches(requirements, project.tests), options.time):
         test, seed, runs = step
-        outcome = search(project.install, test, seed=seed, runs=runs, shrink_s=options.shrink_time)
+        outcome = search(project.install, test, Limits(seed, runs, shrink_s=options.shrink_time))
         print(f"{test}: {outcome.status} after {outcome.run_count} runs from seed {seed}", file=sys.stderr)
         for note in outcome.notes:
             print(f"  {note}", file=sys.stderr)

@@ -7,10 +7,13 @@ from dataclasses import replace
 from functools import partial
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
+from watched import WatchedSearch
 
 from stormcellar import Failed
+from stormcellar.harness.api import search as api_search
 from stormcellar.harness.journey.declaration import Journey
 
 
@@ -19,6 +22,7 @@ def pytest_addoption(parser):
     parser.addoption("--shrink-time", type=float, help="the processor time for shrinking, in seconds")
     parser.addoption("--keep", type=Path, help="a new folder for the runs, so that none is continued")
     parser.addoption("--replay", type=Path, help="a shrunk run, which is repeated in place of a search")
+    parser.addoption("--until", default="", help="words of the finding at which the search ends")
     parser.addoption("--plain", action="store_true", help="one client, and neither faults nor overlaps")
 
 
@@ -48,6 +52,11 @@ def plain(arguments, options):
 def pytest_pyfunc_call(pyfuncitem):
     chaos_run, option = pyfuncitem.funcargs["chaos_run"], pyfuncitem.config.getoption
     chaos_run.caller.root = option("--keep") or chaos_run.caller.root
+    searches = []
+
+    def watched(*arguments):
+        searches.append(WatchedSearch(*arguments, wanted=option("--until")))
+        return searches[-1]
 
     def measured(*arguments, **options):
         began_s = processor_time_s()
@@ -58,7 +67,8 @@ def pytest_pyfunc_call(pyfuncitem):
         elif option("--plain"):
             result = smallest = chaos_run(*arguments, **plain(arguments, options))
         else:
-            result = smallest = chaos_run(*arguments, **options, shrink=False)
+            with patch.object(api_search, "Search", watched):
+                result = smallest = chaos_run(*arguments, **options, shrink=False)
         cpu_s = processor_time_s() - began_s
         if result.status == "invalid" and option("--shrink-time"):
             with suppress(Failed):
@@ -73,6 +83,9 @@ def pytest_pyfunc_call(pyfuncitem):
             "text": "\n".join(each.text for each in (smallest, *result.others)),
             "notes": [note for note in result.notes if " of the search, " in note],
             "path": str(smallest.path.absolute()),
+            "names": searches[0].names() if searches else [],
+            "other_statuses": [other.status for other in result.others],
+            "used_runs": searches[0].used_runs() if searches else 0,
         }
         option("--outcome").write_text(json.dumps(outcome))
         assert result, "only a test that fails keeps its runs"

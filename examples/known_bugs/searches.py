@@ -13,20 +13,33 @@ from releases import Problem, pytest
 
 from stormcellar.harness.one_run.processor_time import processor_time_s
 
-DEFAULT_LIMIT_S = 100
-"""A default search is interrupted after this much processor time."""
 PLAIN_LIMIT_S = 40
 """A plain run only takes this long if something is wrong, such as a worker that crashes at each start."""
 STOPPED = "stopped"
-ANNOUNCEMENT = "stormcellar: found "
-"""How a search begins the line that it prints as soon as a try has failed."""
+"""The status of a search that was interrupted at its limit of processor time."""
+
+
+@dataclass(frozen=True)
+class Limits:
+    """Where a search begins and ends. `runs` is for `--chaos-runs`, which also bounds the aimed tries. Unless
+    it `keeps_going`, the search ends at its first failure, and otherwise at one with the words `until`. None
+    of that depends on the machine. `limit_s` does, so a search that reaches it has the status `STOPPED`."""
+
+    seed: int
+    runs: int
+    limit_s: float = math.inf
+    shrink_s: float = 0
+    keeps_going: bool = False
+    until: str = ""
 
 
 @dataclass(frozen=True)
 class Outcome:
     """`runs` counts the runs by status. `cpu_s` is the processor time of the search without shrinking.
     `operations`, `faults`, `text` and `path` describe the shrunk run, if there is one. `notes` describe the
-    exceptions that the search tolerated."""
+    exceptions that the search tolerated. `names` are those of all findings, as a test would accept them, and
+    `other_statuses` those of the findings after the first. `used_runs` is how far the search went, as a
+    value of `--chaos-runs`."""
 
     status: str
     runs: dict[str, int]
@@ -36,11 +49,12 @@ class Outcome:
     text: str
     path: str = ""
     notes: list[str] = field(default_factory=list)
+    names: list[str] = field(default_factory=list)
+    other_statuses: list[str] = field(default_factory=list)
+    used_runs: int = 0
 
     @property
     def has_failed(self):
-        if self.status == STOPPED:
-            return ANNOUNCEMENT in self.text
         return self.status in ("invalid", "failed")
 
     @property
@@ -48,20 +62,29 @@ class Outcome:
         return sum(self.runs.values())
 
 
-def search(requirements, test, *, seed, runs, shrink_s, replay=""):
-    """Uses one process, so that no run is made after the first failure. The limit is a number of runs, so
-    the outcome does not depend on the load of the machine. `replay` is the directory of a run to repeat that
-    many times instead."""
-    options = [f"--shrink-time={shrink_s}", f"--chaos-seed={seed}", f"--chaos-runs={runs}", "--chaos-jobs=1"]
-    options.append("--exitfirst")
-    return _measured(requirements, test, *options, *[f"--replay={replay}"] * bool(replay))
+def has_words(text: str, words: str) -> bool:
+    """Whether the text has these words, wherever its lines are broken."""
+    return words in " ".join(text.split())
 
 
-def default_search(requirements, test, folder, limit_s=DEFAULT_LIMIT_S):
-    """What `pytest --chaos-sim` does the first time, with a random seed, but in one process and without
-    shrinking. The runs are kept in `folder`. If the search has to be interrupted, the outcome's text is what
-    it has printed, which includes its findings."""
-    return _measured(requirements, test, f"--keep={folder}", "--chaos-jobs=1", limit_s=limit_s)
+def search(
+    requirements: list[str], test: str, limits: Limits, *, folder: Path | None = None, replay: str = ""
+) -> Outcome:
+    """Uses one process, so that the seed decides the order of the tries. The runs are kept in `folder`, if
+    there is one. `replay` is the directory of a run to repeat in place of a search."""
+    options = [
+        f"--shrink-time={limits.shrink_s}",
+        f"--chaos-seed={limits.seed}",
+        f"--chaos-runs={limits.runs}",
+        "--chaos-jobs=1",
+        f"--until={limits.until}",
+        "--chaos-keep-going" if limits.keeps_going else "--exitfirst",
+    ]
+    if folder:
+        options.append(f"--keep={folder}")
+    if replay:
+        options.append(f"--replay={replay}")
+    return _measured(requirements, test, *options, limit_s=limits.limit_s)
 
 
 def plain_run(requirements, test):
@@ -75,11 +98,11 @@ def _measured(requirements, test, *options, limit_s=math.inf):
         arguments = ["-p", "measure", f"--outcome={file}", test, "--chaos-sim", *options]
         with pytest(requirements, arguments, stdout=log, stderr=log) as process:
             was_stopped = _wait(process, limit_s)
-        if file.exists():
-            return Outcome(**json.loads(file.read_text()))
         log.seek(0)
         if was_stopped:
             return Outcome(STOPPED, {}, limit_s, 0, [], log.read())
+        if file.exists():
+            return Outcome(**json.loads(file.read_text()))
         raise Problem(f"{test} did not run with {' '.join(requirements)}:\n{log.read()}")
 
 

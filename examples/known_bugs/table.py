@@ -1,65 +1,40 @@
 """Searches for each known bug in the release that has it and in the one that fixes it."""
 
 import json
-import sys
+import shutil
 from collections import Counter
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, replace
 
+from entries import RELEASES, Bug
+from gate import Gate
 from releases import RESULTS
-from searches import Outcome, search
+from searches import STOPPED, Outcome, search
 
 TARGET_S = 60
 """The processor time within which a bug should be found."""
 REPLAYS = 10
 """If a fixed release has another bug, it has to pass the shrunk run of the bad one with this many seeds."""
 SAVED = RESULTS / "table.json"
+NEW_SEEDS = RESULTS / "new-seeds"
 HEADER = (
     "| project | bug | bad | found | runs | CPU s | shrunk to | fixed | its runs |",
     "|---|---|---|---|---:|---:|---|---|---|",
 )
 
 
-@dataclass(frozen=True)
-class Bug:
-    """An entry of bugs.toml, or of a trial's list."""
-
-    project: str
-    summary: str
-    link: str
-    test: str
-    package: str
-    bad: str
-    fixed: str
-    beside: list[str] = field(default_factory=list)
-    is_missed: bool = False
-    fixed_fails_too: bool = False
-    fixed_is_vacuous: bool = False
-    finding: str = ""
-    """Words of the explanation that tell this bug from the others of its release."""
-
-    def requirements(self, version):
-        return [f"{self.package}=={version}", *self.beside]
-
-    def expects_of_fixed(self, status):
-        """Whether the list says that the fixed release does not pass, but ends with this status."""
-        return self.fixed_fails_too or (self.fixed_is_vacuous and status == "vacuous")
-
-
-def measure(bugs, options):
+def measure(bugs: dict[str, Bug], gate: Gate) -> None:
     """Saves each outcome as soon as it is known, so the table can be made in several sittings."""
     for name, bug in bugs.items():
-        for release in options.releases:
-            limits = {"runs": options.seeds, "shrink_s": 0}
-            if release == "bad":
-                limits = {"runs": options.runs, "shrink_s": options.shrink_time}
-            outcome = search(bug.requirements(getattr(bug, release)), bug.test, seed=options.seed, **limits)
-            progress = f"{outcome.status} after {outcome.run_count} runs and {outcome.cpu_s} CPU s"
-            print(f"{name}, {release} release: {progress}", file=sys.stderr)
-            _save(f"{name} {release}", outcome)
+        for release in gate.settings.releases:
+            if release == "bad" and bug.is_missed:
+                continue
+            _save(f"{name} {release}", gate.search(name, bug, release))
         bad, fixed = _outcome(f"{name} bad"), _outcome(f"{name} fixed")
-        if bad and fixed and bad.status == "invalid" and fixed.has_failed:
-            limits = {"seed": options.seed, "runs": REPLAYS, "shrink_s": 0, "replay": bad.path}
-            _save(f"{name} replay", search(bug.requirements(bug.fixed), bug.test, **limits))
+        if gate.settings.releases and bad and fixed and bad.status == "invalid" and fixed.has_failed:
+            limits = replace(gate.settings.limits(bug, "fixed"), runs=REPLAYS, keeps_going=False)
+            _save(f"{name} replay", search(bug.requirements("fixed"), bug.test, limits, replay=bad.path))
+        shutil.rmtree(NEW_SEEDS / name, ignore_errors=True)
+        gate.try_new_seeds(name, bug, NEW_SEEDS / name)
 
 
 def _save(key, outcome):
@@ -74,13 +49,13 @@ def _saved():
     return json.loads(SAVED.read_text()) if SAVED.exists() else {}
 
 
-def report(bugs):
-    """Prints the table in Markdown. Returns whether all results are as good as bugs.toml expects."""
-    found, surprises = 0, []
+def report(bugs: dict[str, Bug], searched: tuple[str, ...]) -> None:
+    """Prints the table in Markdown. The releases that were not `searched` have their saved results."""
+    found = 0
     print(*HEADER, sep="\n")
     for name, bug in bugs.items():
         bad, fixed, replay = (_outcome(f"{name} {kind}") for kind in ("bad", "fixed", "replay"))
-        verdict = _verdict(bad, fixed, replay)
+        verdict = _verdict(bug, bad, fixed, replay)
         cells = [
             bug.project,
             f"[{bug.summary}]({bug.link})",
@@ -92,24 +67,20 @@ def report(bugs):
         ]
         print(f"| {' | '.join(cells)} |")
         found += verdict == "yes" and bad.cpu_s <= TARGET_S
-        if bad and bad.status != "invalid" and not bug.is_missed:
-            surprises.append(f"{name} was not found:\n{bad.text}")
-        if fixed and fixed.status != "valid" and not bug.expects_of_fixed(fixed.status):
-            surprises.append(f"The fixed release of {name} is {fixed.status}:\n{fixed.text}")
-    print(
-        f"\n{found} of {len(bugs)} bugs were found within {TARGET_S} CPU seconds each.",
-        *surprises,
-        sep="\n\n",
-    )
-    return not surprises
+    print(f"\n{found} of {len(bugs)} bugs were found within {TARGET_S} CPU seconds each.")
+    for release in RELEASES:
+        if release not in searched:
+            print(f"The {release} releases were not searched, so their results are old, and were not judged.")
 
 
-def _verdict(bad, fixed, replay):
+def _verdict(bug, bad, fixed, replay):
     """If the fixed release fails too, the failure of the bad one may have another cause. It counts only
     if the fixed release passes the shrunk run."""
+    if bug.is_missed:
+        return "**no**"
     if bad is None:
         return "not run"
-    if bad.status != "invalid":
+    if not bug.is_shown_by(bad):
         return "**no**"
     passes_replay = replay and not replay.has_failed and "valid" in replay.runs
     return "**unclear**" if fixed and fixed.has_failed and not passes_replay else "yes"
@@ -129,5 +100,7 @@ def _of_bad(outcome):
 def _of_fixed(outcome):
     if outcome is None:
         return "not run"
+    if outcome.status == STOPPED:
+        return STOPPED
     counts = sorted(outcome.runs.items(), key=lambda item: item[0] != "valid")
     return ", ".join(f"{count} {status}" for status, count in counts)

@@ -1,21 +1,19 @@
-"""Gives both releases of each bug the search that a user gets by default. See
-docs/evidence.md."""
+"""Repeats a blind trial (docs/evidence.md) with today's code, and with fixed seeds."""
 
 import json
 import shutil
-import sys
 from dataclasses import asdict
-from statistics import median
 
+from entries import RELEASES, Bug
+from gate import Gate
 from releases import RESULTS
-from searches import STOPPED, Outcome, default_search, plain_run
+from searches import STOPPED, Outcome, plain_run
 
 FOLDER = RESULTS / "trial"
 OUTCOME = "outcome.json"
-RELEASES = ("bad", "fixed")
 HEADER = (
-    "| project | bug | bad | found | CPU s | fixed | failed | CPU s |",
-    "|---|---|---|---|---:|---|---|---:|",
+    "| project | bug | bad | found | CPU s | fixed | status | findings | CPU s |",
+    "|---|---|---|---|---:|---|---|---:|---:|",
 )
 
 
@@ -24,59 +22,50 @@ def check(bugs):
     outcomes = []
     for name, bug in bugs.items():
         for release in RELEASES:
-            outcome = plain_run(bug.requirements(getattr(bug, release)), bug.test)
+            outcome = plain_run(bug.requirements(release), bug.test)
             print(f"{name}, {release} release: {outcome.status} after {outcome.cpu_s} CPU s\n{outcome.text}")
             outcomes.append(outcome)
     return not any(outcome.has_failed or outcome.status == STOPPED for outcome in outcomes)
 
 
-def measure(bugs, seeds, limit_s):
-    """A search that has been made is not made again, so its first result stands."""
-    for number in range(1, seeds + 1):
-        for name, bug in bugs.items():
-            for release in RELEASES:
-                folder = FOLDER / name / f"{release}-{number}"
-                if (folder / OUTCOME).exists():
-                    continue
-                shutil.rmtree(folder, ignore_errors=True)
-                folder.mkdir(parents=True)
-                requirements = bug.requirements(getattr(bug, release))
-                outcome = default_search(requirements, bug.test, folder / "runs", limit_s)
-                (folder / OUTCOME).write_text(json.dumps(asdict(outcome), indent=1))
-                progress = f"{outcome.status} after {outcome.cpu_s} CPU s"
-                print(f"{name}, {release} release, search {number}: {progress}", file=sys.stderr)
+def measure(bugs: dict[str, Bug], gate: Gate) -> dict[tuple[str, str], Outcome]:
+    """Returns the outcomes by entry and release. They are also saved with their runs, for people to read."""
+    outcomes = {}
+    for name, bug in bugs.items():
+        for release in gate.settings.releases:
+            if release == "bad" and bug.is_missed:
+                continue
+            folder = FOLDER / name / release
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir(parents=True)
+            outcomes[name, release] = outcome = gate.search(name, bug, release, folder / "runs")
+            (folder / OUTCOME).write_text(json.dumps(asdict(outcome), indent=1))
+        shutil.rmtree(FOLDER / name / "new-seeds", ignore_errors=True)
+        gate.try_new_seeds(name, bug, FOLDER / name / "new-seeds")
+    return outcomes
 
 
-def report(bugs):
-    """Prints the table in Markdown. Returns whether all results are as good as the list expects."""
-    found, surprises = 0, []
+def report(bugs: dict[str, Bug], outcomes: dict[tuple[str, str], Outcome]) -> None:
+    """Prints the table in Markdown."""
+    found = 0
     print(*HEADER, sep="\n")
     for name, bug in bugs.items():
-        bad, fixed = (_outcomes(name, release) for release in RELEASES)
-        hits = [each for each in bad if _shows(each, bug)]
-        alarms = [each for each in fixed if each.has_failed or each.status not in ("valid", STOPPED)]
+        bad, fixed = (outcomes.get((name, release)) for release in RELEASES)
         cells = [bug.project, f"[{bug.summary}]({bug.link})"]
-        cells += [bug.bad, *_cells(hits, bad), bug.fixed, *_cells(alarms, fixed)]
+        cells += [bug.bad, *_of_bad(bug, bad), bug.fixed, *_of_fixed(fixed)]
         print(f"| {' | '.join(cells)} |")
-        found += (is_found := 2 * len(hits) > len(bad))
-        if not (is_found or bug.is_missed):
-            surprises.append(f"{name} was not found:\n{bad[-1].text}")
-        if new := [each for each in alarms if not bug.expects_of_fixed(each.status)]:
-            surprises.append(f"The fixed release of {name} is {new[0].status}:\n{new[0].text}")
-    summary = f"{found} of {len(bugs)} bugs were found. To search again, remove the explanations in {FOLDER}."
-    print(f"\n{summary}", *surprises, sep="\n\n")
-    return not surprises
+        if bad and bug.is_shown_by(bad):
+            found += 1
+    print(f"\n{found} of {len(bugs)} bugs were found. The explanations are in {FOLDER}.")
 
 
-def _outcomes(name, release):
-    files = sorted(FOLDER.glob(f"{name}/{release}-*/{OUTCOME}"))
-    return [Outcome(**json.loads(file.read_text())) for file in files]
+def _of_bad(bug: Bug, outcome: Outcome | None) -> list[str]:
+    if outcome is None:
+        return ["a known miss" if bug.is_missed else "not run", ""]
+    return ["yes" if bug.is_shown_by(outcome) else "**no**", f"{outcome.cpu_s:.0f}"]
 
 
-def _shows(outcome, bug):
-    """A missed bug has no known explanation, so a failure of its release is another bug."""
-    return outcome.has_failed and not bug.is_missed and bug.finding in " ".join(outcome.text.split())
-
-
-def _cells(some, outcomes):
-    return [f"{len(some)} of {len(outcomes)}", f"{median(each.cpu_s for each in outcomes):.0f}"]
+def _of_fixed(outcome: Outcome | None) -> list[str]:
+    if outcome is None:
+        return ["not run", "", ""]
+    return [outcome.status, str(len(outcome.names)), f"{outcome.cpu_s:.0f}"]

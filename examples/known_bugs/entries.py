@@ -1,0 +1,68 @@
+"""The entries of the lists of known bugs, and what each one requires of the searches of its releases."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from searches import STOPPED, Outcome, has_words
+
+RELEASES = ("bad", "fixed")
+STATUSES = ("failed", "unknown", "vacuous")
+"""Those that an entry can list. It cannot list `invalid`, because that is allowed by the names alone."""
+
+
+@dataclass(frozen=True)
+class Bug:
+    """An entry of bugs.toml, or of a trial's list. README.md describes the fields."""
+
+    project: str
+    summary: str
+    link: str
+    test: str
+    package: str
+    bad: str
+    fixed: str
+    beside: list[str] = field(default_factory=list)
+    is_missed: bool = False
+    finding: str = ""
+    seed: int = 1
+    fixed_runs: int = 20
+    fixed_findings: list[str] = field(default_factory=list)
+    fixed_statuses: list[str] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.fixed_findings, list):
+            raise ValueError(f"fixed_findings is {self.fixed_findings!r}; allowed: a list of names")
+        if not set(self.fixed_statuses) <= set(STATUSES):
+            raise ValueError(f"fixed_statuses is {self.fixed_statuses!r}; allowed: some of {list(STATUSES)}")
+
+    def requirements(self, release: str) -> list[str]:
+        """What to install for one of `RELEASES`."""
+        version = self.bad if release == "bad" else self.fixed
+        return [f"{self.package}=={version}", *self.beside]
+
+    def is_shown_by(self, outcome: Outcome) -> bool:
+        """A missed bug has no known explanation, so a failure of its release is another bug."""
+        if self.is_missed:
+            return False
+        if not self.finding:
+            return outcome.status == "invalid"
+        return outcome.has_failed and has_words(" ".join([*outcome.names, outcome.text]), self.finding)
+
+    def problems(self, release: str, outcome: Outcome) -> list[str]:
+        """Says in which ways the search of a release was worse than this entry expects."""
+        if release == "bad" and self.is_missed:
+            return []
+        if outcome.status == STOPPED:
+            return [f"the search was stopped after {outcome.cpu_s:.0f} CPU s, before it had reached its end"]
+        if release == "bad":
+            return [] if self.is_shown_by(outcome) else ["the bug was not found"]
+        names = [name for name in outcome.names if name not in self.fixed_findings]
+        allowed = ["valid", *self.fixed_statuses]
+        if outcome.names:
+            allowed.append("invalid")
+        statuses = sorted({outcome.status, *outcome.other_statuses} - set(allowed))
+        return [
+            *(f"the finding {name!r} is not in fixed_findings" for name in names),
+            *(f"the status {status!r} is not in fixed_statuses" for status in statuses),
+        ]
