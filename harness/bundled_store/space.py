@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
+from functools import cached_property
 from typing import Any, ClassVar, Final
 
 from stormcellar.checkers.ladder import LINEARIZABLE
-from stormcellar.harness.fuzz.space import AT_ALL_LEVELS, Space
+from stormcellar.harness.fuzz.rules import Remedy, Rule, delay_ms, without
+from stormcellar.harness.fuzz.space import AT_ALL_LEVELS, CONCURRENCIES, Space
 from stormcellar.harness.generators.seeded import choice, fork
+from stormcellar.harness.interfaces.fault import FaultSpec
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.levels import SLOPPY
 
@@ -23,17 +26,12 @@ STORE_WORKLOADS: Final = (
 """Each as often as its share. The workload is chosen before the level, because otherwise the few that fit all
 levels would get most runs."""
 LEAVE: Final = "membership:leave"
-"""Only possible if there are more nodes than copies of a key."""
-USUAL: Final[Mapping[str, Callable[[Plan], bool]]] = {
-    "commit": lambda plan: (
-        plan.repair != "all" or any(spec.name == "membership" for spec in plan.fault_specs)
-    ),
-    "hints": lambda plan: plan.level.endswith(SLOPPY),
-    "compare": lambda plan: plan.level != LINEARIZABLE,
-}
-"""Whether a plan needs the usual value of a setting. Without the coordinator of a two-phase commit, or its
-data, keys stay locked. A sloppy write may exist as a hint only. The copies of weak levels become equal by
-comparison."""
+TWO_PHASE: Final = "commit=two-phase"
+NO_HINTS: Final = "hints=false"
+NO_COMPARISON: Final = "compare=false"
+FEW_CLIENTS: Final = min(CONCURRENCIES)
+SLOW_MS: Final = 3
+"""Messages with this much delay make operations slow."""
 
 
 class StoreSpace(Space):
@@ -48,7 +46,6 @@ class StoreSpace(Space):
             "compare": ("", "", "", "false"),
         },
     }
-    slow = Space.slow | {"commit=two-phase", "read-model"}
     operations_max = 2000
 
     def proposal(self, number: int, seed: int) -> dict[str, Any]:
@@ -56,24 +53,116 @@ class StoreSpace(Space):
         own = () if self.usual.system == Plan().system else ("repair", "set")
         return {name: value for name, value in super().proposal(number, seed).items() if name not in own}
 
+    def levels(self) -> Sequence[str]:
+        return STORE_LEVELS
+
     def workload_and_level(self, seed: int) -> dict[str, str]:
         workload = choice(fork(seed, "workload"), STORE_WORKLOADS)
         fits_all = "workload" in self.given or workload in AT_ALL_LEVELS
         return {
             "workload": workload,
-            "level": choice(fork(seed, "level"), STORE_LEVELS) if fits_all else LINEARIZABLE,
+            "level": choice(fork(seed, "level"), self.levels()) if fits_all else LINEARIZABLE,
         }
 
-    def fitting(self, plan: Plan) -> dict[str, Any]:
-        settings = {text.partition("=")[0]: text for text in plan.set}
-        changes_members = any(spec.name == "membership" for spec in plan.fault_specs)
-        return super().fitting(plan) | {
-            "replication": min(plan.replication, len(plan.nodes)),
-            "repair": "all" if changes_members else plan.repair,  # members must stay for a majority
-            "set": tuple(
-                [text for name, text in settings.items() if name not in USUAL or not USUAL[name](plan)]
-            ),
-        }
+    def rules(self) -> list[Rule]:
+        return [*super().rules(), *_rules_of_members(), *self._rules_of_protocols(), *self._rules_of_speed()]
 
-    def possible_faults(self, plan: Plan) -> Sequence[str]:
-        return [fault for fault in plan.faults if fault != LEAVE or len(plan.nodes) > plan.replication]
+    def _rules_of_protocols(self) -> list[Rule]:
+        """Without the coordinator of a two-phase commit, or its data, keys stay locked. A sloppy write may
+        exist as a hint only. The replicas of weak levels become equal by comparison."""
+        return [
+            self._against(TWO_PHASE, lambda plan: plan.repair != "all", repair=lambda _: "all"),
+            self._against(TWO_PHASE, _changes_members, faults=_without_membership),
+            self._against(NO_HINTS, lambda plan: plan.level.endswith(SLOPPY), level=None),
+            self._against(NO_COMPARISON, lambda plan: plan.level != LINEARIZABLE, level=None),
+        ]
+
+    def _rules_of_speed(self) -> list[Rule]:
+        """Operations run out of time if they are slow and many clients compete for their keys. With a short
+        timeout, either of the two is enough, and so is a lost message."""
+
+        def is_slow(plan: Plan) -> bool:
+            has_delays = any(delay_ms(condition) >= SLOW_MS for condition in plan.world)
+            return has_delays or self._has(plan, TWO_PHASE) or plan.workload == "read-model"
+
+        def is_crowded(plan: Plan) -> bool:
+            return plan.concurrency > FEW_CLIENTS
+
+        is_hasty = self.usual.op_timeout_s < Plan().op_timeout_s
+        rules = [
+            Rule(
+                lambda plan: is_crowded(plan) and (is_hasty or is_slow(plan)),
+                {"concurrency": lambda _: FEW_CLIENTS},
+            )
+        ]
+        if is_hasty or ("concurrency" in self.fixed and is_crowded(self.usual)):
+            rules += [
+                without("world", lambda _, condition: delay_ms(condition) >= SLOW_MS),
+                without("set", lambda _, setting: setting == TWO_PHASE),
+                Rule(lambda plan: plan.workload == "read-model", {"workload": None}),
+            ]
+        if is_hasty:
+            rules.append(without("world", lambda _, condition: condition.startswith("loss=")))
+        return rules
+
+    def _against(self, setting: str, is_unfit: Callable[[Plan], bool], **others: Remedy | None) -> Rule:
+        """A rule that a `setting` of the store must not occur in plans that are unfit for it."""
+        return Rule(
+            lambda plan: self._has(plan, setting) and is_unfit(plan),
+            {"set": lambda plan: tuple([each for each in plan.set if each != setting]), **others},
+        )
+
+    def _has(self, plan: Plan, setting: str) -> bool:
+        return setting in plan.set or setting in self._own_settings
+
+    @cached_property
+    def _own_settings(self) -> set[str]:
+        """Read from the store itself, because a value has several spellings, and because an instance or a
+        subclass has settings that no plan names."""
+        store = self.definition.create_system(self.usual.system, self.usual.set)
+        applies = {
+            TWO_PHASE: store.commit == "two-phase",
+            NO_HINTS: not store.hints,
+            NO_COMPARISON: not store.compare,
+        }
+        return {setting for setting in applies if applies[setting]}
+
+
+def _rules_of_members() -> list[Rule]:
+    """Each replica needs a node, also after one has left. A fault must leave enough replicas to restore what
+    it destroys, and the members must stay for a run to end with a majority of them."""
+    return [
+        Rule(
+            lambda plan: plan.replication > len(plan.nodes),
+            {"replication": lambda plan: len(plan.nodes), "nodes": None},
+        ),
+        without(
+            "faults",
+            lambda plan, fault: fault == LEAVE and len(plan.nodes) <= plan.replication,
+            "nodes",
+            "replication",
+        ),
+        without(
+            "faults", lambda plan, fault: min(plan.replication, len(plan.nodes)) < _replicas_needed(fault)
+        ),
+        Rule(
+            lambda plan: plan.repair != "all" and _changes_members(plan),
+            {"repair": lambda _: "all", "faults": None},
+        ),
+    ]
+
+
+def _replicas_needed(fault: str) -> int:
+    """A damaged record is repaired from one other replica, but a lost node from a majority of them."""
+    spec = FaultSpec.parse(fault)
+    if spec.name == "membership" and spec.kind not in ("join", "leave"):
+        return 3
+    return 2 if spec.name == "rot" else 1
+
+
+def _changes_members(plan: Plan) -> bool:
+    return any(spec.name == "membership" for spec in plan.fault_specs)
+
+
+def _without_membership(plan: Plan) -> tuple[str, ...]:
+    return tuple([fault for fault in plan.faults if FaultSpec.parse(fault).name != "membership"])

@@ -5,6 +5,7 @@ campaign    the runs of many seeds, and the folder of their results
 single_run  the run of one seed
 draw        the plan of a seed
 space       what a search may try on a system
+rules       which settings it must not combine
 services    what it tries on a user's programs
 maelstrom   what it tries on Maelstrom's programs
 step_tries  the settings of the aimed tries at a database

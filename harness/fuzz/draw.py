@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -11,6 +11,7 @@ from stormcellar.harness.analysis.promises import check_expectation
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.fuzz.rules import Rule, conflicts, yielded
 from stormcellar.harness.fuzz.services import ProgramSpace
 from stormcellar.harness.fuzz.space import Space
 from stormcellar.harness.generators.seeded import fork, uniform_int
@@ -46,25 +47,52 @@ def drawn(
     given: Mapping[str, Any], seed: int, like: Plan | None = None, definition: Definition = NAMES_ONLY
 ) -> tuple[Plan, Pieces]:
     """The plan of the run with this seed, in a search that begins at the seed in `given`. It has most of its
-    random settings in common with the one that it is to be `like`. Raises `PlanError` if no plan fits the
-    given settings."""
+    random settings in common with the one that it is to be `like`.
+
+    The finished plan keeps the rules of the system's `Space`. If the given settings leave no way to do that,
+    it breaks as few as possible. Raises `PlanError` if no plan fits the given settings."""
     number = max(0, seed - given.get("seed", seed))
     space = space_of({**given, "seed": seed}, definition)
+    rules = space.rules()
+    best: tuple[Plan, Pieces] | None = None
+    fewest = len(rules) + 1
     for attempt in range(ATTEMPTS):
-        draw = fork(seed, f"plan {attempt}")
-        options = space.proposal(number, draw)
-        for name in options if like else ():
-            if uniform_int(fork(draw, f"new {name}"), NEW_ONE_IN):
-                options[name] = getattr(like, name)
-        fitting = space.fitting(replace(space.usual, **{**options, **space.given}))
-        options = {name: fitting.get(name, value) for name, value in options.items()}
+        options = _proposal(space, number, fork(seed, f"plan {attempt}"), like)
         try:
-            plan = complete({**options, **space.given}, (), definition)
-            pieces = catalog.assemble(plan, definition)
-            check_expectation(plan, pieces.workload)
-            if space.given.keys() >= {"level", "workload"} or space.must_pass(plan):
-                return space.finished(plan, pieces.workload), pieces
-            reason = PlanError(f"--workload {plan.workload} may fail at --level {plan.level}: give both")
+            plan = complete({**_adjusted(space, rules, options), **space.given}, (), definition)
+            broken = conflicts(rules, plan, options)
+            if len(broken) < fewest:
+                best, fewest = _assembled(space, plan, broken), len(broken)
         except PlanError as error:
             reason = error
-    raise reason
+        if fewest == 0:
+            break
+    if best is None:
+        raise reason
+    return best
+
+
+def _proposal(space: Space, number: int, seed: int, like: Plan | None) -> dict[str, Any]:
+    """Random values for the settings that the user has left open."""
+    options = space.proposal(number, seed)
+    for name in options if like else ():
+        if uniform_int(fork(seed, f"new {name}"), NEW_ONE_IN):
+            options[name] = getattr(like, name)
+    return {name: value for name, value in options.items() if name not in space.given}
+
+
+def _adjusted(space: Space, rules: Sequence[Rule], options: Mapping[str, Any]) -> dict[str, Any]:
+    """The same settings, after they have yielded to the rules and to the budget of a run."""
+    plan = yielded(rules, replace(space.usual, **options, **space.given), options)
+    plan = replace(plan, **space.within_budget(plan))
+    return {name: getattr(plan, name) for name in options}
+
+
+def _assembled(space: Space, plan: Plan, broken: Sequence[Rule]) -> tuple[Plan, Pieces]:
+    """Raises `PlanError` if the plan cannot be run, or if one of its `broken` rules refuses it."""
+    pieces = catalog.assemble(plan, space.definition)
+    check_expectation(plan, pieces.workload)
+    for rule in broken:
+        if rule.refusal:
+            raise PlanError(rule.refusal.format(plan=plan))
+    return space.finished(plan, pieces.workload), pieces

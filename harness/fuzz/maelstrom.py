@@ -35,5 +35,5 @@ class MaelstromSpace(Space):
             "fault_interval_s": choice(fork(seed, "interval"), INTERVALS_S),
         }
 
-    def fitting(self, plan: Plan) -> dict[str, Any]:
+    def within_budget(self, plan: Plan) -> dict[str, Any]:
         return {"fault_interval_s": min(plan.fault_interval_s, plan.time_limit_s / 2)}

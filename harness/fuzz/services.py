@@ -15,8 +15,9 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.harness.analysis.promises import is_linearizable
-from stormcellar.harness.assembly.catalog import FAULTS
+from stormcellar.harness.assembly.catalog import FAULTS, faults_for
 from stormcellar.harness.assembly.definition import Definition
+from stormcellar.harness.fuzz.rules import Rule
 from stormcellar.harness.fuzz.space import Space, some_faults
 from stormcellar.harness.generators.seeded import choice, fork
 from stormcellar.harness.interfaces.fault import FaultSpec
@@ -58,6 +59,8 @@ MIXED_MAX: Final = 4
 """The most faults in a random mix."""
 MILD: Final = ("disk", "clock", "restart", "clients", "packets", "strobe", "drift")
 """The faults that break few services, and so share their runs of the first round."""
+TAKING_AWAY: Final = ("kill", "partition", "pause", "power")
+"""The faults with which a run can end with a majority. The first one that applies is used."""
 ROUND_RUNS: Final = 17
 """The length of a first round in which all faults apply."""
 
@@ -69,7 +72,7 @@ class ProgramSpace(Space):
 
     @property
     def owed_faults(self) -> Sequence[str]:
-        is_open = "faults" not in self.given and "nodes" in self.fixed
+        is_open = "faults" not in self.given and "nodes" in self.fixed and not self.usual.min_operations
         return applicable(self.supported, self.usual, self.definition) if is_open else ()
 
     def proposal(self, number: int, seed: int) -> dict[str, Any]:
@@ -82,14 +85,31 @@ class ProgramSpace(Space):
         growing["world"] = tuple(world.values())
         return options | {name: value for name, value in growing.items() if name not in own}
 
-    def fitting(self, plan: Plan) -> dict[str, Any]:
+    def rules(self) -> list[Rule]:
+        """The number of a run decides its faults, so choosing again would not help a run that is to end with
+        a majority. It gets one more fault instead, and is then measured in time."""
+        taking_away = [name for name in TAKING_AWAY if name in self.supported]
+        if self.usual.repair == "all" or not taking_away:
+            return super().rules()
+        return [
+            *super().rules(),
+            Rule(_leaves_all_nodes, {"faults": lambda plan: tuple(sorted([*plan.faults, taking_away[0]]))}),
+            Rule(lambda plan: plan.min_operations > 0, {"min_operations": lambda _: 0}),
+        ]
+
+    def within_budget(self, plan: Plan) -> dict[str, Any]:
         """The other settings already fit the length of the run."""
-        return {"rate": super().fitting(plan)["rate"]}
+        return {"rate": super().within_budget(plan)["rate"]}
 
     def finished(self, plan: Plan, workload: Workload) -> Plan:
-        if "stop_on_violation" in self.given or not is_linearizable(plan):
+        if "stop_on_violation" in self.fixed or not is_linearizable(plan):
             return plan
         return replace(plan, stop_on_violation=workload.stream() is not None)
+
+
+def _leaves_all_nodes(plan: Plan) -> bool:
+    nemesis = faults_for(plan.fault_specs, plan.nodes, own=plan.own_faults)
+    return not any(fault.takes_away for fault in nemesis.faults)
 
 
 def applicable(supported: Collection[str], plan: Plan, definition: Definition) -> list[str]:

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Final
 
-from stormcellar.checkers.ladder import LINEARIZABLE
+from stormcellar.checkers.ladder import EVENTUAL, LEVELS, LINEARIZABLE
+from stormcellar.checkers.transactions.models import MODELS, REAL_TIME
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import Definition
+from stormcellar.harness.fuzz.rules import Rule, delay_ms, without
 from stormcellar.harness.generators.seeded import choice, fork, shuffled, uniform_int
 from stormcellar.harness.interfaces.workload import Workload
 from stormcellar.harness.planning.plan import Plan, node_names
@@ -16,6 +18,8 @@ INJECTIONS_MAX: Final = 40
 """Of all faults together, as clients send as fast as they can before each."""
 FAULT_S: Final = 2.0
 """At most one fault is chosen for each such time, as a run goes on until all have had an effect."""
+DELAYS_PER_TIMEOUT: Final = 10
+"""An operation takes several messages, so its timeout must leave room for this many delays."""
 CONCURRENCIES: Final = (3, 10, 20)
 OF_LIBRARY: Final = ("revisions", "expiry", "watch", "stale-reads", "incr", "read-model", "backup")
 """The workloads that need more than the operations of a `Client`."""
@@ -52,8 +56,6 @@ class Space:
         },
     }
     """The settings of the form NAME=VALUE. An empty value leaves the name as it is."""
-    slow: ClassVar[frozenset[str]] = frozenset({"latency=3", "jitter=3"})
-    """Conditions and workloads for few clients, because many that compete for a key would run out of time."""
     operations_max: ClassVar[int] = 500
     """The most operations before the time limit, so that a run takes a few seconds."""
     first_runs: ClassVar[int] = 0
@@ -90,36 +92,69 @@ class Space:
             | {"faults": some_faults(self.supported, fork(seed, "faults"))}
         )
 
+    def levels(self) -> Sequence[str]:
+        return tuple(self.usual.promises) or (self.usual.level,)
+
     def workload_and_level(self, seed: int) -> dict[str, str]:
-        levels = tuple(self.usual.promises) or (self.usual.level,)
         return {
-            "level": choice(fork(seed, "level"), levels),
+            "level": choice(fork(seed, "level"), self.levels()),
             "workload": choice(fork(seed, "workload"), WORKLOADS),
         }
 
-    def fitting(self, plan: Plan) -> dict[str, Any]:
-        """New values for those settings of a proposal that must fit the others."""
-        faults = tuple(sorted(self.possible_faults(plan)[: int(plan.time_limit_s / FAULT_S)]))
-        is_slow = not self.slow.isdisjoint({plan.workload, *plan.world, *plan.set})
+    def rules(self) -> list[Rule]:
+        """The combinations under which a correct system would fail, or a run could not check anything."""
+        rules = [
+            Rule(
+                lambda plan: not _must_pass(plan),
+                {"workload": None, "level": None},
+                "--workload {plan.workload} may fail at --level {plan.level}: give both",
+            ),
+            without(
+                "world", lambda plan, text: DELAYS_PER_TIMEOUT * delay_ms(text) > 1000 * plan.op_timeout_s
+            ),
+        ]
+        if strong := [level for level in self.levels() if _meets_expectation(self.usual, level)]:
+            rules.append(
+                Rule(lambda plan: not _meets_expectation(plan, plan.level), {"level": lambda _: strong[0]})
+            )
+        if self.usual.min_operations:
+            rules.append(Rule(lambda plan: bool(plan.faults), {"faults": lambda _: ()}))
+        return rules
+
+    def within_budget(self, plan: Plan) -> dict[str, Any]:
+        """New values for those settings of a proposal that would make its run take too long. Unlike the
+        `rules`, these limits do not affect the verdict, so the settings of the user may exceed them."""
+        most = int(plan.time_limit_s / FAULT_S)
+        if self.usual.repair == "majority":  # which needs a fault
+            most = max(1, most)
+        faults = tuple(sorted(plan.faults[:most]))
         return {
-            "concurrency": min(CONCURRENCIES) if is_slow else plan.concurrency,
             "rate": max(1.0, min(plan.rate, self.operations_max // plan.time_limit_s)),
             "fault_interval_s": max(plan.fault_interval_s, len(faults) * plan.time_limit_s / INJECTIONS_MAX),
             "faults": faults,
         }
 
-    def possible_faults(self, plan: Plan) -> Sequence[str]:
-        return plan.faults
-
     def finished(self, plan: Plan, workload: Workload) -> Plan:
         """The plan with the settings that depend on its workload."""
         return plan
 
-    def must_pass(self, plan: Plan) -> bool:
-        """Whether a violation would break the promise of the level."""
-        if {plan.promises.get(level, level) for level in plan.levels} == {LINEARIZABLE}:
-            return True
-        return plan.workload in (BY_PROMISES if plan.promises else AT_ALL_LEVELS)
+
+def _must_pass(plan: Plan) -> bool:
+    """Whether a violation would break the promise of the level."""
+    if {plan.promises.get(level, level) for level in plan.levels} == {LINEARIZABLE}:
+        return True
+    return plan.workload in (BY_PROMISES if plan.promises else AT_ALL_LEVELS)
+
+
+def _meets_expectation(plan: Plan, level: str) -> bool:
+    """Whether the level promises as much as `--expect` demands. A level below linearizability keeps the
+    isolation of transactions, but not their order in real time."""
+    promise = plan.promises.get(level, level)
+    if not plan.expect or promise == LINEARIZABLE:
+        return True
+    if plan.expect in LEVELS:
+        return LEVELS.index(promise if promise in LEVELS else EVENTUAL) <= LEVELS.index(plan.expect)
+    return plan.expect in MODELS and MODELS[plan.expect].order != REAL_TIME
 
 
 def _pairs(values: Mapping[str, tuple[str, ...]], seed: int) -> tuple[str, ...]:

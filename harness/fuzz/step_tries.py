@@ -13,6 +13,7 @@ from stormcellar.harness.aim.planner import Allowed
 from stormcellar.harness.aim.search import AimedTries
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.fuzz.rules import conflicts, yielded
 from stormcellar.harness.fuzz.space import Space
 from stormcellar.harness.interfaces.step_failures import OCCASIONS
 from stormcellar.harness.planning.plan import Plan, PlanError
@@ -36,6 +37,8 @@ def step_tries(space: Space, budget: Budget, done: Collection[str] = ()) -> Aime
     if not _allows_tries(space):
         return None
     plan, definition = _brief_plan(space), space.definition
+    if plan is None:
+        return None
     try:
         pieces = catalog.assemble(plan, definition)
     except PlanError:  # only another workload, which the random runs choose, fits the system's client
@@ -56,12 +59,11 @@ def _allows_tries(space: Space) -> bool:
     if usual.repair != "all" or usual.schedule or usual.min_operations:
         return False
     system = definition.create_system(usual.system, usual.set)
-    if getattr(system, "queried", ()) or getattr(system, "servers", ()):
-        return False
-    return space.given.keys() >= {"level", "workload"} or space.must_pass(usual)
+    return not (getattr(system, "queried", ()) or getattr(system, "servers", ()))
 
 
-def _brief_plan(space: Space) -> Plan:
+def _brief_plan(space: Space) -> Plan | None:
+    """Returns None if a short run of the usual workload cannot keep the rules of the search."""
     usual = space.usual
     interval_s = usual.fault_interval_s if "fault_interval_s" in space.fixed else INTERVAL_S
     brief: dict[str, Any] = {
@@ -72,4 +74,9 @@ def _brief_plan(space: Space) -> Plan:
     }
     if space.fixed.isdisjoint(("nodes", "clients", "replication")):
         brief |= {"nodes": usual.nodes[:3], "concurrency": 6}  # where two nodes make a majority
-    return complete({**brief, **space.given, "faults": (), "seed": usual.seed}, (), space.definition)
+    if "concurrency" in space.fixed:
+        brief["concurrency"] = min(brief["concurrency"], usual.concurrency)
+    settings = {**brief, **space.given, "faults": (), "seed": usual.seed}
+    rules, chosen = space.rules(), {*brief, "workload", "level"} - space.given.keys()
+    plan = yielded(rules, complete(settings, (), space.definition), chosen)
+    return None if conflicts(rules, plan, chosen) else plan

@@ -155,7 +155,7 @@ ATTRIBUTES = {
             "harness.fuzz.space",
         ),
         **dict.fromkeys(
-            ("LEAVE", "STORE_LEVELS", "STORE_WORKLOADS", "USUAL", "WEAK_LEVELS"),
+            ("LEAVE", "STORE_LEVELS", "STORE_WORKLOADS", "WEAK_LEVELS"),
             "harness.bundled_store.space",
         ),
         "OF_STORE": "harness.fuzz.space:OF_LIBRARY",

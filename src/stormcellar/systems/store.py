@@ -70,6 +70,8 @@ class Store(Database):
         `sim`. The others are background protocols of the nodes, which can be switched off."""
         self.commit = commit
         self.network = network
+        self.hints = hints
+        self.compare = compare
         self.timing = Timing(
             probe_ms=TIMING.probe_ms * gossip,
             compare_s=TIMING.compare_s * compare,
