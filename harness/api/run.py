@@ -24,7 +24,7 @@ from stormcellar.harness.api.result import SHRINK_S, Result, with_notes
 from stormcellar.harness.api.search import RecordedSearch, searched_near
 from stormcellar.harness.assembly.catalog import has_random_runs
 from stormcellar.harness.assembly.definition import Definition
-from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.assembly.plan_defaults import complete, notes_on_defaults
 from stormcellar.harness.interfaces import progress
 from stormcellar.harness.interfaces.progress import showing
 from stormcellar.harness.one_run.repetition import first_difference
@@ -89,7 +89,7 @@ def _run(system: System | None, operations: Operations | None, options: dict[str
                 fixed = {**given, "cluster": plan.cluster}
                 result = RecordedSearch(plan, fixed, request, examiner, Path(folder)).run()
     result = _compared(result, record(result.plan, False)) if repeats else result
-    return with_notes(result, *_on_clocks(result))
+    return with_notes(result, *notes_on_defaults(plan, given, definition), *_on_clocks(result))
 
 
 def _never_chosen(result: Result) -> list[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,6 +14,7 @@ from stormcellar.harness.assembly.defined_workload import describe_workload
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition, is_own_client
 from stormcellar.harness.assembly.own_workload import workload_class
 from stormcellar.harness.cluster.local.command_line import CommandLine
+from stormcellar.harness.interfaces.fault import FaultSpec
 from stormcellar.harness.journey.accepted import read_accepted
 from stormcellar.harness.journey.declaration import Journey
 from stormcellar.harness.planning import plan as plans
@@ -60,14 +61,14 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
     if isinstance(definition.workload, Journey):
         given, own = _of_journey(definition.workload, given), {**own, **OF_JOURNEYS}
     options = Plan(**{**usual, **own, **given})
-    if (
-        own
-        and "cluster" not in given
-        and not definition.given
-        and not _can_make_faults(replace(options, own_faults=facts["own_faults"]))
-    ):
-        own["cluster"] = "netns"
-        options = replace(options, cluster="netns")
+    if options.cluster == "local" and "cluster" not in given and not definition.given:
+        # The cluster is not recorded as a default, so that the command to repeat the run names it.
+        in_description = plans.default_faults("netns", len(options.nodes), own.get("faults", ()))
+        asked = given.get("faults", _not_skipped(in_description, definition))
+        cluster = cluster_on_this_machine(replace(options, faults=asked, own_faults=facts["own_faults"]))
+        given, options = {**given, "cluster": cluster}, replace(options, cluster=cluster)
+    if options.cluster == own.get("cluster") == "local" and _could_lead_to_netns(options, own):
+        given = {**given, "cluster": own.pop("cluster")}
     if place := catalog.CLUSTERS.get(options.cluster):
         own |= read_settings(f"the options of {options.cluster}", place.run)
         options = Plan(**{**own, **given})
@@ -85,12 +86,53 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
         argv=argv,
         versions=plans.versions(),
     )
-    if "faults" in given or not definition.skip_faults:
-        return plan
-    specs = zip(plan.faults, plan.fault_specs, strict=True)
-    return replace(
-        plan, faults=tuple([text for text, spec in specs if spec.name not in definition.skip_faults])
-    )
+    return plan if "faults" in given else replace(plan, faults=_not_skipped(plan.faults, definition))
+
+
+def cluster_on_this_machine(asked: Plan) -> str:
+    """Chooses `local`, unless the plan has a lab or a fault that needs `netns`, and therefore root. The plan
+    must have only the faults that the user has asked for, on the command line or in the description."""
+    if asked.lab or any(spec.name == "packets" for spec in asked.fault_specs):  # relays see no packets
+        return "netns"
+    local = catalog.CLUSTERS["local"]
+    try:
+        if asked.faults:
+            catalog.faults_for(asked.fault_specs, asked.nodes, local.make(asked), own=asked.own_faults)
+    except PlanError:
+        return "netns"
+    return "local"
+
+
+def notes_on_defaults(plan: Plan, given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> list[str]:
+    """Names the default faults that `complete` has left out because of the cluster, and how to get them."""
+    if "faults" in given or definition.given or plan.cluster not in plans.SHARING_CLOCK:
+        return []
+    elsewhere = complete({**given, "cluster": "netns", "nodes": plan.nodes}, (), definition)
+    missing = [fault for fault in elsewhere.faults if fault not in plan.faults]
+    if not missing:
+        return []
+    if plan.cluster == "containers":
+        remedy = f"ask for the faults {','.join(elsewhere.faults)}"
+    else:
+        places = catalog.places_of(definition.create_system(plan.system, plan.set))
+        names = {"sim": "sim", "netns": "netns (needs root)"}
+        remedy = f"use the cluster {' or '.join(names[place] for place in names if place in places)}"
+    subject = f"fault {missing[0]} was" if len(missing) == 1 else f"faults {' and '.join(missing)} were"
+    return [
+        f"the default {subject} left out, because the nodes share this machine's clock; "
+        f"to test with wrong clocks, {remedy}"
+    ]
+
+
+def _could_lead_to_netns(options: Plan, own: Mapping[str, Any]) -> bool:
+    """Whether the command that repeats this run on `local` has to name the cluster, because the description's
+    faults or the plan's would otherwise choose `netns`."""
+    in_description = {FaultSpec.parse(fault).name for fault in own.get("faults", ())}
+    return "clock" in in_description or any(spec.name == "packets" for spec in options.fault_specs)
+
+
+def _not_skipped(faults: Sequence[str], definition: Definition) -> tuple[str, ...]:
+    return tuple([fault for fault in faults if FaultSpec.parse(fault).name not in definition.skip_faults])
 
 
 def _of_journey(journey: Journey, given: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -145,21 +187,6 @@ def _workload(given: Mapping[str, Any], definition: Definition) -> object:
     if definition.workload is None and ":" in given.get("workload", ""):
         return workload_class(given["workload"])
     return definition.workload
-
-
-def _can_make_faults(plan: Plan) -> bool:
-    """False also for a fault that no cluster has, and for packets, which relays do not see."""
-    if plan.cluster != "local":
-        return True
-    if any(spec.name == "packets" for spec in plan.fault_specs):
-        return False
-    try:
-        catalog.faults_for(
-            plan.fault_specs, plan.nodes, catalog.CLUSTERS["local"].make(plan), own=plan.own_faults
-        )
-    except PlanError:
-        return False
-    return True
 
 
 def _default_nodes(plan: Plan, own: tuple[str, ...] | None) -> tuple[str, ...]:

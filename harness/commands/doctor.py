@@ -9,6 +9,7 @@ from pathlib import Path
 
 from stormcellar import interrupt
 from stormcellar.harness.assembly import catalog
+from stormcellar.harness.assembly.plan_defaults import cluster_on_this_machine
 from stormcellar.harness.cluster.hosts.host_providers import OwnLab
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
 from stormcellar.harness.commands.output import print_json
@@ -95,9 +96,8 @@ def _system(args: argparse.Namespace) -> lookup.SystemClass | None:
     """The class of the system, whose own options become those that are not given."""
     found = lookup.find(args.system) if args.system else None
     own = lookup.default_options(found.kind) if found else {}
-    if args.cluster is None:  # a system may have a place of its own on this machine, which needs no more
-        args.cluster = own.get("cluster") if own.get("cluster") in _places() else "sim"
-    if args.faults is None:
+    is_asked = args.faults is not None
+    if not is_asked:
         args.faults = own.get("faults")
     if found and isinstance(found.kind, type) and args.faults:  # own faults need nothing of the machine
         declared = {fault.name for fault in declared_faults(found.kind)}
@@ -105,9 +105,24 @@ def _system(args: argparse.Namespace) -> lookup.SystemClass | None:
             text for text in plan.parse_faults(args.faults) if FaultSpec.parse(text).name not in declared
         ]
         args.faults = ",".join(others) or "none"
+    if args.cluster is None:
+        args.cluster = _usual_cluster(own.get("cluster"), args)
+    if args.faults and not is_asked:
+        faults = plan.default_faults(args.cluster, len(plan.Plan().nodes), plan.parse_faults(args.faults))
+        args.faults = ",".join(faults) or "none"
     if args.install and not found:
         raise PlanError("--install needs --system NAME, whose programs and libraries it installs")
     return found
+
+
+def _usual_cluster(own: str | None, args: argparse.Namespace) -> str:
+    """The cluster that `harness run` would choose for a system whose default is `own`. A system may have a
+    place of its own on this machine, which needs no more than `sim`."""
+    if own == "local":
+        names = [FaultSpec.parse(text).name for text in plan.parse_faults(args.faults or "none")]
+        asked = plan.Plan(cluster=own, faults=tuple(dict.fromkeys(names)), lab=args.lab or "")
+        return cluster_on_this_machine(asked)
+    return own if own is not None and own in _places() else "sim"
 
 
 def _check(args: argparse.Namespace) -> None:

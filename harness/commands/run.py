@@ -14,7 +14,7 @@ from stormcellar.harness.analysis.live_anomaly import is_followed
 from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.assembly import catalog
 from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
-from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.assembly.plan_defaults import complete, notes_on_defaults
 from stormcellar.harness.commands.exit_codes import CODES
 from stormcellar.harness.commands.output import add_report_flags, report_run
 from stormcellar.harness.one_run.repetition import repeated
@@ -133,6 +133,7 @@ def _run(args: argparse.Namespace, words: Sequence[str], of_test: Plan | None, d
     except PlanError as error:
         raise (args.plan.blamed(error, vars(args)) if args.plan else error) from None
     run_dir, notes = start_run_dir(plan, plan.workload.rpartition(":")[2].lower())
+    notes += notes_on_defaults(plan, given_settings(args), definition)
     follow = (
         run_dir
         if not (plan.stop_on_violation or plan.is_test) and is_followed(pieces.workload, plan)

@@ -39,6 +39,9 @@ SEARCHED: Final = ("sim", "maelstrom")
 SIMULATED: Final = frozenset({"sim"})
 """The clusters that run in virtual time, and where a seed fixes the whole history."""
 
+SHARING_CLOCK: Final = ("local", "containers")
+"""The clusters whose nodes use this machine's clock, and which leave `clock` out of the default faults."""
+
 STORE_OFFERS: Final = ("quorums", "replicas", "status", "members")
 
 LEVELS: Final = f"{levels.ALLOWED}; for a --system, one or more of its own levels, separated by commas"
@@ -512,8 +515,7 @@ def check_host_options(cluster: str, nodes_file: str, lab: str) -> None:
 
 def default_faults(cluster: str, node_count: int, faults: Sequence[str] = DEFAULT_FAULTS) -> tuple[str, ...]:
     """No clock skew where all nodes share the machine's clock, and no partition of one node."""
-    shares_clock = cluster in ("local", "containers")
-    excluded = {"clock" if shares_clock else "", "partition" if node_count < 2 else ""}
+    excluded = {"clock" if cluster in SHARING_CLOCK else "", "partition" if node_count < 2 else ""}
     return tuple([fault for fault in faults if FaultSpec.parse(fault).name not in excluded])
 
 
