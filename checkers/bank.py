@@ -11,13 +11,25 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable
 from fractions import Fraction
-from math import isfinite
 from typing import Any
 
-from stormcellar.checkers.history import NEMESIS, HistoryError, Op, OpPair, pair
-from stormcellar.checkers.models import frozen, show
-from stormcellar.checkers.operations import counterexample, last_end, refuse_others, succeeded, values_of
+from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
+from stormcellar.checkers.operations import counterexample, last_end, refuse_others, succeeded
 from stormcellar.checkers.remedies import FINAL_READS
+from stormcellar.checkers.shapes import (
+    AMOUNT,
+    AMOUNT_MAX,
+    ANYTHING,
+    TEXT,
+    WHOLE,
+    Either,
+    Fields,
+    ListOf,
+    MapOf,
+    Simple,
+    demand_answer,
+    demand_value,
+)
 from stormcellar.checkers.transactions.probe import Finding, invalid
 from stormcellar.checkers.verdict import Status, Verdict
 
@@ -116,9 +128,9 @@ class TransfersKept:
         if not reads:
             text = "no client read the balances after the last transfer"
             return Verdict(self.name, Status.VACUOUS, text, details)
-        with values_of(self.name):
-            bounds = self._bounds(transfers, reads[0].answer)
-            wrong = [_outside(read.answer, bounds) for read in reads]
+        _demand_accounts(transfers, reads)
+        bounds = self._bounds(transfers, reads[0].answer)
+        wrong = [_outside(read.answer, bounds) for read in reads]
         if not all(wrong):
             text = f"the final balances include all {acknowledged:,} acknowledged transfers"
             return Verdict(self.name, Status.VALID, text, details)
@@ -146,6 +158,16 @@ class TransfersKept:
         return {account: (least[account], most[account]) for account in {**least, **most}}
 
 
+def _demand_accounts(transfers: list[OpPair], reads: list[OpPair]) -> None:
+    """Refuses malformed transfers, and reads that lack the balance of an account that took part."""
+    for transfer in transfers:
+        demand_value(transfer, _TRANSFER)
+    accounts = Fields({transfer.value[side]: ANYTHING for transfer in transfers for side in ("from", "to")})
+    for read in reads:
+        demand_answer(read, MapOf("balance", AMOUNT))
+        demand_answer(read, accounts)
+
+
 def _outside(balances: dict[str, int], bounds: dict[str, tuple[int, int]]) -> dict[str, list[int]]:
     return {
         account: [balances[account], least, most]
@@ -156,13 +178,24 @@ def _outside(balances: dict[str, int], bounds: dict[str, tuple[int, int]]) -> di
 
 _OPERATIONS = ("transfer", "read")
 _EXACT = re.compile(r"-?\d+(\.\d+)?(E[+-]?\d{1,3})?M", re.ASCII)
+_ACCOUNT = Either(TEXT, WHOLE)
+_TRANSFER = Fields({"from": _ACCOUNT, "to": _ACCOUNT, "amount": AMOUNT})
+
+
+def _is_balance(value: Any) -> bool:
+    if isinstance(value, str):
+        return _EXACT.fullmatch(value) is not None and abs(float(value[:-1])) < AMOUNT_MAX
+    return value is None or AMOUNT.accepts(value)
+
+
+_BALANCE = Simple(AMOUNT.words, _is_balance)
+_BALANCES_BY_NAME = MapOf("balance", _BALANCE)
+_BALANCES_IN_ORDER = ListOf("balance", _BALANCE)
 
 
 def _balances(read: OpPair) -> list[int | Fraction | None]:
     value = read.answer
-    if not isinstance(value, (dict, list)):
-        shown = show(frozen(value))
-        raise HistoryError(f"event {read.end}: a read of a bank returns a map of balances, not {shown}")
+    demand_answer(read, _BALANCES_IN_ORDER if isinstance(value, list) else _BALANCES_BY_NAME)
     balances = value.values() if isinstance(value, dict) else value
     return [None if balance is None else _amount(balance) for balance in balances]
 
@@ -172,12 +205,8 @@ def _plain(sum_: int | Fraction) -> int | float:
     return int(sum_) if sum_ == int(sum_) else float(sum_)
 
 
-def _amount(balance: Any) -> int | Fraction:
+def _amount(balance: int | float | str) -> int | Fraction:
     """Exact, also for cents, which are doubles or, in EDN, numbers like 10.25M."""
-    if isinstance(balance, float) and isfinite(balance):
-        return Fraction(repr(balance))
-    if isinstance(balance, str) and _EXACT.fullmatch(balance):
-        return Fraction(balance[:-1])
-    if isinstance(balance, int) and not isinstance(balance, bool):
+    if isinstance(balance, int):
         return balance
-    raise HistoryError(f"a balance is a number, not {show(frozen(balance))}")
+    return Fraction(balance[:-1] if isinstance(balance, str) else repr(balance))

@@ -21,6 +21,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
+from types import NoneType
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.convergence import CHANGES, COPIES, KeyAccess, end_of, value_after
@@ -31,6 +32,7 @@ from stormcellar.checkers.models.transactions import READS as TXN_READS
 from stormcellar.checkers.operations import READS, describe, refuse_others, with_losses
 from stormcellar.checkers.registers import without_versions
 from stormcellar.checkers.remedies import FINAL_READS
+from stormcellar.checkers.shapes import Misfit, refusal_of_answer
 from stormcellar.checkers.transactions.accesses import TXN, well_formed
 from stormcellar.checkers.transactions.anomaly import LOST_WRITE, Anomaly
 from stormcellar.checkers.transactions.explain import evidence
@@ -53,7 +55,9 @@ class KeyAccesses:
         return [change for change in self.changes if change.operation.outcome == "ok"]
 
     def shows(self, read: Value, change: KeyAccess) -> bool:
-        return change.value in (read or ()) if self.is_list else read == change.value
+        if self.is_list:
+            return isinstance(read, tuple) and change.value in read
+        return bool(read == change.value)
 
 
 class Loss(NamedTuple):
@@ -187,6 +191,8 @@ def _by_key(operations: Sequence[OpPair]) -> dict[Value, KeyAccesses]:
         for key, value in _reads(operation):
             changed = keys.get(key)
             if changed is not None and start > changed.over:
+                if changed.is_list and not isinstance(value, (list, tuple, NoneType)):
+                    raise refusal_of_answer(operation, Misfit(value, "a list or nil", "a key with appends"))
                 changed.reads.append(KeyAccess(operation, frozen(value)))
     return keys
 

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op, OpPair
+from stormcellar.checkers.shapes import AMOUNT
 from stormcellar.checkers.verdict import Status, Verdict
 
 RECENT_NS: Final = 5_000_000_000
@@ -399,7 +400,7 @@ def _clocks(f: str, value: Mapping[str, Any]) -> dict[str, str]:
     amounts = value.get(key, value if key == "offsets_ms" else None)
     if not isinstance(amounts, dict):
         return {}
-    return {str(node): _clock(f, amount) for node, amount in amounts.items() if type(amount) in (int, float)}
+    return {str(node): _clock(f, amount) for node, amount in amounts.items() if AMOUNT.accepts(amount)}
 
 
 def _clock(f: str, amount: float) -> str:

@@ -21,6 +21,7 @@ from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen
 from stormcellar.checkers.operations import READS, SHOWN, counterexample, describe, some_keys
 from stormcellar.checkers.remedies import FINAL_READS
+from stormcellar.checkers.shapes import ANYTHING, MapOf, demand_answer
 from stormcellar.checkers.verdict import Status, Verdict
 
 Explains = Callable[[Value, Value, Sequence[OpPair]], bool]
@@ -100,7 +101,8 @@ class FinalReads:
             "reads": sum(map(len, final.values())),
             "readers": len({read.process for reads in final.values() for read in reads}),
             "unanswered": sorted(
-                {process for key in keys for process in _readers(attempts[key]) - _readers(final[key])}
+                {process for key in keys for process in _readers(attempts[key]) - _readers(final[key])},
+                key=lambda process: (isinstance(process, str), process),
             ),
             "open": sum(bool(key_history.open) for key_history in keys.values()),
             "differ": list(differ),
@@ -178,7 +180,10 @@ def _final(one: KeyHistory, faults_end: int) -> list[OpPair]:
     since = max(one.over, faults_end)
     snapshots = [snapshot for snapshot in one.snapshots if snapshot.start > since]
     if snapshots:
-        equal = [snapshot for snapshot in snapshots if snapshot.outcome == "ok" and all_equal(snapshot.value)]
+        answered = [snapshot for snapshot in snapshots if snapshot.outcome == "ok"]
+        for snapshot in answered:
+            demand_answer(snapshot, MapOf("copy", ANYTHING))
+        equal = [snapshot for snapshot in answered if all_equal(snapshot.answer)]
         if not equal:
             return []
         since = equal[0].end or 0

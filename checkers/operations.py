@@ -64,19 +64,6 @@ def refuse_others(
             )
 
 
-@contextmanager
-def values_of(checker: str) -> Iterator[None]:
-    """For a block that takes nested values apart. HistoryError if one of them has another shape."""
-    try:
-        yield
-    except HistoryError:
-        raise
-    except (AttributeError, LookupError, TypeError, ValueError) as error:
-        raise HistoryError(
-            f"a value does not have the form that the checker {checker} needs: {error!r}"
-        ) from error
-
-
 def integer(value: Any, name: str) -> int:
     """`value`, the `name` in the error for anything else."""
     if isinstance(value, int) and not isinstance(value, bool):

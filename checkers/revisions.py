@@ -30,7 +30,22 @@ from math import inf
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.history import Op, OpPair, pair
-from stormcellar.checkers.operations import refuse_others, values_of
+from stormcellar.checkers.operations import refuse_others
+from stormcellar.checkers.shapes import (
+    AMOUNT,
+    NIL,
+    NUMBER,
+    TEXT,
+    Either,
+    Fields,
+    ListOf,
+    MapOf,
+    Row,
+    Simple,
+    demand_answer,
+    demand_request,
+    is_number,
+)
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.checkers.violations import Violation, judged
 
@@ -39,6 +54,40 @@ EARLY: Final = 0.9
 """A key must live for this share of its TTL."""
 LATE_NS: Final = 1_000_000_000
 """A key must be gone this long after its TTL."""
+
+_VALUE: Final = Simple(
+    "a text, a number or a boolean", lambda value: isinstance(value, (str, bool)) or is_number(value)
+)
+_SEEN: Final = Either(_VALUE, NIL)
+_KEYS: Final = ListOf("key", TEXT)
+_CONDITION: Final = Either(NUMBER, NIL)
+_ENTRY: Final = Either(
+    Row({"value": _SEEN, "revision": NUMBER}), Simple("[nil, nil]", lambda entry: entry == [None, None])
+)
+_ENTRIES: Final = MapOf("entry", _ENTRY)
+_EVENTS: Final = ListOf("event", Row({"key": TEXT, "value": _SEEN, "revision": NUMBER}))
+_DIGITS: Final = Simple(
+    "a text of digits", lambda text: isinstance(text, str) and text.isdecimal() and len(text) <= 100
+)
+_WRITE: Final = Fields({"value": _VALUE, "ttl_ms": Either(AMOUNT, _DIGITS)}, {"keys": _KEYS})
+_REQUESTS: Final = {
+    "put": _WRITE,
+    "txn": _WRITE,
+    "remove": Fields({"keys": _KEYS}),
+    "stale": Fields({"stale_ms": AMOUNT}),
+    "scan": Fields({"keys": _KEYS}),
+    "watch": Fields({"keys": _KEYS}, {"expiring": _KEYS}),
+}
+_ANSWERS: Final = {
+    "put": Fields({"value": _VALUE, "revision": NUMBER}, {"keys": _KEYS, "after": _CONDITION}),
+    "txn": Fields({"value": _VALUE}, {"keys": _KEYS}),
+    "renew": Fields({"entry": _ENTRY}),
+    "remove": Fields({"keys": _KEYS}),
+    "entry": Fields({"entry": _ENTRY}),
+    "stale": Fields({"value": _SEEN}),
+    "scan": Fields({"entries": _ENTRIES}),
+    "watch": Fields({"events": _EVENTS, "view": Either(_ENTRIES, NIL)}),
+}
 
 
 class Sighting(NamedTuple):
@@ -79,13 +128,12 @@ class Revisions:
 
     def check(self, history: list[Op]) -> Verdict:
         refuse_others(pair(history), (), "keys with revisions", OPERATIONS)
-        with values_of(self.name):
-            keys = self._by_key(history)
-            found = [
-                violation._replace(text=f"key {name}: {violation.text}")
-                for name, key in keys.items()
-                for violation in self._violations(name, key)
-            ]
+        keys = self._by_key(history)
+        found = [
+            violation._replace(text=f"key {name}: {violation.text}")
+            for name, key in keys.items()
+            for violation in self._violations(name, key)
+        ]
         count = sum([len(key.sightings) for key in keys.values()])
         return judged(self.name, found, count, f"results on {len(keys):,} keys fit their revisions")
 
@@ -96,6 +144,7 @@ class Revisions:
             asked, key = operation.invoke.value, operation.key or ""
             if operation.outcome == "fail":
                 continue
+            _demand_shapes(operation)
             if operation.f in ("put", "txn"):
                 for name in asked.get("keys", [key]):
                     keys[name].puts[asked["value"]] = operation
@@ -170,6 +219,20 @@ class Revisions:
             yield Violation("lost-value", f"value {last.value} is gone", [last.by, seen.by])
         elif self.right_clocks and all(_end_ns(seen.by) < _lives_until_ns(key, *each) for each in expiring):
             yield Violation("early-expiry", f"value {last.value} has expired early", [last.by, seen.by])
+
+
+def _demand_shapes(operation: OpPair) -> None:
+    """Refuses an operation whose values lack what the table at the top of this module lists."""
+    if operation.f in _REQUESTS:
+        demand_request(operation, _REQUESTS[operation.f])
+    if operation.outcome != "ok":
+        return
+    demand_answer(operation, _ANSWERS[operation.f])
+    if operation.f == "txn":
+        own = [operation.key or ""]
+        names = [*operation.invoke.value.get("keys", own), *operation.answer.get("keys", own)]
+        revisions, afters = Fields(dict.fromkeys(names, NUMBER)), Fields(dict.fromkeys(names, _CONDITION))
+        demand_answer(operation, Fields({"revisions": revisions, "afters": afters}))
 
 
 def _note_result(keys: dict[str, KeyHistory], operation: OpPair) -> None:

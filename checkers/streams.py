@@ -6,13 +6,31 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
-from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
+from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
-from stormcellar.checkers.operations import SHOWN, counted, counterexample, integer, refuse_others
+from stormcellar.checkers.operations import SHOWN, counted, counterexample, refuse_others
 from stormcellar.checkers.remedies import DRAIN
+from stormcellar.checkers.shapes import (
+    AMOUNT,
+    ANYTHING,
+    LIST,
+    NIL,
+    NUMBER,
+    WHOLE,
+    Either,
+    ListOf,
+    MapOf,
+    Misfit,
+    Row,
+    Shape,
+    Simple,
+    demand_answer,
+    demand_request,
+)
 from stormcellar.checkers.verdict import Status, Verdict
 
 UNTOLD: Final = -1
@@ -31,7 +49,7 @@ class Placed(NamedTuple):
     offset: int
     message: Value
     seen: OpPair
-    time_ms: int | None = None
+    time_ms: float | None = None
 
 
 class Access(NamedTuple):
@@ -111,6 +129,9 @@ class _Logs:
         self.unplaced: list[tuple[str, Placed]] = []
         self._operations = operations
         self._conflicts: list[Violation] = []
+        for operation in operations:
+            if operation.outcome != "fail":
+                demand_request(operation, _SENDS if operation.f == "send" else _POLLS)
         ended = [operation for operation in operations if operation.outcome == "ok"]
         self._accesses = [access for operation in ended for access in _accesses(operation)]
         self.names_offsets = any(access.after is not None for access in self._accesses)
@@ -177,10 +198,12 @@ class _Logs:
 
     def _unexpected(self) -> Iterator[Violation]:
         """Messages that no client sent, or only with a failure."""
+        sends = [each for each in self._operations if each.f == "send" and each.outcome != "fail"]
+        for operation in sends:
+            demand_request(operation, LIST)
         possible = {
             (str(key), frozen(message))
-            for operation in self._operations
-            if operation.f == "send" and operation.outcome != "fail"
+            for operation in sends
             for _, key, message, *_ in operation.invoke.value
         }
         for key, polled in self.polled.items():
@@ -249,25 +272,64 @@ def _is_before(placed: Placed, access: Access) -> bool:
 
 def _accesses(operation: OpPair) -> Iterator[Access]:
     """The messages of an operation by key."""
-    is_send, name = operation.f == "send", f"event {operation.end}: an offset"
+    is_send = operation.f == "send"
+    demand_answer(operation, _SENT if is_send else _POLLED)
+    asked = operation.invoke.value[0] if operation.invoke.value else []
+    after = asked[-1] if len(asked) == (4 if is_send else 3) else None
+    for access in operation.answer:
+        pairs = {str(access[1]): [access[2]]} if is_send else access[1]
+        for key, messages in pairs.items():
+            placed = [
+                Placed(
+                    UNTOLD if offset is None else offset,
+                    frozen(message),
+                    operation,
+                    _time_ms(time[0]) if time else None,
+                )
+                for offset, message, *time in messages
+            ]
+            yield Access(str(key), placed, operation, after)
+
+
+def _time_ms(time: Any) -> float | None:
+    """The time of an append, which may be a number, its digits or an ISO date. None for anything else."""
+    if not isinstance(time, str):
+        return time if AMOUNT.accepts(time) else None
     try:
-        asked = [*operation.invoke.value[0]] if operation.invoke.value else []
-        after = asked[-1] if len(asked) == (4 if is_send else 3) else None
-        for access in operation.answer:
-            pairs = {access[1]: [access[2]]} if is_send else access[1]
-            for key, messages in pairs.items():
-                placed = [
-                    Placed(
-                        integer(UNTOLD if is_send and offset is None else offset, name),
-                        frozen(message),
-                        operation,
-                        *time_ms,
-                    )
-                    for offset, message, *time_ms in messages
-                ]
-                yield Access(str(key), placed, operation, after)
-    except (TypeError, ValueError, LookupError, AttributeError):
-        shown = show(frozen(operation.answer))
-        raise HistoryError(
-            f"event {operation.end}: {operation.f} is answered with offsets and messages, not {shown}"
-        ) from None
+        if time.replace(".", "", 1).isdecimal():
+            return _time_ms(float(time) if "." in time else int(time))
+        date = datetime.fromisoformat(time)
+    except ValueError:
+        return None
+    return date.replace(tzinfo=date.tzinfo or UTC).timestamp() * 1000
+
+
+class _Messages(Shape):
+    """The messages that a poll returned. They are most of a history, so the usual ones take a shortcut."""
+
+    def misfit(self, value: Any) -> Misfit | None:
+        if type(value) is not list:
+            return _MESSAGES.misfit(value)
+        return _MESSAGES.misfit([message for message in value if not _is_usual(message)])
+
+
+def _is_usual(message: Any) -> bool:
+    if type(message) is not list or not message or type(message[0]) is not int:
+        return False
+    return len(message) == 2 or (len(message) == 3 and type(message[2]) is int and 0 <= message[2] < 2**63)
+
+
+_TIME: Final = Simple(
+    "milliseconds, an ISO date or nil", lambda time: time is None or _time_ms(time) is not None
+)
+_AFTER: Final = Either(NUMBER, NIL)
+_SENDS: Final = Either(
+    ListOf("request", Row({"verb": ANYTHING, "key": ANYTHING, "message": ANYTHING, "offset": _AFTER}, 1)), NIL
+)
+_POLLS: Final = Either(ListOf("request", Row({"verb": ANYTHING, "key": ANYTHING, "offset": _AFTER}, 2)), NIL)
+_APPENDED: Final = Row({"offset": Either(WHOLE, NIL), "message": ANYTHING, "time": _TIME}, 1)
+_SENT: Final = ListOf(
+    "answer", Row({"verb": ANYTHING, "key": ANYTHING, "appended message": _APPENDED, "condition": _AFTER}, 1)
+)
+_MESSAGES: Final = ListOf("message", Row({"offset": WHOLE, "message": ANYTHING, "time": _TIME}, 1))
+_POLLED: Final = ListOf("answer", Row({"verb": ANYTHING, "messages by key": MapOf("log", _Messages())}))

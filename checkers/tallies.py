@@ -6,12 +6,16 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from math import inf
-from typing import Any
+from typing import Any, Final
 
 from stormcellar.checkers.history import Op, OpPair, pair
-from stormcellar.checkers.operations import refuse_others, values_of
+from stormcellar.checkers.operations import refuse_others
+from stormcellar.checkers.shapes import AMOUNT, NUMBER, TEXT, Either, Fields, Row, demand_answer
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.checkers.violations import Violation, judged
+
+_TALLY: Final = Either(Row({"count": AMOUNT, "sum": NUMBER}), TEXT)
+"""A text says why a stream cannot be read."""
 
 
 class Counted:
@@ -20,6 +24,8 @@ class Counted:
     def __init__(self, operations: Iterable[OpPair]) -> None:
         self.operations = [each for each in operations if each.outcome != "fail"]
         self.acknowledged = [each for each in self.operations if each.outcome == "ok"]
+        for operation in self.acknowledged:
+            demand_answer(operation, NUMBER)
         self._starts = [each.start for each in self.operations]
 
     def at_least(self, position: float) -> int:
@@ -47,8 +53,7 @@ class Increments:
         operations = pair(history)
         refuse_others(operations, (), "a number", ("incr",))
         keys = _counted(operations, "incr").values()
-        with values_of(self.name):
-            found = [violation for counted in keys for violation in self._violations(counted)]
+        found = [violation for counted in keys for violation in self._violations(counted)]
         count = sum([len(counted.acknowledged) for counted in keys])
         return judged(self.name, found, count, "increments returned the next number")
 
@@ -77,10 +82,6 @@ class Tallies:
     def check(self, history: list[Op]) -> Verdict:
         operations = pair(history)
         refuse_others(operations, (), "read models", ("append", "project", "rebuild", "restore"))
-        with values_of(self.name):
-            return self._judge(operations)
-
-    def _judge(self, operations: list[OpPair]) -> Verdict:
         streams = _counted(operations, "append")
         rebuilds = [each for each in operations if each.f == "rebuild"]
         tallies = [
@@ -90,9 +91,11 @@ class Tallies:
         ]
         found = []
         for tally in tallies:
+            demand_answer(tally, Fields({}))
             others = [each.start for each in rebuilds if each.key == tally.key and _end(each) > tally.start]
             for stream, counted in streams.items():
                 if (stream or "").startswith(tally.key or ""):
+                    demand_answer(tally, Fields({}, {stream: _TALLY}))
                     row = _result(tally).get(stream, [0, 0])
                     least, most = (
                         counted.at_least(min([tally.start, *others])),

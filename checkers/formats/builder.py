@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from sys import intern
-from typing import Any
+from typing import Any, Final
 
 from stormcellar.checkers.formats.fields import EventFields
 from stormcellar.checkers.formats.independent import Keys, independence
 from stormcellar.checkers.formats.operation import Unnamed, operation
-from stormcellar.checkers.history import Op, OpPair, PairedHistory, Pairing, by_invocation
+from stormcellar.checkers.history import HistoryError, Op, OpPair, PairedHistory, Pairing, by_invocation
+from stormcellar.checkers.models import show
+
+_TIME_MAX: Final = 10**100
+"""Explanations convert times to floats, which cannot hold every integer."""
 
 
 class Builder:
@@ -34,6 +38,11 @@ class Builder:
 
     def add(self, op: Op) -> None:
         """HistoryError without the position."""
+        if abs(op.time) >= _TIME_MAX:
+            raise HistoryError(
+                f"the time of this {op.f} of process {op.process} must be a number of at most 100 digits, "
+                f"not {show(op.time)}"
+            )
         if self._keys is not None:
             op = self._keys.unwrap(op)
         if op.f == "txn":

@@ -187,6 +187,8 @@ class _Case:
             operation
             for operation in self.operations
             if operation.outcome == "fail"
+            # The search has ignored failed operations, so nothing has checked their values yet.
+            and self.model.malformed(operation.f, frozen(operation.value)) is None
             and self.model.leaves(operation.f, frozen(operation.value)) == needed
         ]
         returned = self.phrases.returned(self.blocked)

@@ -40,8 +40,13 @@ class _Range(Struct, tag_field="Type", tag="range-operation"):
     Range: _Keys
 
 
+class _Written(Struct):
+    Key: str
+    Value: Any
+
+
 class _Put(Struct, tag_field="Type", tag="put-operation"):
-    Put: _Key
+    Put: _Written
 
 
 class _Delete(Struct, tag_field="Type", tag="delete-operation"):
@@ -57,11 +62,12 @@ class _Txn(Struct):
 class _Result(Struct):
     KVs: tuple[_Key, ...] | None = None
     Count: int = 0
-    Deleted: int = 0
+    Deleted: int | None = None
 
 
 class _TxnAnswer(Struct):
     Results: tuple[_Result, ...] | None = None
+    Failure: Any = False
 
 
 class _Lease(Struct):
@@ -81,6 +87,30 @@ class Request(Struct):
     Txn: _Txn | None = None
     LeaseRevoke: _Lease | None = None
     Answer: _Answer | None = None
+
+
+def _lacking(f: str, request: Request) -> str | None:
+    """A clause that names a field that this kind of operation needs, if one is missing."""
+    answer = request.Answer
+    if f == REVOKE and request.LeaseRevoke is None:
+        return "the request lacks `LeaseRevoke`"
+    if answer is None:
+        return None
+    if f == "range":
+        if request.Range is None:
+            return "the request lacks `Range`"
+        if answer.Range is None and answer.Revision > 0 and request.Range.Revision in (0, answer.Revision):
+            return "the answer lacks `Range`"
+    if f == "txn":
+        if answer.Txn is None:
+            return "the answer lacks `Txn`"
+        if request.Txn is None:
+            return "the request lacks `Txn`"
+        chosen = request.Txn.OperationsOnFailure if answer.Txn.Failure else request.Txn.OperationsOnSuccess
+        for operation, result in zip(chosen or (), answer.Txn.Results or (), strict=False):
+            if isinstance(operation, _Delete) and result.Deleted is None:
+                return "the result of a delete lacks `Deleted`"
+    return None
 
 
 class Entry(NamedTuple):
@@ -136,17 +166,10 @@ class Etcd(Model):
     """Whether other clients may have made the revisions that no operation explains."""
 
     def step(self, state: State, f: str, value: Value) -> State | Illegal:
-        try:
-            return self._step(state, f, value)
-        except (KeyError, TypeError, AttributeError) as error:
-            text = f"a {f} request or its response lacks the fields that etcd's robustness tests record"
-            raise HistoryError(f"{text} ({error!r}): {show(value)}") from None
-
-    def _step(self, state: Store, f: str, value: Map) -> Store | Illegal:
         answer = value.get(_ANSWER)
         if f not in ORDERED:
             return state
-        request = value.get(f[0].upper() + f[1:], Map())
+        request = value.get(f[0].upper() + f[1:]) or Map()
         changes = _changes(state, f, request, answer)
         before = state.revision if answer is None else answer.get("Revision", 0) - changes
         if before < state.revision or (before > state.revision and not self.has_others):
@@ -166,17 +189,17 @@ class Etcd(Model):
 
     def malformed(self, f: str, value: Value) -> str | None:
         try:
-            request = convert(value, Request)
+            wrong = _lacking(f, convert(value, Request))
         except ValidationError as error:
             wrong = str(error)
-        else:
-            if f != "txn" or request.Answer is None or request.Answer.Txn is not None:
-                return None
-            wrong = "the answer lacks `Txn`"
-        return f"this {f} is no request of etcd such as {_EXAMPLE}, with its answer: {wrong}"
+        if wrong is None:
+            return None
+        return (
+            f"this {f} is no request of etcd such as {_EXAMPLE}, with its answer: {wrong}, in {show(value)}"
+        )
 
     def in_words(self, f: str, value: Value) -> str:
-        revision = value.get(_ANSWER, {}).get("Revision")
+        revision = (value.get(_ANSWER) or {}).get("Revision")
         return _request_in_words(f, value) + ("" if revision is None else f" at revision {revision}")
 
 
@@ -309,7 +332,7 @@ def _request_in_words(f: str, value: Value) -> str:
 
 def _branches(value: Value) -> tuple[Map, ...]:
     """The operations of both branches of a transaction."""
-    request = value.get("Txn", Map())
+    request = value.get("Txn") or Map()
     return (request.get("OperationsOnSuccess") or ()) + (request.get("OperationsOnFailure") or ())
 
 

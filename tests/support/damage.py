@@ -132,6 +132,16 @@ def as_sessions(events: list[Event]) -> str:
     return "".join(lines)
 
 
+def as_dbcop(events: list[Event]) -> str:
+    """dbcop's JSON, with a session for each transaction."""
+    sessions = []
+    for event in events:
+        if event.get("type") != "invoke":
+            accesses = event.get("value")
+            sessions.append([{"events": accesses, "committed": event.get("type") == "ok"}])
+    return json.dumps({"data": sessions})
+
+
 def lines_of(line: Callable[[Event], str]) -> Callable[[list[Event]], str]:
     return lambda events: "".join(map(line, events))
 
@@ -144,6 +154,7 @@ WRITTEN: Final[dict[str, Callable[[list[Event]], str]]] = {
     "log": lines_of(as_log),
     "porcupine": as_calls,
     "plume": as_sessions,
+    "dbcop": as_dbcop,
 }
 
 

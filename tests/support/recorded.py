@@ -3,6 +3,7 @@ them."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 from stormcellar.checkers.history import Op
@@ -22,6 +23,17 @@ _FOUND: Final = {
     "Range": {"KVs": [{"Key": "a", "Value": {"Value": "1"}, "ModRevision": 2}], "Count": 1},
     "Revision": 2,
 }
+_DELETE: Final = {
+    "Conditions": [{"Key": "a", "ExpectedVersion": 1}],
+    "OperationsOnSuccess": [{"Type": "delete-operation", "Delete": {"Key": "a"}}],
+    "OperationsOnFailure": [{"Type": "range-operation", "Range": {"Start": "a", "End": "b", "Limit": 1}}],
+}
+
+
+def _extended(f: str, asked: dict[str, Any], result: dict[str, Any], *key: str) -> Step:
+    """An operation whose completion repeats the fields of its invocation."""
+    return f, asked, asked | result, *key
+
 
 STEPS: Final[dict[str, list[Step]]] = {
     "register": [
@@ -112,14 +124,86 @@ STEPS: Final[dict[str, list[Step]]] = {
         ("range", {"Range": {"Start": "a"}}, {"Range": {"Start": "a"}, "Answer": _FOUND}),
         ("compact", {"Compact": {"Revision": 2}}, {"Compact": {"Revision": 2}, "Answer": {"Revision": 2}}),
     ],
+    "etcd-leases": [
+        _extended("txn", {"Txn": _PUT}, {"Answer": {"Txn": {"Results": [{}]}, "Revision": 2}}),
+        _extended("leaseRevoke", {"LeaseRevoke": {"LeaseID": 7}}, {"Answer": {"Revision": 2}}),
+        _extended(
+            "txn",
+            {"Txn": _DELETE},
+            {"Answer": {"Txn": {"Failure": False, "Results": [{"Deleted": 1}]}, "Revision": 3}},
+        ),
+    ],
+    "stream": [
+        ("send", [["send", "k", "a", 0]], [["send", "k", [1, "a"]]]),
+        ("send", [["send", "k", "b", 1]], [["send", "k", [2, "b"]]]),
+        ("follow", [["follow", "k", 1]], [["follow", {"k": [[2, "b"]]}]]),
+        ("poll", [["poll", "k", 0]], [["poll", {"k": [[1, "a", 50], [2, "b", 60]]}]]),
+    ],
+    "revisions": [
+        _extended("put", {"value": 1, "ttl_ms": 0}, {"revision": 5, "after": 0}, "k"),
+        _extended(
+            "txn",
+            {"keys": ["k"], "value": 2, "ttl_ms": 0},
+            {"revisions": {"k": 6}, "afters": {"k": 5}},
+            "k",
+        ),
+        _extended("scan", {"keys": ["k"]}, {"entries": {"k": [2, 6]}}, ""),
+        _extended("remove", {"keys": ["k"]}, {}, "k"),
+        ("entry", None, {"entry": [None, 0]}, "k"),
+    ],
+    "expiry": [
+        _extended("put", {"value": 1, "ttl_ms": 150}, {"revision": 5}, "k"),
+        _extended("renew", {"ttl_ms": 150}, {"entry": [1, 5]}, "k"),
+        _extended("stale", {"stale_ms": 400}, {"value": 1}, "k"),
+        _extended(
+            "watch", {"keys": ["k"], "expiring": ["j"]}, {"events": [["k", 1, 5]], "view": {"k": [1, 5]}}, ""
+        ),
+        ("entry", None, {"entry": [1, 5]}, "k"),
+    ],
+    "increments": [("incr", None, 1, "k"), ("incr", None, 2, "k")],
+    "tallies": [
+        ("append", None, 1, "s/1"),
+        ("rebuild", 1, {"s/1": [1, 1]}, "s/"),
+        ("append", None, 2, "s/1"),
+        ("project", 3, {"s/1": [2, 3]}, "s/"),
+    ],
+    "versions": [
+        ("write", 1, {"value": 1, "version": 1}),
+        ("write", 2, {"value": 2, "version": 2}),
+        ("read", None, {"value": 2, "version": 2}),
+    ],
+    "updates": [("update", [0, 1], [0, 1], "x"), ("append", 1, [1], "y"), ("read", None, [1], "y")],
+    "independent": [
+        ("write", [7, 1], [7, 1]),
+        ("cas", [7, [1, 2]], [7, [1, 2]]),
+        ("read", [7, None], [7, 2]),
+    ],
+    "owned-mutex": [("acquire", "a", "a"), ("release", "a", "a"), ("acquire", "b", "b")],
+    "transfers": [
+        ("transfer", {"from": "a", "to": "b", "amount": 3}, {"from": "a", "to": "b", "amount": 3}),
+        ("read", None, {"a": 7, "b": 13}),
+        ("transfer", {"from": "b", "to": "a", "amount": 1}, {"from": "b", "to": "a", "amount": 1}),
+        ("read", None, {"a": 8, "b": 12}),
+        ("read", None, {"a": 8, "b": 12}),
+    ],
+    "forks": [
+        ("write", [["w", 1, 1]], [["w", 1, 1]]),
+        ("write", [["w", 2, 1]], [["w", 2, 1]]),
+        ("read", [["r", 1, None], ["r", 2, None]], [["r", 1, 1], ["r", 2, None]]),
+        ("read", [["r", 1, None], ["r", 2, None]], [["r", 1, 1], ["r", 2, 1]]),
+    ],
 }
 
 
 def recorded(kind: str) -> list[Op]:
-    """The history, in which two clients take turns and the last operation of each kind of client overlaps the
-    next one."""
+    """The history of that kind."""
+    return history_of(STEPS[kind])
+
+
+def history_of(steps: Sequence[Step]) -> list[Op]:
+    """A history in which two clients take turns."""
     events: list[Op] = []
-    for number, (f, asked, answer, *key) in enumerate(STEPS[kind]):
+    for number, (f, asked, answer, *key) in enumerate(steps):
         common = {"process": number % 2, "f": f, "key": key[0] if key else None, "node": f"n{number % 2 + 1}"}
         for type_, value in (("invoke", asked), ("ok", answer)):
             place = len(events)
