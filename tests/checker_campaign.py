@@ -24,6 +24,7 @@ from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.linear.stream import Stream
 from stormcellar.checkers.models import Model, model_named
 from stormcellar.checkers.verdict import Status, Verdict
+from tests.checkers.speed import speed
 from tests.support.specifications import OBJECTS, REFUSED, Known, Object, explained, known
 
 VALUES = (1, True, 2, "1", None, False, 0, [1], {"a": 1}, [["a", 1]], "a", "")
@@ -234,7 +235,7 @@ def main() -> int:
                 print(surprise, flush=True)
     for model, count in sorted(seen.items()):
         print(f"{model:<20} {count:>10,}")
-    print(f"{seen.total():,} histories; {surprises} surprises")
+    print(f"{seen.total():,} histories, {speed(seen.total())}; {surprises} surprises")
     return 1 if surprises else 0
 
 

@@ -3,7 +3,7 @@
     python -m tests.files_campaign --files 1000000 [--first 0] [--kinds bank,lock]
 
 Each file is drawn from its own seed. Prints the first traceback from each place, also of
-files that take longer than `SECONDS_MAX`; exit 1 if there was one.
+files that take more than `CPU_SECONDS_MAX`; exit 1 if there was one.
 """
 
 from __future__ import annotations
@@ -16,38 +16,44 @@ from collections import Counter
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from tests.checkers.speed import speed
 from tests.support.damage import judged
 from tests.support.recorded import STEPS
 
-SECONDS_MAX = 60
+CPU_SECONDS_MAX = 60
+
+
+class TooSlow(BaseException):
+    """Ends a check that hangs. It is no `Exception`, so that the check cannot turn it into a refusal."""
 
 
 def campaign(first: int, count: int, kinds: list[str]) -> Counter[str]:
     """The number of failures by the line that raised them."""
     places: Counter[str] = Counter()
-    signal.signal(signal.SIGALRM, _too_slow)
+    # An alarm would never arrive, because a check replaces that timer with its own.
+    signal.signal(signal.SIGPROF, _too_slow)
     with TemporaryDirectory() as directory:
         for seed in range(first, first + count):
             kind = kinds[seed % len(kinds)]
-            signal.alarm(SECONDS_MAX)
+            signal.setitimer(signal.ITIMER_PROF, CPU_SECONDS_MAX)
             try:
                 judged(kind, seed, Path(directory))
-            except Exception as error:
+            except (Exception, TooSlow) as error:
                 frame = traceback.extract_tb(error.__traceback__)[-1]
                 place = f"{frame.filename}:{frame.lineno}"
                 if not places[place]:
                     print(f"{kind} {seed}:", flush=True)
                     traceback.print_exc(file=sys.stdout)
                 places[place] += 1
-            signal.alarm(0)
+            signal.setitimer(signal.ITIMER_PROF, 0)
     return places
 
 
 def _too_slow(*_: object) -> None:
-    raise TimeoutError(f"not judged within {SECONDS_MAX} s")
+    raise TooSlow(f"not judged within {CPU_SECONDS_MAX} CPU seconds")
 
 
-if __name__ == "__main__":
+def main() -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -56,5 +62,9 @@ if __name__ == "__main__":
     parser.add_argument("--kinds", default=",".join(STEPS))
     args = parser.parse_args()
     found = campaign(args.first, args.files, args.kinds.split(","))
-    print(f"{args.files} files, {found.total()} tracebacks from {len(found)} places")
-    raise SystemExit(bool(found))
+    print(f"{args.files:,} files, {speed(args.files)}; {found.total()} tracebacks from {len(found)} places")
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

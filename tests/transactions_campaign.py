@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import HistoryError, Op, pair
 from stormcellar.checkers.transactions.check import Transactions
 from stormcellar.checkers.transactions.models import MODELS, REAL_TIME, strongest
+from tests.checkers.speed import speed
 from tests.support.isolation.brute_force import satisfied
 from tests.support.isolation.small_histories import small_history
 
@@ -158,7 +159,7 @@ def main() -> int:
     for models, count in seen.most_common():
         print(f"{count:>10,} {models}")
     judged = seen.total() - seen["(disagreements)"] - seen["(undecided)"]
-    print(f"{judged:,} histories; {seen['(disagreements)']:,} disagreements")
+    print(f"{judged:,} histories, {speed(judged)}; {seen['(disagreements)']:,} disagreements")
     return 1 if known else 0
 
 
