@@ -30,6 +30,9 @@ TWO_PHASE: Final = "commit=two-phase"
 NO_HINTS: Final = "hints=false"
 NO_COMPARISON: Final = "compare=false"
 FEW_CLIENTS: Final = min(CONCURRENCIES)
+SHORT_TIMEOUT_S: Final = 0.5
+OF_SINGLE_KEYS: Final = (*AT_ALL_LEVELS, "register")
+"""The workloads that certainly have no transactions."""
 SLOW_MS: Final = 3
 """Messages with this much delay make operations slow."""
 
@@ -78,32 +81,30 @@ class StoreSpace(Space):
         ]
 
     def _rules_of_speed(self) -> list[Rule]:
-        """Operations run out of time if they are slow and many clients compete for their keys. With a short
-        timeout, either of the two is enough, and so is a lost message."""
+        """Operations run out of time if they are slow and many clients compete for their keys. A slow
+        transaction also needs all of the usual timeout. With a very short one, no operation can afford to be
+        slow, to compete, or to lose a message."""
+        is_hasty = self.usual.op_timeout_s < SHORT_TIMEOUT_S
 
         def is_slow(plan: Plan) -> bool:
             has_delays = any(delay_ms(condition) >= SLOW_MS for condition in plan.world)
             return has_delays or self._has(plan, TWO_PHASE) or plan.workload == "read-model"
 
-        def is_crowded(plan: Plan) -> bool:
-            return plan.concurrency > FEW_CLIENTS
+        def must_be_fast(plan: Plan) -> bool:
+            if is_hasty or ("concurrency" in self.fixed and plan.concurrency > FEW_CLIENTS):
+                return True
+            return plan.op_timeout_s < Plan().op_timeout_s and plan.workload not in OF_SINGLE_KEYS
 
-        is_hasty = self.usual.op_timeout_s < Plan().op_timeout_s
-        rules = [
+        return [
             Rule(
-                lambda plan: is_crowded(plan) and (is_hasty or is_slow(plan)),
+                lambda plan: plan.concurrency > FEW_CLIENTS and (is_hasty or is_slow(plan)),
                 {"concurrency": lambda _: FEW_CLIENTS},
-            )
+            ),
+            without("world", lambda plan, condition: delay_ms(condition) >= SLOW_MS and must_be_fast(plan)),
+            without("set", lambda plan, setting: setting == TWO_PHASE and must_be_fast(plan)),
+            Rule(lambda plan: plan.workload == "read-model" and must_be_fast(plan), {"workload": None}),
+            without("world", lambda _, condition: is_hasty and condition.startswith("loss=")),
         ]
-        if is_hasty or ("concurrency" in self.fixed and is_crowded(self.usual)):
-            rules += [
-                without("world", lambda _, condition: delay_ms(condition) >= SLOW_MS),
-                without("set", lambda _, setting: setting == TWO_PHASE),
-                Rule(lambda plan: plan.workload == "read-model", {"workload": None}),
-            ]
-        if is_hasty:
-            rules.append(without("world", lambda _, condition: condition.startswith("loss=")))
-        return rules
 
     def _against(self, setting: str, is_unfit: Callable[[Plan], bool], **others: Remedy | None) -> Rule:
         """A rule that a `setting` of the store must not occur in plans that are unfit for it."""

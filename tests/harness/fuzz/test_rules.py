@@ -118,6 +118,15 @@ def test_store_settings_count_by_value():
     assert {plan.repair for plan in plans(Store(commit="two-phase"), faults="kill")} == {"all"}
 
 
+def test_shorter_timeout_only_spares_transactions():
+    def has_delays(workload):
+        tried = plans(None, workload=workload, level="linearizable", op_timeout=0.5)
+        return any({"latency=3", "jitter=3"} & set(plan.world) for plan in tried)
+
+    assert has_delays("register")
+    assert not has_delays("list-append")
+
+
 def test_short_majority_run_has_fault():
     assert all(plan.faults for plan in plans(None, 3, repair="majority", time_limit=1))
 
