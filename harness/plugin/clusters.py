@@ -15,9 +15,11 @@ from stormcellar.harness.api.options import File, Names, Placed, Time
 from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.cluster.base import ClusterError, check_nodes
 from stormcellar.harness.planning.plan import PlanError
+from stormcellar.harness.planning.plan_file import read_settings
 from stormcellar.harness.scenario.declarations import class_of
 from stormcellar.harness.service.description import READY_S, Program, Service, names_of_nodes
 from stormcellar.harness.systems.database import Database
+from stormcellar.harness.systems.lookup import default_options
 
 Nodes = int | Sequence[str] | None
 
@@ -146,14 +148,19 @@ def _refuse(why: str, **arguments: object) -> None:
 def _of_database(
     given: Any, nodes: Nodes, clients: Sequence[str], cwd: File | None, ready_s: float | None
 ) -> tuple[Definition, tuple[str, ...], Sequence[str]]:
-    """Returns the definition, the nodes, and those of them that clients use."""
+    """Returns the definition, the nodes, and those of them that clients use. Unless the test names the
+    nodes, the attribute `run` of the database decides."""
     database = _instance(given)
     if isinstance(database, Service):
         _refuse("is an argument of Service", nodes=nodes, clients=clients, cwd=cwd, ready_s=ready_s)
         return Definition(database), database.nodes, database.clients
     if type(database).commands is Database.commands:
         raise ValueError(f"{type(database).__name__} cannot be created: it has no commands")
-    check_nodes(clients, names := names_of_nodes(nodes))
+    own = read_settings(f"the options of {type(database).__name__}", default_options(database))
+    names = names_of_nodes(own.get("nodes") if nodes is None else nodes)
+    if nodes is None and not clients:
+        clients = own.get("clients", ())
+    check_nodes(clients, names)
     return Definition(given, cwd=Path(cwd) if cwd else None, ready_s=ready_s or READY_S), names, clients
 
 

@@ -2,6 +2,8 @@
 
 import pytest
 
+from stormcellar import Database
+from stormcellar.harness.plugin.clusters import MakeCluster
 from tests.harness.plugin.test_plugin import OURS
 
 pytest_plugins = ["pytester"]
@@ -48,3 +50,16 @@ def test_option_chooses_the_place(pytester, flags, places):
     result = pytester.runpytest_inprocess(*OURS, "-s", *flags.split())
     result.assert_outcomes(passed=1)
     result.stdout.fnmatch_lines([f"*at {places}"])
+
+
+@pytest.mark.parametrize(("given", "nodes"), [(None, ("n1",)), (2, ("n1", "n2"))])
+def test_database_chooses_its_nodes(request, given, nodes):
+    """Three independent servers would fail as one database."""
+
+    class Single(Database):
+        run = {"nodes": 1}  # noqa: RUF012
+
+        def commands(self, node, nodes):
+            return {"server": ["true"]}
+
+    assert MakeCluster(request.config)(Single, nodes=given).options["nodes"] == nodes
