@@ -13,6 +13,9 @@ from stormcellar.harness.generators.seeded import choice, fork
 from stormcellar.harness.interfaces.fault import FaultSpec
 from stormcellar.harness.planning.plan import Plan
 from stormcellar.levels import SLOPPY
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 WEAK_LEVELS: Final = ("one", "quorum", "all", "r=1,w=3", "r=3,w=1", "one,sloppy", "quorum,sloppy")
 STORE_LEVELS: Final = (*WEAK_LEVELS, LINEARIZABLE, LINEARIZABLE, LINEARIZABLE)

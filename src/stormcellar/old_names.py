@@ -125,6 +125,7 @@ ATTRIBUTES = {
     ),
     "harness.analysis.analyze": {"save": "harness.report.save"},
     "harness.bundled_store.calls": {"as_caller": "harness.interfaces.store_rules"},
+    "harness.bundled_store.space": {"USUAL": "harness.bundled_store.older_settings"},
     "harness.cluster.containers.engine": {"COMPOSE": "harness.cluster.containers.compose"},
     "harness.cluster.containers.nodes": {"SERVE_LIMIT_S": "harness.cluster.containers.cluster"},
     "harness.cluster.containers.project": {
@@ -158,6 +159,7 @@ ATTRIBUTES = {
             ("LEAVE", "STORE_LEVELS", "STORE_WORKLOADS", "WEAK_LEVELS"),
             "harness.bundled_store.space",
         ),
+        "USUAL": "harness.bundled_store.older_settings",
         "OF_STORE": "harness.fuzz.space:OF_LIBRARY",
         "_faults": "harness.fuzz.space:some_faults",
     },
