@@ -100,28 +100,39 @@ def _json_sessions(source: Source) -> Iterator[list[Done]]:
         form: Any = json.loads(source.file.read())
     except (ValueError, RecursionError) as error:
         raise HistoryError(f"{source.name}: this is not JSON ({error})") from None
-    try:
-        for session in form["data"] if isinstance(form, dict) else form:
-            yield [_json_transaction(transaction) for transaction in session]
-    except (TypeError, AttributeError, ValueError, LookupError):
-        raise HistoryError(
-            f"{source.name}: a transaction of dbcop is like {_EXAMPLE}, without other fields"
-        ) from None
+    sessions = form.get("data") if isinstance(form, dict) else form
+    if not isinstance(sessions, list) or not all(isinstance(session, list) for session in sessions):
+        wanted = "dbcop's data is a list of sessions, each a list of transactions"
+        raise HistoryError(f"{source.name}: {wanted}, not {sessions!r:.60}")
+    for number, session in enumerate(sessions):
+        try:
+            done = [_json_transaction(transaction) for transaction in session]
+        except HistoryError as error:
+            raise HistoryError(f"{source.name}: session {number}: {error}") from None
+        yield done
 
 
 def _json_transaction(transaction: Any) -> Done:
-    """Raises ValueError if it does not say whether it committed, or has a field that we do not know."""
+    """HistoryError if it does not say whether it committed, or has a field that we do not know."""
+    if not isinstance(transaction, dict) or len(transaction) != 2:
+        raise _malformed(transaction)
     committed = transaction.get("committed", transaction.get("success"))
-    if not isinstance(committed, bool) or len(transaction) != 2:
-        raise ValueError(transaction)
+    if not isinstance(committed, bool) or not isinstance(transaction.get("events"), list):
+        raise _malformed(transaction)
     return Done([*_json_accesses(transaction["events"])], committed)
+
+
+def _malformed(part: Any) -> HistoryError:
+    return HistoryError(
+        f"a transaction of dbcop is like {_EXAMPLE}, without other fields, and this one has {part!r:.80}"
+    )
 
 
 def _json_accesses(events: Any) -> Iterator[list[Any]]:
     """The access of each event in one of the three forms that versions of dbcop write."""
     for event in events:
         if isinstance(event, dict) and len(event) != (4 if "write" in event else 1):
-            raise ValueError(event)
+            raise _malformed(event)
         match event:
             case {"Read": {"variable": key, "version": value}} | ["r", key, value]:
                 yield ["r", key, value]
@@ -131,4 +142,4 @@ def _json_accesses(events: Any) -> Iterator[list[Any]]:
                 if is_done:
                     yield ["w", key, value] if is_write else ["r", key, value or None]
             case _:
-                raise ValueError(event)
+                raise _malformed(event)

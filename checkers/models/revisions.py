@@ -226,7 +226,7 @@ def unanswered_revisions(clients: Iterable[Op]) -> int:
     for op in clients:
         value = _value_of(op)
         if wrong := Etcd().malformed(op.f, value):
-            raise HistoryError(wrong)
+            raise HistoryError(f"process {op.process}: {wrong}")
         if op.type == "ok" and (revision := revision_of(value) or 0) > 0:
             latest = max(latest, revision)
             if op.f == REVOKE or is_change(op.f, value):

@@ -22,6 +22,7 @@ from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.graph import Graph
 from stormcellar.checkers.history import HistoryError
+from stormcellar.checkers.operations import some
 from stormcellar.checkers.reads_from import INITIAL, UNSEEN, Access, ReadsFrom
 
 
@@ -170,8 +171,10 @@ class WriteOrder:
         try:
             by_version = sorted(known, key=known.__getitem__)
         except TypeError:
+            versions = some(list(dict.fromkeys(known.values())))
             raise HistoryError(
-                f"the versions of key {key} are of several kinds, and do not compare"
+                f"the versions of key {key} are of several kinds, and do not compare: {versions}; use only "
+                "numbers or only texts"
             ) from None
         groups: dict[Any, list[int]] = {}
         for origin in by_version:
