@@ -88,7 +88,7 @@ def _used(rng: Random, kind: Object, values: Sequence[Any], keys: Sequence[str |
             free.append(process if outcome != "info" else process + 10)
             if outcome == "ok" and op.f in model_named(kind.model).answers | {"txn"}:
                 said.append(answer)
-                answer = _lie(rng, op, answer, values, said) if rng.random() < lies else answer
+                answer = _lie(rng, kind, op, answer, values, said) if rng.random() < lies else answer
             value = answer if outcome == "ok" else op.value
             yield Op(at, at, process, outcome, op.f, op.key, value)
 
@@ -100,13 +100,19 @@ def _ask(
     return f, rng.choice(keys), value
 
 
-def _lie(rng: Random, op: Op, answer: Any, values: Sequence[Any], said: Sequence[Any]) -> Any:
+def _lie(rng: Random, kind: Object, op: Op, answer: Any, values: Sequence[Any], said: Sequence[Any]) -> Any:
     """Another answer of the same shape."""
     if op.f == "contains":
         return [answer[0], not answer[1]]
     if op.f == "txn":
+        # A register only gets one of the values, even if that is a list, because the oracle tries no other
+        # initial ones, and the model accepts any.
+        has_lists = kind.model == "list-append"
         return [
-            [*step[:2], [rng.choice(values)] if isinstance(step[2], list) else rng.choice(values)]
+            [
+                *step[:2],
+                [rng.choice(values)] if has_lists and isinstance(step[2], list) else rng.choice(values),
+            ]
             if step[0] == "r"
             else step
             for step in answer

@@ -21,6 +21,11 @@ def test_campaign_over_every_model(first: int) -> None:
     assert surprises == []
 
 
+@pytest.mark.parametrize("seed", [10_006_168, 10_006_415, 10_014_490, 10_016_504])
+def test_lists_in_registers_agree(seed: int) -> None:
+    assert compare(seed, 1)[1] == []
+
+
 @pytest.mark.slow
 def test_campaign_finds_wrong_model(monkeypatch: pytest.MonkeyPatch) -> None:
     def step(self: Counter, state: State, f: str, value: Value) -> State | Illegal:

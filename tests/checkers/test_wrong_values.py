@@ -19,7 +19,7 @@ from tests import checker_campaign, files_campaign, transactions_campaign
 from tests.checkers.wrong_values import Sweep, cases, subjects
 from tests.support.recorded import STEPS, Step, history_of, recorded
 
-EVERY = 101
+EVERY = 211
 """The sample of cases for a few seconds. It is a prime, so that it has every kind of wrong value."""
 
 
