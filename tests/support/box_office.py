@@ -14,17 +14,25 @@ PROGRAM = [sys.executable, str(Path(__file__).parent / "programs/box_office.py")
 MARKS = [pytest.mark.real, pytest.mark.slow, pytest.mark.needs("linux", "cc", "postgres", "redis-server")]
 
 
-def box_office(bug="none"):
+def box_office(bug="none", has_worker=True):
+    """A search is much cheaper without the worker, which has to be started and watched."""
+    nodes = {
+        "app": [*PROGRAM, "serve", "{host}", "{port}"],
+        "worker": [*PROGRAM, "work"],
+        "db": Postgres(),
+        "queue": Redis(),
+    }
+    if not has_worker:
+        del nodes["worker"]
     return Service(
-        {
-            "app": [*PROGRAM, "serve", "{host}", "{port}"],
-            "worker": [*PROGRAM, "work"],
-            "db": Postgres(),
-            "queue": Redis(),
-        },
+        nodes,
         env={"DB": "{db_url}", "QUEUE": "{queue_url}", "BUG": bug},
         prepare={"app": [*PROGRAM, "migrate"]},
     )
+
+
+def without_worker(bug="none"):
+    return box_office(bug, has_worker=False)
 
 
 def post(node, path):
@@ -41,7 +49,7 @@ def report(node):
         return {name: part or {} for name, part in json.load(response).items()}
 
 
-class Sales(Scenario):
+class Purchases(Scenario):
     """Each purchase is for one of so many shows that random runs hardly ever meet at one."""
 
     @operation(retry=True)
@@ -56,6 +64,10 @@ class Sales(Scenario):
         for show, free in found["shows"].items():
             added = list(found["receipts"]).count(f"seat {show}")
             assert free + list(found["tickets"].values()).count(show) == 2 + added, show
+
+
+class Sales(Purchases):
+    """Also expects the letters, so it needs the worker."""
 
     @eventually(within="15s")
     def each_ticket_is_complete(self, node, history):

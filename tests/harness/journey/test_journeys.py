@@ -7,7 +7,7 @@ import pytest
 from stormcellar import InvalidInput, Redis, Scenario, Service, invariant, journey, run
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.shrink.smallest import Reason
-from tests.support.box_office import MARKS, Sales, box_office, post, report
+from tests.support.box_office import MARKS, Sales, box_office, post, report, without_worker
 
 SEARCH = {"cluster": "sim", "seed": 1}
 
@@ -23,10 +23,8 @@ def simulated(test):
     return test
 
 
-def buy_two(node):
-    for id in range(2):
-        post(node, f"/buy/hamlet/{id}")
-    report(node)
+def buy_one(node):
+    post(node, "/buy/hamlet/0")
 
 
 @journey
@@ -55,25 +53,31 @@ def test_correct_service_is_quiet():
 @pytest.mark.parametrize(
     ("bug", "skipped", "name"),
     [
-        ("race", ["steps"], "race: extra row in letters, extra row in receipts, extra row in tickets"),
+        pytest.param(
+            "race",
+            ["steps", "twins"],
+            "race: extra row in letters, extra row in receipts, extra row in tickets",
+            marks=pytest.mark.repeat,  # the test of `harness journey` also finds a race and replays it
+        ),
         ("error", ["steps", "holds"], "500: POST /buy/hamlet/?"),
         ("half", ["twins", "holds"], "crash: missing row in letters, missing row in receipts"),
     ],
 )
 def test_bug_is_found_without_rule(bug, skipped, name):
-    walk = sell_out if bug == "race" else journey(buy_two)
-    result = run(box_office(bug), walk, **SEARCH, skip_aims=skipped)
-    assert name in names(result), result.text
+    walk = sell_out if bug == "race" else journey(buy_one)
+    service = box_office(bug, has_worker="letters" in name)
+    result = run(service, walk, **SEARCH, skip_aims=skipped, keep_going=False)
+    assert names(result) == [name], result.text
     assert "box_office.py:" in result.text
-    assert run(box_office(bug), walk, plan=result.path).cause == result.cause
+    assert run(service, walk, plan=result.path).cause == result.cause
 
 
 @simulated
 def test_finding_hides_no_other_of_its_try(tmp_path):
-    walk = journey(accepted=tmp_path / "accepted.txt")(buy_two)
+    walk = journey(accepted=tmp_path / "accepted.txt")(buy_one)
     (tmp_path / "accepted.txt").touch()
     options = SEARCH | {"skip_aims": ["steps", "holds"]}
-    result = run(box_office("hidden"), walk, **options, accept_all=True)
+    result = run(without_worker("hidden"), walk, **options, accept_all=True)
     assert names(result)[0] == "race: extra row in receipts", result.text
     assert "500: POST /buy/hamlet/?" in (tmp_path / "accepted.txt").read_text()
 
@@ -87,7 +91,7 @@ def beside_a_closed_show(node, set_up):
 
 @simulated
 def test_work_of_a_start_is_no_finding():
-    result = run(box_office("start"), beside_a_closed_show, **SEARCH, skip_aims=["twins", "holds"])
+    result = run(without_worker("start"), beside_a_closed_show, **SEARCH, skip_aims=["twins", "holds"])
     assert result.valid, result.text
     assert [note for note in result.notes if note.endswith("so the restart may have: shows.free")]
 
@@ -101,7 +105,7 @@ def buy_and_add(node):
 @simulated
 def test_shared_step_is_crashed_in_each_request():
     """Both requests commit after an UPDATE of the show, and only the later one is then half done."""
-    result = run(box_office("add"), buy_and_add, **SEARCH, skip_aims=["twins", "holds"])
+    result = run(without_worker("add"), buy_and_add, **SEARCH, skip_aims=["twins", "holds"])
     assert names(result) == ["crash: missing row in receipts"], result.text
 
 
@@ -138,11 +142,16 @@ def move_a_ticket(node, set_up):
 
 @simulated
 @pytest.mark.parametrize(
-    ("bug", "found"), [("move", ["lost: tickets.show"]), ("stuck", ["retry: tickets.show"]), ("none", [])]
+    ("bug", "skipped", "found"),
+    [
+        ("move", ["steps", "twins"], ["lost: tickets.show"]),
+        ("stuck", ["twins", "holds"], ["retry: tickets.show"]),
+        ("none", [], []),
+    ],
 )
-def test_moved_ticket(bug, found):
+def test_moved_ticket(bug, skipped, found):
     """The correct service also shows that a crash may lose a flash message, and leave a lock that expires."""
-    result = run(box_office(bug), move_a_ticket, **SEARCH)
+    result = run(without_worker(bug), move_a_ticket, **SEARCH, skip_aims=skipped)
     assert (names(result), result.valid) == (found, not found), result.text
 
 
@@ -152,7 +161,8 @@ def test_file_accepts_a_finding(tmp_path):
     file.write_text(
         "# A double click\r\n500:  POST /buy/hamlet/?\r\nrace: gone.column\r\n", encoding="utf-8-sig"
     )
-    result = run(box_office("error"), journey(accepted=file)(buy_two), **SEARCH, skip_aims=["steps", "holds"])
+    walk = journey(accepted=file)(buy_one)
+    result = run(without_worker("error"), walk, **SEARCH, skip_aims=["steps", "holds"])
     assert result.valid, result.text
     assert [note for note in result.notes if "no failure needed" in note and "gone.column" in note]
     assert [note for note in result.notes if "no request of the journey was seen to be refused" in note]
@@ -165,14 +175,9 @@ async def only_read(node):
 
 @simulated
 def test_journey_without_changes_is_vacuous():
-    result = run(box_office(), only_read, **SEARCH)
+    result = run(without_worker(), only_read, **SEARCH)
     assert result.status == "vacuous"
     assert "changed nothing" in result.text
-
-
-@journey
-def buy_one(node):
-    post(node, "/buy/hamlet/a")
 
 
 @simulated
@@ -181,7 +186,7 @@ def buy_one(node):
     [("serial", "vacuous", "serves one request at a time"), ("locked", "valid", "a lock in the application")],
 )
 def test_requests_that_never_overlap(bug, status, words):
-    result = run(box_office(bug), buy_one, **SEARCH, skip_aims=["steps"])
+    result = run(without_worker(bug), journey(buy_one), **SEARCH, skip_aims=["steps"])
     assert result.status == status, result.text
     assert words in "\n".join([result.verdict.summary, *result.notes])
 
@@ -194,13 +199,13 @@ class NoTickets(Scenario):
 
 @simulated
 def test_rules_are_checked_too():
-    result = run(box_office(), journey(rules=NoTickets)(buy_two), **SEARCH, keep_going=False)
+    result = run(without_worker(), journey(rules=NoTickets)(buy_one), **SEARCH, keep_going=False)
     assert result.cause.kinds == ("nothing_is_sold",), result.text
 
 
 @simulated
 def test_unknown_table_is_refused():
-    result = run(box_office(), journey(ignore=["ticket"])(buy_two), **SEARCH)
+    result = run(without_worker(), journey(ignore=["ticket"])(buy_one), **SEARCH)
     assert result.status == "failed"
     assert "ignore has 'ticket'" in result.text
 
@@ -214,7 +219,7 @@ WITH_REDIS = Service({"app": [sys.executable, "-c", "", "{port}"], "cache": Redi
         (Service([sys.executable, "-c", "", "{port}"], nodes=1), sell_out, {}, "SQLite"),
         (WITH_REDIS, sell_out, {"faults": ["pause"]}, "random runs"),
         (WITH_REDIS, sell_out, {"dask": "tcp://127.0.0.1:1"}, "random runs"),
-        (WITH_REDIS, journey(compare=["db"])(buy_two), {}, "compare has 'db'"),
+        (WITH_REDIS, journey(compare=["db"])(buy_one), {}, "compare has 'db'"),
         (WITH_REDIS, journey(lambda node, db_url: None), {}, "asks for 'db_url'"),
     ],
 )

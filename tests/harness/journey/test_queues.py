@@ -17,6 +17,8 @@ WORKERS = {
     "arq": ["-m", "arq", "dispatch.settings"],
     "table": ["dispatch.py", "work"],
 }
+IN_A_TABLE = pytest.mark.repeat
+"""The tests with two workers and with a slow job also search a broken and a correct queue in a table."""
 NO_CRASHES = {"skip_aims": ["steps"]}
 """Without an outbox, a crash between the commit and the queue really loses the job."""
 
@@ -48,7 +50,9 @@ def search(queue, bug, walk=order_and_cancel, workers=1, poll_s=1, job_s=0, **op
     return run(service, walk, cluster="sim", seed=1, keep_going=False, **options)
 
 
-@pytest.mark.parametrize("queue", WORKERS)
+@pytest.mark.parametrize(
+    "queue", ["celery", "rq", "dramatiq", "arq", pytest.param("table", marks=IN_A_TABLE)]
+)
 def test_correct_job_passes(queue):
     result = search(queue, "none", **NO_CRASHES)
     assert result.valid, result.text
@@ -63,7 +67,7 @@ def test_correct_job_passes(queue):
         ("rq", "early", "race: missing row in parcels, orders.state"),
         ("dramatiq", "careless", "race: extra row in parcels"),
         ("arq", "early", "race: missing row in parcels, orders.state"),
-        ("table", "careless", "race: extra row in parcels"),
+        pytest.param("table", "careless", "race: extra row in parcels", marks=IN_A_TABLE),
     ],
 )
 def test_race_of_job_is_found(queue, bug, name):

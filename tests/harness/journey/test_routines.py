@@ -31,20 +31,34 @@ def change_and_read(node):
         response.read()
 
 
-@pytest.mark.parametrize("bug", ["yes", ""], ids=["broken", "correct"])
+CASES = {
+    "rollup": (add_one, "race: totals.amount"),
+    "lease": (add_one, "crash: jobs.state"),
+    "reaper": (add_one, "crash: jobs.state"),
+    "user": (add_two, "race: jobs.amount"),
+    "memo": (change_and_read, "stale: GET /"),
+}
+
+
 @pytest.mark.parametrize(
-    ("case", "walk", "name"),
+    ("case", "version"),
     [
-        ("rollup", add_one, "race: totals.amount"),
-        ("lease", add_one, "crash: jobs.state"),
-        ("reaper", add_one, "crash: jobs.state"),
-        ("user", add_two, "race: jobs.amount"),
-        ("memo", change_and_read, "stale: GET /"),
+        ("rollup", "broken"),
+        ("rollup", "correct"),
+        ("lease", "broken"),
+        pytest.param("lease", "correct", marks=pytest.mark.repeat),  # the reaper's claim expires, too
+        pytest.param("reaper", "broken", marks=pytest.mark.repeat),  # the broken lease never expires either
+        ("reaper", "correct"),
+        ("user", "broken"),
+        pytest.param("user", "correct", marks=pytest.mark.repeat),  # the memo's threads are stopped, too
+        ("memo", "broken"),
+        ("memo", "correct"),
     ],
-    ids=["rollup", "lease", "reaper", "user", "memo"],
 )
-def test_work_beside_the_statements(case, walk, name, bug, tmp_path, monkeypatch):
+def test_work_beside_the_statements(case, version, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    walk, name = CASES[case]
+    bug = "yes" if version == "broken" else ""
     program = [sys.executable, "routines.py"]
     nodes = {"app": [*program, "{host}", "{port}"], "db": Postgres()}
     if walk is add_one:

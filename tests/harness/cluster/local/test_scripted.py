@@ -3,8 +3,8 @@
 import psutil
 import pytest
 
-from stormcellar import Postgres, Redis, Service, journey, run
-from tests.support.box_office import PROGRAM, post
+from stormcellar import journey, run
+from tests.support.box_office import post, without_worker
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.needs("postgres", "redis-server")]
 SEARCH = {
@@ -14,15 +14,6 @@ SEARCH = {
     "keep_going": False,
     "shrink": False,
 }
-
-
-def without_worker(bug):
-    """A worker would have to be watched for seconds at each start."""
-    return Service(
-        {"app": [*PROGRAM, "serve", "{host}", "{port}"], "db": Postgres(), "queue": Redis()},
-        env={"DB": "{db_url}", "QUEUE": "{queue_url}", "BUG": bug},
-        prepare={"app": [*PROGRAM, "migrate"]},
-    )
 
 
 @journey
