@@ -44,7 +44,7 @@ def add(node, key, amount):
 def check(factor, chaos_cluster, chaos_run):
     counter = chaos_cluster([sys.executable, __file__, "{host}", "{port}", factor], nodes=1)
     calls = {"read": lambda node, key: add(node, key, 0), "add": add}
-    assert chaos_run(counter, calls, model="counter", faults=[], time_limit_s=0.5).valid
+    assert chaos_run(counter, calls, model="counter", faults=[], time_limit_s=0.1, min_operations=50).valid
 
 
 def test_correct(chaos_cluster, chaos_run):

@@ -29,6 +29,7 @@ pytestmark = [
 RUN = (sys.executable, "-m", "harness", "run", "--compose", "compose.yaml", "--seed", "1", "--rate", "40")
 REDIS = "redis-server --protected-mode no --dir /data --appendonly yes --appendfsync always"
 ENDLESS = ("--time-limit", "600", "--fault-interval", "3")
+COUNTED = ("--faults", "none", "--time-limit", "1", "--min-operations", "80")
 ON_DB = ("--system", "redis", "--nodes", "db", "--op-timeout", "5")
 
 
@@ -177,7 +178,7 @@ def test_nothing_of_the_users_differs(engine, tmp_path):
 
     before = things()
     options = (*ON_DB, "--project", "private", "--fault-interval", "2")
-    found = result(engine, shop, *options, "--faults", "none", "--time-limit", "2")
+    found = result(engine, shop, *options, *COUNTED)
     assert not doubts(found), found
     assert any("a copy of" in note for note in found["notes"])
     assert things() == before
@@ -300,6 +301,6 @@ def test_postgresql_login_from_environment(engine, tmp_path):
     (tmp_path / "password").write_text("it's $ecret\n")
     db = service(["sh", "-c", script], "./password:/password:ro", user="999", environment=login)
     write(tmp_path, db=db)
-    options = ("--system", "postgresql", "--nodes", "db", "--op-timeout", "5", "--faults", "none")
-    found = result(engine, tmp_path, *options, "--time-limit", "2")
+    options = ("--system", "postgresql", "--nodes", "db", "--op-timeout", "5")
+    found = result(engine, tmp_path, *options, *COUNTED)
     assert not doubts(found), found

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.command import call_harness, doubts, result_of
+from tests.support.command import call_harness, long_enough, result_of
 from tests.support.databases import POSTGRES
 
 pytestmark = [
@@ -23,7 +23,13 @@ postgres = pytest.mark.skipif(
     ("system", "fault", "status"),
     [
         pytest.param("RedisInMemory", "kill:all", "invalid", marks=pytest.mark.needs("redis-server")),
-        pytest.param("RedisInMemory", "power:all", "invalid", marks=pytest.mark.needs("redis-server")),
+        # It has no files, so a power failure takes no more from it than a kill.
+        pytest.param(
+            "RedisInMemory",
+            "power:all",
+            "invalid",
+            marks=[pytest.mark.needs("redis-server"), pytest.mark.repeat],
+        ),
         pytest.param("RedisOnDisk", "power:all", "valid", marks=pytest.mark.needs("redis-server")),
         pytest.param("PostgresWithoutFsync", "power:all", "invalid", marks=postgres),
         pytest.param("Postgres", "power:all", "valid", marks=postgres),
@@ -31,7 +37,6 @@ postgres = pytest.mark.skipif(
 )
 def test_lost_data_make_database_invalid(system: str, fault: str, status: str, tmp_path: Path) -> None:
     words = f"--cluster netns --nodes 1 --system tests.support.databases:{system} --faults {fault} --seed 1"
-    limits = ("--fault-interval", "2", "--time-limit", "5", "--rate", "50", "--json")
-    done = call_harness(tmp_path, "run", *words.split(), *limits)
-    result = result_of(done)
-    assert result["status"] == status or (status == "valid" and doubts(result) == {}), done.stdout
+    command = ("run", *words.split(), "--fault-interval", "2", "--rate", "50", "--json", "--time-limit")
+    result = long_enough(lambda seconds: result_of(call_harness(tmp_path, *command, seconds)), 5)
+    assert result["status"] == status, result

@@ -19,6 +19,7 @@ from tests.support.command import (
     doubts,
     environment,
     eventually,
+    long_enough,
     part,
     result_of,
 )
@@ -33,11 +34,8 @@ than one in twenty would be a violation."""
 
 
 def test_real_nodes_survive_every_fault(tmp_path: Path) -> None:
-    result = result_of(
-        call_harness(
-            tmp_path, "run", *LOCAL, *THREE, "--time-limit", "8", "--rate", "50", "--seed", "1", "--json"
-        )
-    )
+    words = ("run", *LOCAL, *THREE, "--rate", "50", "--seed", "1", "--json", "--time-limit")
+    result = long_enough(lambda seconds: result_of(call_harness(tmp_path, *words, seconds)), 8)
     assert doubts(result) == {}, result
     assert {entry["fault"] for entry in result["faults"] if entry["observed"]} == {
         "partition",
@@ -59,7 +57,7 @@ def test_level_one_with_real_partitions(tmp_path: Path) -> None:
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_stopped_run_is_analyzed(tmp_path: Path, number: signal.Signals) -> None:
     with Running(tmp_path, *LOCAL, *ENDLESS) as running:
-        running.recorded(100)
+        running.succeeded(read=10, write=10, cas=1)
         nodes = running.nodes()
         assert len(nodes) == 2
         running.send(number)
@@ -72,7 +70,7 @@ def test_stopped_run_is_analyzed(tmp_path: Path, number: signal.Signals) -> None
 
 def test_killed_run_can_be_analyzed(tmp_path: Path) -> None:
     with Running(tmp_path, *LOCAL, *ENDLESS) as running:
-        running.recorded(150)
+        running.succeeded(read=11, write=10, cas=1)
         nodes = running.nodes()
         os.kill(nodes["n1"], signal.SIGSTOP)
         running.send(signal.SIGKILL)
@@ -86,9 +84,8 @@ def test_killed_run_can_be_analyzed(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_run_with_hanging_node(tmp_path: Path) -> None:
-    with Running(
-        tmp_path, *LOCAL, *THREE, "--rate", "100", "--faults", "none", "--time-limit", "6", "--json"
-    ) as running:
+    until = ("--time-limit", "1", "--min-operations", "600", "--recovery-limit", "2")
+    with Running(tmp_path, *LOCAL, *THREE, "--rate", "100", "--faults", "none", *until, "--json") as running:
         running.recorded(100)
         nodes = running.nodes()
         os.kill(nodes["n3"], signal.SIGSTOP)
@@ -130,7 +127,9 @@ def test_run_with_node_that_cannot_restart(tmp_path: Path) -> None:
     """The node itself refuses its second start. Breaking it from outside would race with that start."""
     (tmp_path / "fragile.py").write_text(STARTS_ONCE)
     words = "--cluster local --nodes 3 --rate 50 --faults kill:n1 --fault-interval 1 --time-limit 3"
-    with Running(tmp_path, *words.split(), "--system", "fragile:StartsOnce") as running:
+    with Running(
+        tmp_path, *words.split(), "--recovery-limit", "2", "--system", "fragile:StartsOnce"
+    ) as running:
         code, output = running.ended()
     assert code == 1, output
     results = json.loads((tmp_path / "runs/latest/results.json").read_text())

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -16,7 +17,7 @@ from stormcellar.harness.cluster.hosts.host_providers import RUN_LABS
 from stormcellar.harness.netns import lab, state
 from stormcellar.harness.netns.lab import Lab
 from stormcellar.harness.netns.layout import RUNTIME, directory_of
-from tests.support.command import Running, call_harness, doubts, eventually, part, result_of
+from tests.support.command import Running, call_harness, doubts, eventually, long_enough, part, result_of
 from tests.support.machine import family, living, network_and_mounts
 
 pytestmark = [
@@ -71,7 +72,8 @@ def links(pid: int) -> set[str]:
 @pytest.mark.slow
 def test_hosts_survive_every_fault(tmp_path: Path) -> None:
     before = network_and_mounts()
-    result = result_of(call_harness(tmp_path, "run", *NETNS, "--time-limit", "12"))
+    words = ("run", *NETNS, "--time-limit")
+    result = long_enough(lambda seconds: result_of(call_harness(tmp_path, *words, seconds)), 12)
     assert doubts(result) == {}, result
     assert {entry["fault"] for entry in result["faults"] if entry["observed"]} == {
         "partition",
@@ -166,14 +168,15 @@ def test_other_hosts_cannot_reach_database(standing: Lab, tmp_path: Path) -> Non
 def test_host_without_iptables_is_noted(standing: Lab, tmp_path: Path) -> None:
     on(standing, "n1", "mount", "--bind", "/dev/null", "/usr/sbin/iptables-save")
     words = ("--lab", standing.name, "--nodes", "n1,n2", "--system", "etcd", "--faults", "none")
-    result = result_of(call_harness(tmp_path, "run", *NETNS, *words, "--time-limit", "3"))
+    until = ("--time-limit", "1", "--min-operations", "100", "--op-timeout", "10")
+    result = result_of(call_harness(tmp_path, "run", *NETNS, *words, *until))
     assert doubts(result) == {}, result
     assert ["on n1: iptables-save is missing" in note for note in result["notes"]] == [True]
 
 
 def test_lab_removed_after_harness_is_killed(tmp_path: Path) -> None:
     with Running(tmp_path, *NETNS, "--nodes", "3", "--faults", "none", "--time-limit", "600") as running:
-        running.recorded(50)
+        running.succeeded(read=5, write=5, cas=1)
         everybody = {running.process.pid, *family(keeper_of(running.process.pid))}
         assert len(everybody) > 12
         running.send(signal.SIGKILL)
@@ -188,12 +191,17 @@ def test_run_on_hosts_of_file(standing: Lab, tmp_path: Path) -> None:
     """Run inside the lab's namespace, as its addresses are not reachable elsewhere."""
     inside = ["nsenter", f"--net={standing.client.path}", sys.executable, "-m", "harness", "run"]
     words = ["--cluster", "ssh", "--nodes-file", str(standing.layout.ssh_config), *NETNS[2:]]
-    faults = ["--faults", "kill,restart:graceful,partition", "--fault-interval", "1.5", "--time-limit", "9"]
-    done = subprocess.run(
-        [*inside, *words, *faults], cwd=tmp_path, capture_output=True, text=True, check=False, timeout=240
-    )
-    assert doubts(result_of(done)) == {}, done.stdout + done.stderr
-    assert result_of(done)["plan"]["nodes"] == ["n1", "n2", "n3"]
+    faults = ["--faults", "kill,restart:graceful,partition", "--fault-interval", "1.5"]
+
+    def run(seconds: str) -> dict[str, Any]:
+        command = [*inside, *words, *faults, "--time-limit", seconds]
+        return result_of(
+            subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=240)
+        )
+
+    result = long_enough(run, 9)
+    assert doubts(result) == {}, result
+    assert result["plan"]["nodes"] == ["n1", "n2", "n3"]
 
 
 def _rules(saved: str) -> list[str]:

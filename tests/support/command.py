@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable
 from contextlib import chdir, redirect_stderr, redirect_stdout
 from pathlib import Path
@@ -17,6 +18,7 @@ from typing import Any
 import pytest
 
 from stormcellar.harness.cli import main
+from stormcellar.harness.runner.processors import Shortage, describe_shortages
 from tests.support.machine import living
 
 LIMIT_S = 240
@@ -68,12 +70,40 @@ def part(result: dict[str, Any], checker: str) -> dict[str, Any]:
 
 
 def doubts(result: dict[str, Any]) -> dict[str, str]:
-    """The statuses other than valid, by checker, and that of a failed run. Where processor time was short,
-    unknown and vacuous are right, too."""
-    allowed = ("valid", "unknown", "vacuous") if result["shortages"] else ("valid",)
-    found = {each["checker"]: each["status"] for each in result["verdict"]["parts"]}
-    found["run"] = "failed" if result["failures"] else "valid"
-    return {checker: status for checker, status in found.items() if status not in allowed}
+    """The statuses other than valid, by checker, and that of a failed run.
+
+    The only exception is availability. The harness calls it unknown if a shortage of processor time explains
+    every operation that was missed, and no test can prevent that on a busy machine."""
+    found = {
+        verdict["checker"]: verdict["status"]
+        for verdict in result["verdict"]["parts"]
+        if verdict["status"] != "valid" and not _is_withheld_for_load(verdict, result)
+    }
+    if result["failures"]:
+        found["run"] = "failed"
+    return found
+
+
+def _is_withheld_for_load(verdict: dict[str, Any], result: dict[str, Any]) -> bool:
+    if (verdict["checker"], verdict["status"]) != ("availability", "unknown"):
+        return False
+    reason = describe_shortages([Shortage(*shortage) for shortage in result["shortages"]])
+    return bool(reason) and verdict["summary"].startswith(reason)
+
+
+def long_enough(run: Callable[[str], dict[str, Any]], time_limit_s: float) -> dict[str, Any]:
+    """The result of a run with faults in which the clients got enough done. `run` takes the `--time-limit`.
+
+    Such a run cannot end at a count, and an interrupt would skip its quiet phase. So if a busy machine has
+    left it with too few successful operations, or with nothing to read back after a crash, a longer run
+    takes its place. A run that has failed or is invalid is never replaced."""
+    for factor in (1, 2, 4):
+        result = run(f"{factor * time_limit_s:g}")
+        found = doubts(result)
+        is_too_short = "vacuous" in (found.get("stats"), found.get("read-back"))
+        if not is_too_short or set(found.values()) != {"vacuous"}:
+            break
+    return result
 
 
 class Running:
@@ -112,6 +142,17 @@ class Running:
     def recorded(self, lines: int) -> None:
         """Waits until the history's file has `lines` events."""
         eventually(lambda: self.history().exists() and self.history().read_bytes().count(b"\n") >= lines)
+
+    def succeeded(self, **counts: int) -> None:
+        """Waits until the history's file has this many successful operations of each kind."""
+
+        def has_enough() -> bool:
+            assert self.process.poll() is None, self.ended()
+            lines = self.history().read_text().split("\n")[:-1] if self.history().exists() else []
+            found = Counter(event["f"] for event in map(json.loads, lines) if event.get("type") == "ok")
+            return found >= Counter(counts)
+
+        eventually(has_enough, every_s=0.1)
 
     def nodes(self) -> dict[str, int]:
         """The process numbers of its nodes, by name."""

@@ -262,10 +262,8 @@ def verdict_on(plan: Plan, run_dir: Path, work: Workload | None = None) -> dict[
 )
 def test_workloads_are_valid_where_promised(name: str, level: str, tmp_path: Path) -> None:
     parts = verdict_on(replace(STORM, workload=name, level=level, seed=3), tmp_path)
-    faults = parts.pop("faults")
-    assert faults.status in (Status.VALID, Status.VACUOUS)
     assert {part.status for part in parts.values()} == {Status.VALID}, parts
-    assert name in parts
+    assert {name, "faults"} <= parts.keys()
 
 
 @pytest.mark.slow

@@ -27,7 +27,7 @@ def run(cwd: Path, kind: str, *words: str) -> tuple[int, dict[str, object]]:
 def test_gossip_during_partitions(tmp_path: Path) -> None:
     faults = ("--faults", "partition", "--fault-interval", "1")
     code, result = run(tmp_path, "gossip", "--workload", "broadcast", *faults)
-    assert doubts(result) == {}
+    assert (code, doubts(result)) == (0, {})
     (recorded,) = tmp_path.glob("runs/broadcast/*/plan.json")
     assert json.loads(recorded.read_text())["bin"] == [sys.executable, NODE, "gossip"]
     assert call_harness(tmp_path, "analyze", str(recorded.parent)).returncode == code

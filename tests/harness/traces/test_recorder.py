@@ -146,7 +146,7 @@ def test_maelstrom_programs() -> None:
 
 @pytest.mark.real
 def test_real_nodes() -> None:
-    traced = run(cluster="local", nodes=("n1", "n2", "n3"), faults=(), time_limit_s=2.0, rate=50.0)
+    traced = run(cluster="local", nodes=("n1", "n2", "n3"), faults=(), min_operations=100, rate=50.0)
     found = spans(traced)
     assert_connected(found)
     late = [each for each in pair(traced.history) if each.f == "write" and each.invoke.time > 1e9]
