@@ -80,7 +80,7 @@ class Rotates(Scenario):
 @pytest.mark.needs("linux")
 def test_fault_is_replayed_and_shrunk(tmp_path):
     named = "--system", "tests.support.programs.raft:Raft", "--workload", f"{__name__}:Rotates"
-    brief = "--cluster", "sim", "--time-limit", "1", "--rate", "10", "--seed", "1", "--json"
+    brief = "--cluster", "sim", "--nodes", "1", "--time-limit", "1", "--rate", "10", "--seed", "1", "--json"
     done = call_harness(tmp_path, "run", *named, *brief, "--faults", "rotate-keys,pause")
     assert (done.returncode, part(result_of(done), "faults")["status"]) == (1, "valid")
     assert "same history" in call_harness(tmp_path, "replay", "latest").stdout

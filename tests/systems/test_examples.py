@@ -17,6 +17,7 @@ from tests.support.command import call_harness, part, result_of
 IN_CI = ("etcd", "postgresql", "pysyncobj", "redis")
 """Small ones, which CI installs."""
 RATE = 50
+COUNTED = ("--faults", "none", "--time-limit", "1", "--min-operations", "300", "--json")
 SECONDS = {
     "etcd-reads": 10,
     "etcd-locks": 6,
@@ -28,6 +29,10 @@ SECONDS = {
     "redis-power": 8,
 }
 """Until the first fault has shown and is over; the examples themselves run longer, to be sure."""
+REPEATS = ("postgresql-updates",)
+"""`postgresql-skew` also compares two isolation levels on one node."""
+WATCHED = ("etcd-reads", "postgresql-standby")
+"""Their workload can be checked during the run, which therefore ends at the first violation."""
 
 
 def examples() -> Iterator[Any]:
@@ -37,7 +42,8 @@ def examples() -> Iterator[Any]:
         marks = [pytest.mark.needs("root", *getattr(kind, "programs", ()), *libraries)]
         marks += [] if name in IN_CI else [pytest.mark.optional]
         for example in lookup.outline(name).examples:
-            yield pytest.param(f"{name}-{example}", marks=marks)
+            called = f"{name}-{example}"
+            yield pytest.param(called, marks=[*marks, pytest.mark.repeat] if called in REPEATS else marks)
 
 
 @pytest.mark.slow
@@ -49,6 +55,8 @@ def test_examples_differ_in_verdict(example: str, tmp_path: Path, monkeypatch: p
     system, _, name = example.partition("-")
     kind: Any = lookup.find(system).kind
     given = {"rate": kind.examples[name].run.get("rate", RATE), "seed": 1}
+    if example in WATCHED:
+        given["stop_on_violation"] = True
     if example in SECONDS:
         given["time_limit_s"] = SECONDS[example]
     for _ in range(3):
@@ -71,7 +79,7 @@ def test_examples_differ_in_verdict(example: str, tmp_path: Path, monkeypatch: p
     ],
 )
 def test_database_tells_commit_order(name: str, tmp_path: Path) -> None:
-    options = ["--workload", "rw-register", "--nodes", "1", "--faults", "none", "--time-limit", "2", "--json"]
+    options = ["--workload", "rw-register", "--nodes", "1", *COUNTED]
     run = result_of(call_harness(tmp_path, "run", "--system", name, *options))
     assert part(run, "isolation")["status"] == "valid"
     history = read_history(tmp_path / "runs/latest")
@@ -84,6 +92,6 @@ def test_database_tells_commit_order(name: str, tmp_path: Path) -> None:
 @pytest.mark.real
 @pytest.mark.needs("root", "pg_ctlcluster", "pip install psycopg")
 def test_streams_of_postgresql(tmp_path: Path) -> None:
-    options = ["--workload", "stream", "--nodes", "1", "--faults", "none", "--time-limit", "4", "--json"]
+    options = ["--workload", "stream", "--nodes", "1", *COUNTED]
     run = result_of(call_harness(tmp_path, "run", "--system", "postgresql", *options))
     assert part(run, "streams")["status"] == "valid"

@@ -18,10 +18,10 @@ pytestmark = [
     ("make", "faults"),
     [(orders, ["power", "reset"]), (wallet, ["clock", "strobe", "drift"]), (reports, ["kill:broker"])],
 )
-def test_correct_service_passes(make, faults):
-    if tiers.current is tiers.Tier.NIGHTLY:
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.repeat)])
+def test_correct_service_passes(make, faults, seed):
+    if tiers.current is tiers.Tier.NIGHTLY and seed == 1:
         result = run(*make(), cluster="sim", seed=seeds(1)[0], runs=100)
         assert result.valid, result.text
-    for seed in (1, 2):
-        result = run(*make(), cluster="sim", seed=seed, faults=faults, time_limit=3, rate=10)
-        assert result.valid, result.text
+    result = run(*make(), cluster="sim", seed=seed, faults=faults, time_limit=3, rate=10)
+    assert result.valid, result.text

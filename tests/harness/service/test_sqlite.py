@@ -63,7 +63,7 @@ def test_holds_cause_no_lock_timeout(cluster):
 
 
 def test_refused_upgrade_is_found():
-    result = run(shop("BEGIN"), sell_out, cluster="sim", seed=1, keep_going=False)
+    result = run(shop("BEGIN"), sell_out, cluster="sim", seed=1, keep_going=False, shrink=False)
     assert result.status == "invalid", result.text
     assert "database is locked" in result.text
     assert "BEGIN IMMEDIATE" in result.text
@@ -89,7 +89,7 @@ def test_own_file_stays_untouched(tmp_path):
 
 @pytest.mark.parametrize(("begin", "status"), [("", "invalid"), ("BEGIN IMMEDIATE", "valid")])
 def test_scenario_needs_the_lock(begin, status):
-    result = run(shop(begin), Orders, cluster="sim", seed=1, runs=6, jobs=1, keep_going=False)
+    result = run(shop(begin), Orders, cluster="sim", seed=1, runs=6, jobs=1, keep_going=False, shrink=False)
     assert result.status == status, result.text
 
 

@@ -39,7 +39,15 @@ def ledger(kind, server, migrate=ledgers.MIGRATE):
 
 
 @pytest.mark.parametrize(
-    "kind", [ledgers.Psycopg, ledgers.Psycopg2, ledgers.Asyncpg, ledgers.Django, ledgers.RedisPy]
+    "kind",
+    [
+        ledgers.Psycopg,
+        ledgers.Asyncpg,
+        ledgers.RedisPy,
+        # Like psycopg, these two talk through libpq.
+        pytest.param(ledgers.Psycopg2, marks=pytest.mark.repeat),
+        pytest.param(ledgers.Django, marks=pytest.mark.repeat),
+    ],
 )
 def test_drivers_repeat_across_crashes(kind):
     server = Redis() if kind is ledgers.RedisPy else Postgres(database="shop", user="ann", password="p@ss/w")
