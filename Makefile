@@ -22,26 +22,20 @@ test: .venv/dev.stamp
 	$(BIN)/python $(PYTEST) -n logical --tier fast $(TESTS)
 
 # Every test, or with TIER=rest those that `make test` has not run in full. MARKERS="not containers" selects by
-# markers. Tests of real processes mostly wait, so they run after the others, with more workers than cores.
-# pytest's exit code 5 means that the markers select no test.
+# markers. Tests of real processes often wait, so there are more workers than cores.
 TIER ?= all
-WAITING_WORKERS ?= 4
-ONLY = $(if $(MARKERS), and ($(MARKERS)))
-define both_passes
-	$(1) $(PYTEST) $(2) --tier $(TIER) -n logical -m "not real$(ONLY)" $(TESTS); first=$$?; \
-	$(1) $(PYTEST) $(2) --tier $(TIER) -n $(WAITING_WORKERS) -m "real$(ONLY)" $(TESTS) && { test $$first = 0 || test $$first = 5; }
-endef
+WAITING_WORKERS ?= 5
+ALL_TESTS = $(PYTEST) --tier $(TIER) -n $(WAITING_WORKERS) -m "$(MARKERS)" $(TESTS)
 test-all: .venv/dev.stamp
-	$(call both_passes,$(BIN)/python)
+	$(BIN)/python $(ALL_TESTS)
 
 # Every test with fresh Hypothesis examples and fresh seeds. The report in htmlcov/ covers the processes of pytest,
 # but not those that tests start.
 FIRST_SEED ?= $(shell date +%Y%m%d000)
 test-nightly: TIER = nightly
 test-nightly: .venv/dev.stamp
-	rm -f .coverage
-	export STORMCELLAR_FIRST_SEED=$(FIRST_SEED); \
-	$(call both_passes,$(BIN)/python,--hypothesis-seed $(FIRST_SEED) -p pytest_cov --cov --cov-append --cov-report html)
+	STORMCELLAR_FIRST_SEED=$(FIRST_SEED) $(BIN)/python $(ALL_TESTS) --hypothesis-seed $(FIRST_SEED) \
+	    -p pytest_cov --cov --cov-report html
 
 # `make check`, and the fast tests nearest to the files that differ from the last commit of main, or from SINCE=HEAD~1.
 SINCE ?= main
@@ -68,7 +62,7 @@ test-versions: setup
 	sed -n 's/^    "\(.*\)>=\(.*\)",.*/\1==\2/p' pyproject.toml >.venv/$(VERSIONS)/lowest.txt
 	.venv/$(VERSIONS)/bin/python -m pip install --quiet --group dev -e . -c .venv/$(VERSIONS)/$(VERSIONS).txt
 	.venv/$(VERSIONS)/bin/python -m pip install --quiet --no-deps -r tests/queues.lock
-	$(call both_passes,.venv/$(VERSIONS)/bin/python)
+	.venv/$(VERSIONS)/bin/python $(ALL_TESTS)
 ifeq ($(VERSIONS),lowest)
 	.venv/lowest/bin/python -m pip install --quiet "pytest==$$(sed -n 's/^pytest = \["pytest>=\([^"]*\)".*/\1/p' pyproject.toml)"
 	.venv/lowest/bin/python -m pytest -n $(WAITING_WORKERS) tests/harness/plugin
