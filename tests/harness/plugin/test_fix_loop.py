@@ -72,7 +72,6 @@ def test_likes(chaos_run, monkeypatch):
     service = Service(programs, env={"DB": "{db_url}"})
     chaos_run(service, like, skip_aims=["steps"], plan=os.environ.get("PLAN"))
 """
-OPTIONS = ("--disable-plugin-autoload", *OURS)
 
 
 @pytest.fixture
@@ -81,7 +80,7 @@ def command(pytester, monkeypatch):
 
     def run(state, *options, **outcomes):
         monkeypatch.setenv("STATE", state)
-        result = pytester.runpytest_subprocess(*OPTIONS, "--chaos-sim", *options)
+        result = pytester.runpytest_subprocess(*OURS, "--chaos-sim", *options)
         result.assert_outcomes(**outcomes)
         return result.stdout.str()
 
@@ -153,7 +152,7 @@ def wait_until(has_happened):
 )
 @pytest.mark.usefixtures("command")
 def test_signal_ends_a_hanging_try(place, env, number):
-    words = [sys.executable, "-m", "pytest", *OPTIONS, place]
+    words = [sys.executable, "-m", "pytest", *OURS, place]
     with subprocess.Popen(
         words, env=os.environ | env, stdout=subprocess.PIPE, text=True, process_group=0
     ) as search:

@@ -25,7 +25,7 @@ class Mine:
 def test_it(chaos_cluster, chaos_run):
     cluster = chaos_cluster([sys.executable, "ids.py", "{{port}}", "{{data}}/next"], nodes=1)
     both = {{"read": lambda node, key: None, "write": lambda node, key, value: None}}
-    chaos_run(cluster, both, checkers=[Mine()], faults=[], time_limit_s=0.3)
+    chaos_run(cluster, both, checkers=[Mine()], faults=[], time_limit_s=0.3, min_operations=10)
 """
     )
     result = pytester.runpytest_inprocess(*OURS, "--chaos")
@@ -48,7 +48,7 @@ def read(node, key):
 def test_it(chaos_cluster, chaos_run):
     cluster = chaos_cluster([sys.executable, "ids.py", "{port}", "{data}/next"], nodes=1)
     run = chaos_run(cluster, {"read": read, "write": lambda *words: None}, model="register", faults=[],
-                    time_limit_s=0.3)
+                    time_limit_s=0.3, min_operations=20)
     assert run.status == "failed"
     (sentence,) = run.failures
     assert sentence.endswith(" read ended in KeyError: 'value' (test_it.py, line 4)")

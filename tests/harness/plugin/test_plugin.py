@@ -229,7 +229,8 @@ def test_documented_test_finds_lost_writes(
     pytester.path.joinpath("kv.py").write_text(example("kv.py"))
     pytester.path.joinpath("lossy.py").write_text(lossy())
     pytester.path.joinpath("test_kv.py").write_text(test)
-    pytester.path.joinpath("test_lossy.py").write_text(test.replace("kv.py", "lossy.py"))
+    until_lost = test.replace("time_limit=2", "time_limit=120, fault_interval=1, stop_on_violation=True")
+    pytester.path.joinpath("test_lossy.py").write_text(until_lost.replace("kv.py", "lossy.py"))
     result = pytester.runpytest_inprocess(*OURS, "--chaos", "--chaos-seed", "3", "-v")
     result.assert_outcomes(passed=1, failed=1)
     result.stdout.fnmatch_lines(
@@ -275,9 +276,12 @@ def elsewhere(node, key):
 def test_it(chaos_cluster, chaos_run, service, reads, status):
     cluster = chaos_cluster([sys.executable, service, "{port}", "{data}/log"], nodes=1)
     # A wrong address only shows in a read that no fault separates from its write.
-    faults = [] if reads is elsewhere else ["kill"]
-    run = chaos_run(cluster, {"read": reads, "write": write}, model="register", faults=faults,
-                    time_limit_s=1.5, rate=50)
+    options = {"faults": ["kill"], "time_limit_s": 1.5}
+    if reads is elsewhere:
+        options |= {"faults": [], "min_operations": 75}
+    if status == "invalid":
+        options |= {"stop_on_violation": True, "time_limit_s": 120, "fault_interval_s": 0.75}
+    run = chaos_run(cluster, {"read": reads, "write": write}, model="register", rate=50, **options)
     assert run.status == status, run.text
 """
     )
@@ -330,7 +334,8 @@ import sys
 def test_wrong(chaos_cluster, chaos_run):
     cluster = chaos_cluster([sys.executable, "kv.py", "{port}", "{data}/log"], nodes=1)
     functions = {"read": lambda node, key: 0, "write": lambda node, key, value: None}
-    assert chaos_run(cluster, functions, model="register", faults=[], time_limit_s=0.5).valid
+    short = {"faults": [], "time_limit_s": 0.1, "min_operations": 20}
+    assert chaos_run(cluster, functions, model="register", **short).valid
 """
 
 
@@ -357,7 +362,8 @@ def test_output_of_runs_in_xdist_worker(pytester: pytest.Pytester, monkeypatch: 
     write_quick_test(pytester)
     pytester.makepyfile(test_wrong=WRONG)
     monkeypatch.setenv("COLUMNS", "160")
-    result = pytester.runpytest_inprocess(*OURS, "--chaos", "-n", "1", "test_it.py", "test_wrong.py")
+    one_worker = ("-p", "xdist.plugin", "-n", "1")
+    result = pytester.runpytest_inprocess(*OURS, *one_worker, "--chaos", "test_it.py", "test_wrong.py")
     result.assert_outcomes(passed=2, failed=1)
     assert_one_line(pytester, result)
     assert widths(result) == [160]
@@ -617,7 +623,8 @@ def test_service_that_starts_only_once(
 @pytest.mark.needs("redis-server")
 def test_only_link_to_database_is_cut(pytester: pytest.Pytester) -> None:
     """The service acknowledges writes before its database has them. The first run lasts until a client has
-    noticed that, which may be before the second fault. The other run lasts until both have taken effect."""
+    noticed that, which may be before the second fault. The other run lasts until both have taken effect, and
+    its client hides the losses, because otherwise its verdict would depend on luck."""
     pytester.makepyfile(
         app=Path(caching_service.__file__).read_text(),
         test_link="""
@@ -630,6 +637,16 @@ def test_only_link_to_database_is_cut(pytester: pytest.Pytester) -> None:
         def write(node, key, value):
             ShopClient(None, node, ()).write(key, value)
 
+        written = {}
+
+        def read_own_copy(node, key):
+            read(node, key)
+            return written.get(key)
+
+        def write_own_copy(node, key, value):
+            written[key] = value
+            write(node, key, value)
+
         def test_link(chaos_cluster, chaos_run):
             app = [sys.executable, "app.py", "{port}", "{db}"]
             db = ["redis-server", "--port", "{port}", "--dir", "{data}", "--save", ""]
@@ -640,8 +657,9 @@ def test_only_link_to_database_is_cut(pytester: pytest.Pytester) -> None:
             run = chaos_run(shop, clients, **link, **until_noticed, rate=50)
             assert run.status == "invalid", run.text
             assert {op.node for op in run.history if op.f == "read"} == {"app"}
-            run = chaos_run(shop, clients, **link, time_limit_s=6, rate=50)
-            assert run.status != "failed", run.text
+            forgiving = {"read": read_own_copy, "write": write_own_copy}
+            run = chaos_run(shop, forgiving, **link, time_limit_s=4, rate=50)
+            assert run.status == "valid", run.text
             assert {entry.fault for entry in run.ledger if entry.observed} == {"partition", "packets"}
         """,
     )

@@ -47,7 +47,7 @@ def test_failure_to_fix(project):
     again = project.runpytest_subprocess(*OURS, "--chaos", "--chaos-sim", "-x")
     again.stdout.fnmatch_lines(["this is the failure of an earlier search*"])
     (project.path / "bug").write_text("")
-    assert harness(project, *command.split()).ret != 1
+    assert harness(project, *command.split()).ret == 0
     fixed = project.runpytest_subprocess(*OURS, "--chaos", "--chaos-sim", "--chaos-runs=3")
     fixed.assert_outcomes(passed=1)
     fixed.stdout.fnmatch_lines(["*valid: 3 runs (*"])
@@ -73,9 +73,9 @@ def test_timeout_spares_later_tests(project):
         test_shop=TEST.replace(
             "def test_shop", "import pytest\n@pytest.mark.timeout(2)\ndef test_slow"
         ).replace("time_limit=3", "time_limit=999")
-        + TEST.replace('["kill"], time_limit=3', "[], time_limit=1, op_timeout=10")
+        + TEST.replace('["kill"], time_limit=3', "[], time_limit=1, min_operations=10, op_timeout=10")
     )
-    result = project.runpytest_subprocess(*OURS, "--chaos")
+    result = project.runpytest_subprocess(*OURS, "-p", "timeout", "--chaos")
     result.assert_outcomes(failed=1, passed=1)
     result.stdout.fnmatch_lines(["FAILED test_shop.py::test_slow - Failed: Timeout*"])
 

@@ -67,7 +67,7 @@ def test_search_with_importlib_mode(wallet, monkeypatch):
 
 @PLACES
 def test_lines_of_killed_nodes_count(wallet, place):
-    options = ("--cov=wallet", "--cov-branch", "--cov-report=json")
+    options = ("-p", "pytest_cov", "--cov=wallet", "--cov-branch", "--cov-report=json")
     wallet.runpytest_subprocess(*OURS, place, *options).assert_outcomes(passed=1)
     (measured,) = json.loads((wallet.path / "coverage.json").read_text())["files"].values()
     assert (measured["missing_lines"], measured["missing_branches"]) == ([6], [[5, 6]])
@@ -98,7 +98,7 @@ from notes.models import Note
 from stormcellar import Postgres, Scenario, Service, invariant, operation, set_up
 
 DB = {f"DB_{name.upper()}": f"{{db_{name}}}" for name in ("host", "port", "name", "user", "password")}
-SHORT = {"faults": [], "seed": 1, "time_limit": 0.3, "rate": 30}
+SHORT = {"faults": [], "seed": 1, "time_limit": 0.3, "min_operations": 5, "rate": 30}
 
 def site():
     app = [sys.executable, "-m", "http.server", "--bind", "{host}", "{port}"]
@@ -145,5 +145,5 @@ def test_orm_reaches_only_the_run(pytester, place):
     pytester.makepyfile(settings=SETTINGS, test_notes=NOTES_TEST, **{"notes/models": MODELS})
     with closing(sqlite3.connect(pytester.path / "dev.sqlite3")) as own:
         own.execute("create table notes_note (id, text)")
-        pytester.runpytest_subprocess(*OURS, place).assert_outcomes(passed=3)
+        pytester.runpytest_subprocess(*OURS, "-p", "pytest_django.plugin", place).assert_outcomes(passed=3)
         assert own.execute("select * from notes_note").fetchall() == []
