@@ -238,14 +238,25 @@ def test_django_races_guard_ci() -> None:
 
 
 def test_race_is_repeated_from_subfolder(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The ids of tests are relative to the folder of pytest.ini, but arguments are relative to ours."""
+    """The ids of tests are relative to the folder of pytest.ini, but arguments are relative to ours.
+
+    Each of the two searches also meets an obstacle. In the first, the project only has psycopg2. In the
+    second, it has no driver, and forbids sockets as pytest-socket does, although a replay needs an event loop
+    and a connection.
+    """
     Path("pytest.ini").touch()
     Path("server").mkdir()
     monkeypatch.chdir("server")
     copy("counters")
+    Path("conftest.py").write_text(ONLY_PSYCOPG2)
     output = run("python -m pytest checks.py -k flask --races", 1, BUG="1")
+    assert "value is 1 instead of 2" in output
     assert "Details: ../runs/races/report.html" in output
-    assert "RACE 1: POST /flask" in run(repetition_in(output), 1, BUG="1")
+
+    Path("conftest.py").write_text(WITHOUT_SOCKETS)
+    output = run(repetition_in(output), 1, BUG="1", PYTHONPATH=without_drivers())
+    assert "RACE 1: POST /flask" in output
+    assert "value is 1 instead of 2" in output
 
 
 def test_accepted_race_hides_no_other() -> None:
@@ -323,20 +334,6 @@ def test_django_on_other_databases(kind: str, races: int) -> None:
     assert "was not found again" in correct
     assert "Not searched" not in broken + correct
     assert not Path("developer.sqlite3").exists()
-
-
-def test_project_keeps_psycopg2() -> None:
-    copy("counters")
-    Path("conftest.py").write_text(ONLY_PSYCOPG2)
-    assert "value is 1 instead of 2" in run("python -m pytest checks.py -k flask --races", 1, BUG="1")
-
-
-def test_suite_may_forbid_sockets() -> None:
-    """pytest-socket does so, but a replay needs an event loop and a connection."""
-    copy("counters")
-    Path("conftest.py").write_text(WITHOUT_SOCKETS)
-    output = run("python -m pytest checks.py -k flask --races", 1, BUG="1", PYTHONPATH=without_drivers())
-    assert "value is 1 instead of 2" in output
 
 
 def test_asyncpg_leaves_developers_server(tmp_path_factory: pytest.TempPathFactory) -> None:
