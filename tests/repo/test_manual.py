@@ -63,7 +63,7 @@ def test_picture_breaks_its_model(breaks: str, keeps: str, picture: str) -> None
     checker = None if breaks == "linearizable" else breaks
     assert stormcellar.check(events_of(picture), checker=checker).status.value == "invalid"
     if keeps:
-        assert stormcellar.check(events_of(picture), checker=keeps).status.value != "invalid"
+        assert stormcellar.check(events_of(picture), checker=keeps).status.value == "valid"
 
 
 @pytest.mark.real

@@ -220,7 +220,7 @@ class TestBox:
         tools = dict.fromkeys(["debootstrap", "qemu-img", "mkfs.ext4", "apt-get"], "")
         path = programs(tmp_path, ["dirname", "head"], {"id": "echo 0", **tools})
         done = run([str(VAGRANT / "box/build.sh"), str(tmp_path / "a.box")], {"PATH": path})
-        assert done.returncode != 0
+        assert done.returncode == 1
         assert "apt has no bookworm/main in its sources" in done.stderr
         assert not list(tmp_path.glob("a.box*"))
 

@@ -32,7 +32,7 @@ def test_version_of_both_commands(
         monkeypatch.setattr(metadata, "version", fail)
     with pytest.raises(SystemExit) as ended:
         main(["--version"])  # type: ignore[operator]
-    assert ended.value.code in (None, 0)
+    assert ended.value.code == 0
     assert capsys.readouterr().out == f"{command} (stormcellar) {PROJECT['version']}\n"
 
 

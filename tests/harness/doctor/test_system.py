@@ -105,6 +105,7 @@ def test_system_that_installs_its_programs() -> None:
 
 
 @pytest.mark.real
+@pytest.mark.needs("linux", "cc")
 def test_doctor_for_system_with_own_cluster(capsys: pytest.CaptureFixture[str]) -> None:
-    assert cli.main(["doctor", "--system", "maelstrom", "--json"]) in (0, 255)
+    assert cli.main(["doctor", "--system", "maelstrom", "--json"]) == 0
     assert {row["where"] for row in json.loads(capsys.readouterr().out)["checks"]} == {"here"}
