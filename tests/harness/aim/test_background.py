@@ -43,7 +43,6 @@ def print_a_page(node):
 @pytest.mark.parametrize(("bug", "kills"), [("start", 1), ("attempts", 2), ("none", 0)])
 def test_journey_finds_the_lost_job(bug, kills):
     result = run(printers(bug), print_a_page, **SEARCH)
-    print(result.text)  # TMP
     assert (result.status, len(result.ledger)) == ("invalid" if kills else "valid", kills), result.text
 
 
@@ -63,6 +62,5 @@ class Printing(Scenario):
 def test_scenario_fails_the_routine(bug, statement, monkeypatch):
     monkeypatch.setattr(RandomRuns, "propose", lambda self: None)
     result = run(printers(bug), Printing, **SEARCH, runs=30)
-    print(result.text)  # TMP
     assert result.cause.kinds == ("each_job_is_printed",), result.text
     assert statement in (result.path / "schedule.jsonl").read_text()

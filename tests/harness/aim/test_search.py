@@ -10,7 +10,16 @@ from stormcellar import Refused, Scenario, invariant, operation, run
 from stormcellar.harness.aim.attempts import PARTS
 from stormcellar.harness.api.search import OwnRun, RecordedSearch
 from stormcellar.harness.fuzz.search import RandomRuns
-from tests.support.box_office import MARKS, Sales, SalesAndSeats, box_office, post, report
+from tests.support.box_office import (
+    MARKS,
+    Purchases,
+    Sales,
+    SalesAndSeats,
+    box_office,
+    post,
+    report,
+    without_worker,
+)
 
 pytestmark = MARKS
 SEARCH = {"cluster": "sim", "jobs": 1, "runs": 12, "keep_going": False}
@@ -45,7 +54,6 @@ def sizes(result):
 @pytest.mark.parametrize(
     ("bug", "scenario", "part", "rule", "size"),
     [
-        ("race", Sales, "twins", "seats_add_up", (2, [])),
         ("crossed", SalesAndSeats, "holds", "seats_add_up", (2, [])),
         ("early", Sales, "holds", "each_ticket_is_complete", (1, [])),
         ("lease", Sales, "holds", "seats_add_up", (2, ["slow"])),
@@ -101,21 +109,26 @@ def test_next_command_continues():
 @pytest.mark.usefixtures("no_random_runs")
 def test_kept_failure_says_why_it_passes():
     options = SEARCH | {"skip_aims": only("twins")}
-    assert run(box_office("race"), Sales, **options).status == "invalid"
-    assert "tried first" in run(box_office("race"), Sales, **options).text
+    assert run(without_worker("race"), Purchases, **options).status == "invalid"
+    assert "tried first" in run(without_worker("race"), Purchases, **options).text
     kept = next(Path("runs/failures").glob("*/schedule.jsonl"))
     followed = kept.read_text()
     kept.write_text(followed.replace('"shape":"', '"shape":"another '))
-    assert "could not be tried exactly" in run(box_office(), Sales, **options | {"runs": 1}).text
+    assert "could not be tried exactly" in run(without_worker(), Purchases, **options | {"runs": 1}).text
     assert kept.exists()
 
 
 @pytest.mark.usefixtures("no_random_runs")
-def test_replay_searches_near_a_lost_script():
-    found = run(box_office("race"), Sales, **SEARCH, seed=1, skip_aims=only("twins"))
+def test_race_is_found_near_its_lost_script():
+    """Twins find the race, and the replay finds it again once its script no longer fits the code."""
+    found = run(without_worker("race"), Purchases, **SEARCH, seed=1, skip_aims=only("twins"))
+    assert found.cause.kinds == ("seats_add_up",), found.text
+    assert sizes(found.smallest) == (2, [])
+    assert "box_office.py:" in found.text
+
     schedule = found.path / "schedule.jsonl"
     schedule.write_text(schedule.read_text().replace("UPDATE shows", "UPDATE renamed"))
-    result = run(box_office("race"), Sales, plan=found.path)
+    result = run(without_worker("race"), Purchases, plan=found.path)
     assert result.cause.kinds == ("seats_add_up",), result.text
 
 
@@ -125,7 +138,8 @@ def test_accepted_failure_hides_no_other():
     result = run(box_office("race"), Sales, **options, accept=["seats_add_up"], allow_errors=["500"])
     assert result.valid, result.text
     assert "accepted by 'seats_add_up'" in result.text
-    assert not run(box_office("race"), Sales, **options, accept=["each_ticket_is_complete"]).valid
+    other = run(box_office("race"), Sales, **options, accept=["each_ticket_is_complete"], shrink=False)
+    assert (other.status, other.cause.kinds) == ("invalid", ("seats_add_up",)), other.text
 
 
 class SingleUse(Scenario):
@@ -147,7 +161,7 @@ class SingleUse(Scenario):
 
 @pytest.mark.usefixtures("no_random_runs")
 def test_result_used_twice_is_excused():
-    result = run(box_office(), SingleUse, **SEARCH | {"runs": 4}, seed=1, skip_aims=only("twins"))
+    result = run(without_worker(), SingleUse, **SEARCH | {"runs": 4}, seed=1, skip_aims=only("twins"))
     assert result.valid, result.text
     assert "buy got the same result twice" in result.text
 

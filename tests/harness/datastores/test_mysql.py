@@ -114,8 +114,10 @@ def test_catalog_completes_footprints(state, send):
 
 
 @journey
-def sell_out(node):
-    assert [httpx.post(f"{node.url}/orders").status_code for _ in range(3)] == [201, 201, 409]
+def sell_out(node, set_up):
+    with set_up:
+        assert httpx.post(f"{node.url}/orders").status_code == 201
+    assert [httpx.post(f"{node.url}/orders").status_code for _ in range(2)] == [201, 409]
 
 
 @pytest.mark.needs("cc", "php")
@@ -163,7 +165,12 @@ class Inserts(Scenario):
 
 @pytest.mark.needs("cc")
 @pytest.mark.parametrize(
-    ("fault", "flush", "status"), [("kill", 1, "valid"), ("power", 1, "valid"), ("power", 0, "invalid")]
+    ("fault", "flush", "status"),
+    [
+        pytest.param("kill", 1, "valid", marks=pytest.mark.repeat),
+        ("power", 1, "valid"),
+        ("power", 0, "invalid"),
+    ],
 )
 def test_only_unsynced_commits_are_lost(fault, flush, status, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

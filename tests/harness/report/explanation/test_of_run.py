@@ -33,7 +33,8 @@ def test_all_outputs_agree(tmp_path):
         assert ended.returncode == 1, ended.stdout + ended.stderr
         return ended.stdout
 
-    printed = call("pytest", "--chaos-sim", "-x", "--junitxml=pytest.xml", "test_orders.py")
+    plugins = ("--disable-plugin-autoload", "-p", "chaos", "-p", "no:cacheprovider")
+    printed = call("pytest", *plugins, "--chaos-sim", "-x", "--junitxml=pytest.xml", "test_orders.py")
     headline = re.search(r"FAILED test_orders.py::test_orders - invalid: (.*)", printed)[1]
     assert re.match(r"is_charged_once failed, after order \d+, with connection resets at pay: ", headline)
     assert "assert False" not in printed
