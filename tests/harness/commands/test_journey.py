@@ -103,7 +103,7 @@ def test_ctrl_c_ends_the_script(project):
         try:
             eventually(file.exists)
             process.send_signal(signal.SIGINT)
-            assert process.wait(LIMIT_S) != 0
+            assert process.wait(LIMIT_S) == 255
         finally:
             process.kill()
     eventually(lambda: not alive(int(file.read_text())))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import subprocess
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -286,7 +287,16 @@ BY_NETEM = (
 )
 
 
-def test_netem_effect_or_refusal(stage: Stage) -> None:
+@pytest.fixture(scope="module")
+def refusal() -> str:
+    """The error of a fault that needs netem. It is empty if the kernel, which the lab shares, has netem."""
+    probe = ["unshare", "-n", "tc", "qdisc", "add", "dev", "lo", "root", "netem", "delay", "1ms"]
+    if subprocess.run(probe, capture_output=True, check=False).returncode == 0:
+        return ""
+    return "the kernel has no netem: run modprobe sch_netem, or use a kernel that has it"
+
+
+def test_netem_effect_or_refusal(stage: Stage, refusal: str) -> None:
     async def scene(bench: Bench) -> None:
         before = await bench.on("n1", "tc", "qdisc", "show")
         for behaviour in BY_NETEM:
@@ -296,16 +306,13 @@ def test_netem_effect_or_refusal(stage: Stage) -> None:
                 await bench.unshape()
             except ClusterError as error:
                 said = str(error)
-            without = "n1: the kernel has no netem: run modprobe sch_netem, or use a kernel that has it"
-            assert said in ("", without)
+            assert said == (f"n1: {refusal}" if refusal else "")
             assert await bench.on("n1", "tc", "qdisc", "show") == before
 
     stage.play(scene)
 
 
-def test_distances_or_refusal(
-    stage: Stage,
-) -> None:
+def test_distances_or_refusal(stage: Stage, refusal: str) -> None:
     async def scene(bench: Bench) -> None:
         before = await bench.on("n1", "tc", "qdisc", "show")
         said = ""
@@ -316,7 +323,7 @@ def test_distances_or_refusal(
             assert (await bench.bring_together()).took_effect
         except ClusterError as error:
             said = str(error).partition(": ")[2]
-        assert said in ("", "the kernel has no netem: run modprobe sch_netem, or use a kernel that has it")
+        assert said == refusal
         assert await bench.on("n1", "tc", "qdisc", "show") == before
 
     stage.play(scene)
