@@ -38,7 +38,8 @@ nightly-vagrant:
 
 SOME_TESTS := $(call by_size,tests/test_smoke.py tests/test_duration.py,tests/test_smoke.py tests/nemesis tests/workloads,)
 nightly-tests:
-	$(MAKE) test-nightly MARKERS="not containers" FIRST_SEED=$(NIGHT)000 TESTS="$(SOME_TESTS)"
+	$(MAKE) test-nightly MARKERS="not containers" FIRST_SEED=$(NIGHT)000 TESTS="$(SOME_TESTS)" \
+	    $(if $(filter small,$(SIZE)),WAITING_WORKERS=2 COVERED='*/duration.py')
 
 ALL_DEMOS := cap pacelc quorum sharding transactions events services metrics traces
 DEMOS := $(call by_size,traces,$(ALL_DEMOS),$(ALL_DEMOS))

@@ -15,12 +15,14 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import NamedTuple
 
 VERDICTS = {0: "valid", 1: "invalid", 2: "unknown", 3: "vacuous"}
 """By the exit code of `harness run`. Any other code means that the run failed."""
 INCONCLUSIVE = ("unknown", "vacuous")
 ATTEMPTS = 3
+JUNIT = Path("runs/junit")
 SIZES = ("small", "medium", "full")
 SHORTEST_S = {"sim": 30, "local": 6, "netns": 6, "vagrant": 30}
 """The time limit of a small run."""
@@ -118,8 +120,7 @@ def verdicts_of(run: Run, cluster: str, seed: int, play: Callable[[list[str]], i
     verdicts = []
     for attempt in range(ATTEMPTS):
         longer = run._replace(time_limit_s=run.time_limit_s * 2**attempt)
-        junit = f"runs/junit/{cluster}-{seed}.xml"
-        code = play([*longer.words(cluster, seed), "--junit", junit])
+        code = play([*longer.words(cluster, seed), "--junit", str(JUNIT / f"{cluster}-{seed}.xml")])
         verdicts.append(VERDICTS.get(code, f"failed with exit code {code}"))
         if verdicts[-1] not in INCONCLUSIVE:
             break
@@ -132,6 +133,7 @@ def main() -> int:
     parser.add_argument("--size", choices=SIZES, default="full")
     parser.add_argument("--seed", type=int, default=1, help="the seed of the first run; the others count on")
     args = parser.parse_args()
+    JUNIT.mkdir(parents=True, exist_ok=True)
     passed, failed = [], []
     for seed, run in enumerate(runs_of(args.cluster, args.size), args.seed):
         began_s = time.monotonic()
