@@ -10,6 +10,9 @@ from typing import Any, Final
 
 from stormcellar.checkers.history import HistoryError, OpPair, span
 from stormcellar.checkers.models import Value, frozen, show
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 READS: Final = frozenset({"read", "get"})
 WRITES: Final = frozenset({"write", "put", "delete"})

@@ -108,6 +108,7 @@ MODULES = {
 ATTRIBUTES = {
     "checkers.history": {"History": "checkers.history:PairedHistory", "Operation": "checkers.history:OpPair"},
     "checkers.linear.search": {"Search": "checkers.linear.search:MemoizedSearch"},
+    "checkers.operations": {"values_of": "checkers.older_functions"},
     "checkers.serial.changes": {"READS": "checkers.serial.facts", "Contents": "harness.journey.stage"},
     "checkers.serial.judge": {
         "Finding": "checkers.serial.findings",
