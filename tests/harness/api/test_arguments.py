@@ -129,7 +129,7 @@ def test_contradiction_is_refused(system, operations, options, reason, tmp_path)
 @CLIENTS
 def test_checker_decides_the_run(place, operations):
     VALUES.clear()
-    options = {"nodes": 1, "faults": [], "time_limit": 0.3, "seed": 1, "op_timeout": 10}
+    options = {"nodes": 1, "faults": [], "time_limit": 0.3, "min_operations": 20, "seed": 1, "op_timeout": 10}
     result = run(Memory, operations, cluster=place, workload="register", checkers=[Never()], **options)
     assert [each.checker for each in result.verdict.parts if each.status is not Status.VALID] == ["never"]
 

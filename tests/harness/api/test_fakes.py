@@ -17,7 +17,7 @@ from fastapi import FastAPI
 from stormcellar import Fake, FakeSmtp, InvalidInput, Scenario, Service, invariant, operation, run, set_up
 from tests.support.programs import checkout
 
-pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
+pytestmark = [pytest.mark.real, pytest.mark.needs("linux"), pytest.mark.usefixtures("shared_imports")]
 CALM = {"seed": 1, "time_limit": 0.3, "rate": 30, "faults": [], "concurrency": 2}
 PLACES = pytest.mark.parametrize("cluster", ["sim", "local"])
 HARD_CODED = ("https://api.pay.example", "smtp.example.com", "587")
@@ -58,6 +58,8 @@ class Orders(Scenario):
 @pytest.mark.parametrize(("flags", "status"), [((), "valid"), (("careless",), "invalid")])
 def test_lost_response_shows_double_charge(cluster, addresses, flags, status):
     faults = {"faults": ["reset:response=0.7@pay"], "fault_interval": 0.3, "time_limit": 1.5}
+    if (cluster, status) == ("local", "invalid"):
+        faults |= {"stop_on_violation": True, "time_limit": 120}
     result = run(shop(addresses, *flags), Orders, cluster=cluster, **CALM | faults)
     assert result.status == status, result.text
 
@@ -82,7 +84,8 @@ def test_hard_coded_name_needs_simulator():
 
 @PLACES
 def test_exception_of_fake_fails_run(cluster):
-    result = run(shop(handler=lambda request: request.json()["amount"]), Orders, cluster=cluster, **CALM)
+    service = shop(handler=lambda request: request.json()["amount"])
+    result = run(service, Orders, cluster=cluster, min_operations=2, **CALM)
     assert result.status == "failed"
     assert result.failures[0].startswith("the fake pay raised KeyError: 'amount'")
 

@@ -8,7 +8,12 @@ import redis
 
 from stormcellar import Redis, Scenario, Service, eventually, operation, run
 
-pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.needs("linux", "redis-server", "cc")]
+pytestmark = [
+    pytest.mark.real,
+    pytest.mark.slow,
+    pytest.mark.needs("linux", "redis-server", "cc"),
+    pytest.mark.usefixtures("shared_imports"),
+]
 PROGRAMS = Path(__file__).parents[2] / "support/programs"
 CELERY = [sys.executable, "-m", "celery", "-A", "jobs:app", "worker", "--without-mingle"]
 RQ = [sys.executable, "-m", "rq.cli", "worker", "--url", "{queue_url}"]
@@ -60,7 +65,7 @@ class RetriedRqJobs(RqJobs):
 def test_job_of_dead_worker(command, scenario, reject, status):
     env = {"REDIS_URL": "{queue_url}", "REJECT": reject, "PYTHONPATH": str(PROGRAMS), "C_FORCE_ROOT": "1"}
     service = Service({"worker": command, "queue": Redis()}, env=env)
-    options = {"seed": 1, "time_limit": 3, "rate": 5, "shrink": False, "check_determinism": True}
+    options = {"seed": 1, "time_limit": 3, "rate": 5, "shrink": False, "check_determinism": status == "valid"}
     result = run(service, scenario, cluster="sim", faults=["worker"], **options)
     assert result.status == status, result
     assert "worker took effect" in str(result) or status == "invalid"

@@ -12,8 +12,10 @@ import pytest
 from stormcellar import Refused, Scenario, always, operation, run
 from tests.support.command import call_harness
 
-pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
+pytestmark = [pytest.mark.real, pytest.mark.needs("linux"), pytest.mark.usefixtures("shared_imports")]
 SHORT = {"cluster": "sim", "seed": 1, "time_limit": 2, "rate": 30, "model": "register", "recovery_limit": 5}
+COUNTED = {"time_limit": 0.1, "min_operations": 60}
+"""As many operations as `SHORT` makes in the simulator, however busy the machine is."""
 
 
 class Files:
@@ -88,12 +90,14 @@ class Leak(Scenario):
             self.pool.release()
 
 
+@pytest.mark.usefixtures("load_is_no_excuse")
 def test_real_node_shows_tasks(monkeypatch):
     monkeypatch.setattr(
         "stormcellar.harness.scenario.workload.ScenarioWorkload.final_generator", lambda *_: None
     )
-    result = run(Leak, faults=[], time_limit=1, recovery_limit=0.5, op_timeout=3, concurrency=1, seed=1)
-    assert part(result, "recovery").status.value in ("invalid", "unknown")  # the latter on a busy machine
+    until_leaked = {"time_limit": 0.1, "min_operations": 4, "concurrency": 1}
+    result = run(Leak, faults=[], recovery_limit=0.5, op_timeout=3, seed=1, **until_leaked)
+    assert part(result, "recovery").status.value == "invalid", result.text
     assert any("waiting in fetch (" in note for note in result.notes), result.text
 
 
@@ -125,7 +129,7 @@ class WithoutTable(Files):
         (Asserting, {}, "node-errors: AssertionError"),
         (Asserting, {"allow_errors": "AssertionError"}, "None"),
         (Stating, {}, "node-errors: the index agrees"),
-        (Stating, {"cluster": "local", "op_timeout": 10}, "node-errors: the index agrees"),
+        (Stating, {"cluster": "local", "op_timeout": 10, **COUNTED}, "node-errors: the index agrees"),
         (Dying, {"forbid_errors": ["all"]}, "node-errors: KeyError"),
         (WithoutTable, {"forbid_errors": ["all"]}, "node-errors: sqlite3.OperationalError"),
     ],

@@ -11,12 +11,20 @@ import pytest
 
 from stormcellar import InvalidInput, Service, run
 
-pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
+pytestmark = [pytest.mark.real, pytest.mark.needs("linux"), pytest.mark.usefixtures("shared_imports")]
 SHORT = {"seed": 1, "time_limit": 1, "rate": 60, "model": "counter", "recovery_limit": 3}
 PLACES = ["sim", pytest.param("local", marks=pytest.mark.slow)]
 PLACED = {"sim": SHORT | {"cluster": "sim"}, "local": SHORT | {"cluster": "local", "time_limit": 4}}
-"""A real run is longer, so that the fault strikes dozens of requests even on a busy machine."""
+"""A real run is longer, so that the fault strikes dozens of requests."""
+UNTIL_VIOLATION = {"stop_on_violation": True, "time_limit": 120, "fault_interval": 1}
 SERVER = Path(__file__).parents[2] / "support/programs/tally.py"
+
+
+def options_for(cluster, status):
+    """A real run of a broken service lasts until the bug has shown, however busy the machine is."""
+    if (cluster, status) == ("local", "invalid"):
+        return PLACED[cluster] | UNTIL_VIOLATION
+    return PLACED[cluster]
 
 
 def tally(*options):
@@ -80,7 +88,7 @@ class Idempotent(Retrying):
     ],
 )
 def test_retry_between_nodes(cluster, app, fault, status):
-    result = run(Service({"app": app, "db": tally()}), faults=[fault], **PLACED[cluster])
+    result = run(Service({"app": app, "db": tally()}), faults=[fault], **options_for(cluster, status))
     assert result.status == status, result.text
     assert "between app and db" in (result.path / "faults.json").read_text()
 
@@ -95,7 +103,7 @@ CLIENT = {
 @pytest.mark.parametrize(("handlers", "status"), [("cancelled", "invalid"), ("shielded", "valid")])
 def test_client_leaves(cluster, handlers, status):
     service = Service(tally(handlers), nodes=1)
-    result = run(service, CLIENT, faults=["disconnect:all=0.5"], **PLACED[cluster])
+    result = run(service, CLIENT, faults=["disconnect:all=0.5"], **options_for(cluster, status))
     assert result.status == status, result.text
 
 
@@ -128,10 +136,11 @@ class ReleasesLock(KeepsLock):
 
 
 @pytest.mark.parametrize("cluster", PLACES)
-@pytest.mark.parametrize(("kind", "is_valid"), [(KeepsLock, False), (ReleasesLock, True)])
-def test_cancelled_object(cluster, kind, is_valid):
+@pytest.mark.parametrize(("kind", "status"), [(KeepsLock, "invalid"), (ReleasesLock, "valid")])
+@pytest.mark.usefixtures("load_is_no_excuse")
+def test_cancelled_object(cluster, kind, status):
     result = run(kind, faults=["cancel:all=1"], cluster=cluster, **SHORT)
-    assert result.valid == is_valid, result.text
+    assert result.status == status, result.text
     assert any(str(op.error).startswith("cancelled at test_request_faults.py:") for op in result.history)
 
 

@@ -14,7 +14,7 @@ import pytest
 
 from stormcellar import Refused, Scenario, Service, eventually, invariant, operation, run
 
-pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
+pytestmark = [pytest.mark.real, pytest.mark.needs("linux"), pytest.mark.usefixtures("shared_imports")]
 CALM = {"cluster": "sim", "seed": 1, "time_limit": 0.3, "rate": 30, "faults": []}
 CRASHING = CALM | {"time_limit": 1, "faults": ["kill"]}
 
@@ -184,12 +184,24 @@ def test_missing_await_is_refused(kind):
     assert "never awaited the coroutine fail_later" in result.failures[0]
 
 
-def test_optimized_python_is_refused():
-    program = f"from {__name__} import *; print(run(Notes, **CALM | {{'cluster': 'local'}}).failures[0])"
-    env = {"PYTHONOPTIMIZE": "1", "PYTHONPATH": ":".join(sys.path), "PYTHONDONTWRITEBYTECODE": "1"}
-    done = subprocess.run(
-        [sys.executable, "-c", program], env=env, capture_output=True, text=True, check=False
-    )
+OPTIMIZED = """
+from stormcellar import Scenario, operation, run
+
+class Checks(Scenario):
+    @operation
+    def check(self):
+        assert False
+
+if __name__ == "__main__":
+    print(run(Checks, cluster="local", faults=[], time_limit=0.1, min_operations=2).failures[0])
+"""
+
+
+def test_optimized_python_is_refused(tmp_path):
+    """Optimized Python compiles every module again, so the node shares the result with its parent."""
+    Path("checks.py").write_text(OPTIMIZED)
+    env = {"PYTHONOPTIMIZE": "1", "PYTHONPYCACHEPREFIX": str(tmp_path / "compiled")}
+    done = subprocess.run([sys.executable, "checks.py"], env=env, capture_output=True, text=True, check=False)
     assert "PYTHONOPTIMIZE" in done.stdout, done.stderr
 
 
@@ -307,4 +319,4 @@ def test_accepting_one_violation_keeps_the_other(kind, accepted):
 
 def test_accepting_every_violation():
     result = run(TwoAssertions, **CALM, accept=["first", "second"])
-    assert result.status != "invalid", result.text
+    assert result.status == "valid", result.text

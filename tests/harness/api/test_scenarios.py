@@ -13,7 +13,7 @@ from stormcellar import Failed, Scenario, Service, eventually, invariant, operat
 from tests.support.programs import orders
 from tests.support.programs.orders import Shop, ask
 
-pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
+pytestmark = [pytest.mark.real, pytest.mark.needs("linux"), pytest.mark.usefixtures("shared_imports")]
 SHORT = {"cluster": "sim", "seed": 1, "time_limit": 3, "rate": 20, "faults": "kill"}
 
 
@@ -55,7 +55,7 @@ def test_double_charge_is_shrunk():
     assert small.cause == result.cause
     assert len([op for op in small.history if op.type == "invoke" and not op.final]) <= 4
     assert run(shop("double"), Shop, plan=small.path).cause == result.cause
-    assert run(shop(), Shop, plan=small.path).status != "invalid"
+    assert run(shop(), Shop, plan=small.path).status == "valid"
 
 
 class Blind(Scenario):
@@ -137,7 +137,7 @@ def test_both_kinds_of_async():
         values[key] = value
 
     options = {"seed": 1, "time_limit": 0.5, "faults": [], "op_timeout": 10, "concurrency": 1}
-    result = run(shop(), {"read": read, "write": write}, model="register", **options)
+    result = run(shop(), {"read": read, "write": write}, model="register", min_operations=30, **options)
     assert result.valid, result.text
     assert (result.counts("read")["fail"], result.counts("write")["info"]) == (0, 1)
 
@@ -163,7 +163,7 @@ class RacySums(Sums):
 @pytest.mark.parametrize("cluster", ["sim", "local"])
 def test_object_without_server(cluster):
     options = {"cluster": cluster, "seed": 1, "time_limit": 1, "faults": [], "op_timeout": 10}
-    assert run(Sums, model="counter", **options).valid
+    assert run(Sums, model="counter", min_operations=30, **options).valid
 
 
 def test_search_shrinks_and_remembers():

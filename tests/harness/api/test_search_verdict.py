@@ -6,7 +6,7 @@ import pytest
 
 from stormcellar import Refused, Scenario, invariant, operation, run
 
-pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
+pytestmark = [pytest.mark.real, pytest.mark.needs("linux"), pytest.mark.usefixtures("shared_imports")]
 SEARCH = {"cluster": "sim", "seed": 1, "runs": 3, "jobs": 1, "time_limit": 1, "rate": 30}
 
 

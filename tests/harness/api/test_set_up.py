@@ -20,7 +20,7 @@ from stormcellar import (
     set_up_client,
 )
 
-pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
+pytestmark = [pytest.mark.real, pytest.mark.needs("linux"), pytest.mark.usefixtures("shared_imports")]
 CALM = {"seed": 1, "time_limit": 0.3, "rate": 50, "faults": [], "concurrency": 3}
 PLACES = pytest.mark.parametrize("cluster", ["sim", "local"])
 FILES = [sys.executable, "-m", "http.server", "--bind", "{host}", "--directory", "{data}", "{port}"]
@@ -59,7 +59,7 @@ class LogsIn(Scenario):
 
 @PLACES
 def test_steps_precede_all_operations(cluster):
-    result = run(site(), LogsIn, cluster=cluster, **CALM)
+    result = run(site(), LogsIn, cluster=cluster, min_operations=10, **CALM)
     assert result.valid, result.text
     assert {op.f for op in result.history} == {"visit", "is_published"}
 

@@ -25,7 +25,7 @@ class Starts(Scenario):
 def test_supervised_node_is_restarted(tmp_path, cluster):
     (starts := tmp_path / "starts").touch()
     service = Service({"app": Starts, "worker": EXITING}, env={"STARTS": starts}, supervised=["worker"])
-    result = run(service, cluster=cluster, seed=1, faults=[], time_limit=0.2)
+    result = run(service, cluster=cluster, seed=1, faults=[], time_limit=0.2, min_operations=2)
     assert result.valid, result.text
 
 

@@ -67,7 +67,15 @@ class TestServers:
     pytestmark = real
 
     @pytest.mark.slow
-    @pytest.mark.parametrize("server", SERVERS)
+    @pytest.mark.parametrize(
+        "server",
+        [
+            "threads",
+            "uvicorn",
+            pytest.param("sync", marks=pytest.mark.repeat),
+            pytest.param("uvicorn worker", marks=pytest.mark.repeat),
+        ],
+    )
     def test_correct_service_survives(self, server):
         faults = ["worker", "kill", "pause", "power", "restart:graceful"]
         result = counter(
