@@ -23,7 +23,7 @@ def fixed() -> str:
 def test_bank_fails_until_fixed(tmp_path: Path) -> None:
     for module, text in (("test_bank", EXAMPLE), ("test_fixed", fixed())):
         assert 'faults=["pause"])' in text
-        text = text.replace('faults=["pause"])', 'faults=["pause"], time_limit_s=1.5)')
+        text = text.replace('faults=["pause"])', 'faults=["pause"], time_limit_s=1.5, shrink=False)')
         (tmp_path / f"{module}.py").write_text(text.replace("test_bank:", f"{module}:"))
     options = ("--chaos", "--chaos-sim", "--chaos-seed=1", "--chaos-runs=4", "-p", "no:cacheprovider", "-rA")
     command = (sys.executable, "-m", "pytest", *options)

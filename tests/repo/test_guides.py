@@ -23,11 +23,6 @@ SCENARIOS = {
     "fastapi": ("test_invoices.py", "each_invoice_is_charged_once"),
 }
 """The file with each example's scenario, and the rule that its bug breaks."""
-on_each = pytest.mark.parametrize("guide", SCENARIOS)
-on_each_scenario = pytest.mark.parametrize(
-    "guide", ["flask", *(pytest.param(guide, marks=pytest.mark.repeat) for guide in ("django", "fastapi"))]
-)
-"""The journeys already run each example in the simulator, and a scenario is searched alike in all three."""
 SHORT = """
 import pytest
 
@@ -36,6 +31,13 @@ def chaos_run(chaos_run):
     return lambda *arguments, **options: chaos_run(*arguments, **options, seed=1, {})
 """
 """A conftest.py that adds options to the example's test."""
+
+
+def on_each_guide(*, in_ci):
+    """Gives the other guides the marker `repeat`. CI runs each example with its bug and without it, but as
+    either a journey or a scenario, because those are searched alike in all three."""
+    guides = [pytest.param(guide, marks=() if guide in in_ci else pytest.mark.repeat) for guide in SCENARIOS]
+    return pytest.mark.parametrize("guide", guides)
 
 
 def copy_of(example, folder):
@@ -75,22 +77,24 @@ def test_readme_shows_real_output(program, code, tmp_path):
     assert done.returncode == code
 
 
-@on_each
+@pytest.mark.parametrize("guide", SCENARIOS)
 def test_journey_finds_planted_bug(guide, tmp_path):
     """Only FastAPI's example has a second finding to wait for."""
-    page, done = follow(guide, tmp_path, f"keep_going={guide == 'fastapi'}", is_broken=True)
+    page, done = follow(guide, tmp_path, f"keep_going={guide == 'fastapi'}, shrink=False", is_broken=True)
     (findings,) = re.findall(r"^to accept a finding.*\n(?:  .*\n)+", page, re.M)
     assert (done.returncode, findings in done.stdout) == (1, True), done.stdout + done.stderr
 
 
-@on_each
+@on_each_guide(in_ci=["django", "fastapi"])
 def test_correct_journey_passes(guide, tmp_path):
     _, done = follow(guide, tmp_path, is_broken=False)
     assert (done.returncode, "1 passed" in done.stdout) == (0, True), done.stdout + done.stderr
 
 
-@on_each_scenario
+@pytest.mark.repeat
+@pytest.mark.parametrize("guide", SCENARIOS)
 def test_search_finds_planted_bug(guide, tmp_path):
+    """In CI, test_tutorial.py searches a broken scenario."""
     file, rule = SCENARIOS[guide]
     _, done = follow(
         guide, tmp_path, "runs=30, jobs=1, keep_going=False, shrink=False", is_broken=True, file=file
@@ -99,7 +103,7 @@ def test_search_finds_planted_bug(guide, tmp_path):
     assert re.search(rf"^{rule} (failed|did not come true)", done.stdout, re.M), done.stdout
 
 
-@on_each_scenario
+@on_each_guide(in_ci=["flask"])
 def test_correct_example_passes(guide, tmp_path):
     """Django gets a single run, because each start of its three processes takes seconds."""
     size = "time_limit=6" if guide == "django" else "runs=2, jobs=1, time_limit=4"

@@ -46,7 +46,7 @@ def test_chapters_in_order(tmp_path):
             ["sh", "-c", command], cwd=shop, env=env, capture_output=True, text=True, check=False
         )
         is_failing = is_broken and "harness shrink" not in command
-        assert ended.returncode in ((1,) if is_failing else (0, int(is_broken))), f"{command}\n{ended.stdout}"
+        assert ended.returncode == (1 if is_failing else 0), f"{command}\n{ended.stdout}"
         assert not is_failing or re.search(FAILURES, ended.stdout)
         done.append(command)
 
