@@ -25,7 +25,7 @@ from tests.support.tiers import Tier
 CORPORA = "STORMCELLAR_CORPORA"
 OPTIONAL = "STORMCELLAR_OPTIONAL"
 TIME_LIMIT_S = 600
-"""After this long, a test counts as hanging. No test comes near it, even on a busy machine."""
+"""After this long, a test counts as hanging. One that comes near it needs `pytest.mark.timeout`."""
 LONG_TIME_LIMIT_S = 3600
 """The same for the nightly tier and for the tests marked `optional`."""
 GARBAGE_OBJECTS = 50_000
@@ -96,6 +96,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             item.add_marker(pytest.mark.skip(reason="; ".join(filter(None, reasons))))
     config.hook.pytest_deselected(items=[item for item in items if item not in kept])
     items[:] = [item for item in items if item in kept]
+    items.sort(key=_has_usual_limit)
+
+
+def _has_usual_limit(item: pytest.Item) -> bool:
+    """A test that needs a longer time limit starts first, or the other workers would wait for it."""
+    return item.get_closest_marker("timeout") is None
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -71,7 +71,7 @@ def test_hangs():
     threading.Event().wait()
 
 @pytest.mark.timeout(60)
-def test_next(): pass
+def test_long(): pass
 """
 
 pytestmark = pytest.mark.real
@@ -102,9 +102,11 @@ def test_fast_and_rest_cover_all(tmp_path):
 
 
 def test_every_test_has_time_limit(tmp_path):
-    assert f"timeout: {TIME_LIMIT_S}s" in run(tmp_path, HANGS, "--collect-only")
+    collected = run(tmp_path, HANGS, "--collect-only")
+    assert f"timeout: {TIME_LIMIT_S}s" in collected
+    assert re.findall(r"<Function test_(\w+)", collected) == ["long", "hangs"]
     output = run(tmp_path, HANGS, "--timeout", "0.1", "-o", "timeout_func_only=true")
-    assert (named("FAILED", output), named("PASSED", output)) == ({"hangs"}, {"next"})
+    assert (named("FAILED", output), named("PASSED", output)) == ({"hangs"}, {"long"})
 
 
 def test_unmarked_process_fails_test(tmp_path):

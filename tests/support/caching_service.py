@@ -14,13 +14,16 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.request import Request, urlopen
 
+TIMEOUT_S = 0.5
+"""Shorter than a partition, but long enough for a busy machine to connect."""
+
 values: dict[str, str] = {}
 unwritten: queue.Queue[tuple[str, str]] = queue.Queue()
 
 
 def ask_database(*words: str) -> str | None:
     host, port = sys.argv[2].split(":")
-    with socket.create_connection((host, int(port)), 0.1) as connection:
+    with socket.create_connection((host, int(port)), TIMEOUT_S) as connection:
         sent = [f"*{len(words)}", *[part for word in words for part in (f"${len(word)}", word)], ""]
         connection.sendall("\r\n".join(sent).encode())
         reader = connection.makefile()

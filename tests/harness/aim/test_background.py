@@ -10,7 +10,7 @@ from stormcellar import Postgres, Scenario, Service, eventually, journey, operat
 from stormcellar.harness.fuzz.search import RandomRuns
 from tests.support.box_office import MARKS, post
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.usefixtures("shared_imports")]
 PROGRAM = [sys.executable, str(Path(__file__).parents[2] / "support/programs/printers.py")]
 SEARCH = {
     "cluster": "sim",

@@ -21,7 +21,7 @@ from tests.support.box_office import (
     without_worker,
 )
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.usefixtures("shared_imports")]
 SEARCH = {"cluster": "sim", "jobs": 1, "runs": 12, "keep_going": False}
 
 

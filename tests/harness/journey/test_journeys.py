@@ -9,6 +9,7 @@ from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.shrink.smallest import Reason
 from tests.support.box_office import MARKS, Sales, box_office, post, report, without_worker
 
+pytestmark = pytest.mark.usefixtures("shared_imports")
 SEARCH = {"cluster": "sim", "seed": 1}
 
 

@@ -9,7 +9,7 @@ from stormcellar import Postgres, Redis, Service, journey, run
 from tests.support import programs
 from tests.support.box_office import MARKS, post
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.usefixtures("shared_imports")]
 WORKERS = {
     "celery": ["-m", "celery", "--app=dispatch", "worker", "--concurrency=1"],
     "rq": ["-m", "rq.cli", "worker", "--url={queue_url}", "--worker-class=rq.SimpleWorker"],

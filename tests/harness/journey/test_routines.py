@@ -10,7 +10,7 @@ from stormcellar import Postgres, Service, journey, run
 from tests.support import programs
 from tests.support.box_office import MARKS, post
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.usefixtures("shared_imports")]
 
 
 @journey
