@@ -9,9 +9,8 @@ by_size = $(strip $(if $(filter small,$(SIZE)),$(1),$(if $(filter medium,$(SIZE)
 # must give the same result every day because .ci/run includes it.
 NIGHT := $(or $(NIGHT),$(if $(filter small,$(SIZE)),1,$(shell date -u +%Y%m%d)))
 
-KNOWN_BUGS_JOBS := $(addprefix nightly-bugs-,libraries blind jobs requests)
-NIGHTLY_JOBS := $(addprefix nightly-,sim local netns tests demos ubsan campaign mutants checker membership) \
-    $(KNOWN_BUGS_JOBS) nightly-vagrant
+NIGHTLY_JOBS := $(addprefix nightly-,sim local netns tests demos ubsan campaign mutants checker membership \
+    library-bugs trial-bugs vagrant)
 CI_JOBS := $(addprefix ci-,fast without-nodes lowest newest containers all)
 .PHONY: nightly night size packages $(NIGHTLY_JOBS) $(CI_JOBS)
 
@@ -68,6 +67,21 @@ nightly-checker:
 
 nightly-membership:
 	$(MAKE) membership-campaign SCENES=$(call by_size,20,3000,30000) FIRST=$(NIGHT)00000
+
+# Closed bugs of other projects must still be found, and their fixed releases may only have the listed findings. At the
+# full size, each bug also gets a new seed, which only reports its rate.
+KNOWN_BUGS := $(BIN)/python examples/known_bugs
+ONE_BUG := persist-queue-get --list examples/known_bugs/bugs.toml --fixed-runs 2
+nightly-library-bugs:
+	$(KNOWN_BUGS) table $(call by_size,$(ONE_BUG) --shrink-time 1,persist-queue-get redis-cancel redis-pool,--new-seeds 1)
+
+TRIALS := $(addprefix examples/known_bugs/,blind.toml second_trial/jobs.toml second_trial/requests.toml)
+nightly-trial-bugs:
+ifeq ($(SIZE),full)
+	status=0; for list in $(TRIALS); do $(KNOWN_BUGS) trial --list $$list --new-seeds 1 || status=1; done; exit $$status
+else
+	$(KNOWN_BUGS) trial $(call by_size,$(ONE_BUG),otp-verification advanced-alchemy-update plans-invoices)
+endif
 
 ci-fast: check run
 	$(MAKE) test TESTS="$(SOME_TESTS)"

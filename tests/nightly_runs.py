@@ -91,12 +91,16 @@ RUNS = {
     "netns": (
         Run("register", "linearizable", "partition,kill,pause,clock", 300),
         Run("register", "linearizable", "disk,power,kill", 300),
-        Run("register", "linearizable", "packets,strobe,drift", 300),
+        Run("register", "linearizable", "packets:loss,strobe,drift", 300),
         Run("register", "linearizable", "clients,files,stress,restart,membership", 300),
         Run("kv", "quorum", "partition,kill,pause", 300),
         Run("set-full", "linearizable", "partition,kill,pause", 120),
     ),
-    "vagrant": (Run("register", "linearizable", "partition,clock,kill", 60),),
+    "vagrant": (
+        Run("register", "linearizable", "partition,clock,kill", 60),
+        # Namespaces share the kernel of this machine, which may lack the module for delays.
+        Run("register", "linearizable", "packets", 60),
+    ),
 }
 
 

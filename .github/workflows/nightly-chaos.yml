@@ -34,7 +34,7 @@ jobs:
       fail-fast: false
       matrix:
         job: [sim, local, netns, tests, demos, ubsan, campaign, mutants, checker, membership,
-              bugs-libraries, bugs-blind, bugs-jobs, bugs-requests]
+              library-bugs, trial-bugs]
     env:
       JOB: ${{ matrix.job }}
     steps:

@@ -24,7 +24,7 @@ def test_runs_cover_the_catalog():
     runs = [run for runs in RUNS.values() for run in runs]
     assert {run.workload for run in runs} == set(WORKLOADS)
     of_store = set(catalog.FAULTS) - {"cancel", "worker"}  # which need async operations, or child processes
-    assert {fault for run in runs for fault in run.faults.split(",")} == of_store
+    assert {fault.partition(":")[0] for run in runs for fault in run.faults.split(",")} == of_store
     assert set(RUNS) == set(catalog.places_of(Store())) - {"ssh"}
     assert all(len(set(runs)) == len(runs) for runs in RUNS.values())
 
