@@ -43,8 +43,8 @@ quick: .venv/dev.stamp
 	$(BIN)/python -m tests.quick --since $(SINCE)
 
 # For Pythons without the storage engine of nodes.
-test-without-nodes: TESTS = tests/checkers tests/nemesis tests/workloads tests/harness/generators tests/harness/analysis \
-    tests/harness/runner tests/harness/report
+test-without-nodes: TESTS = tests/checkers tests/nemesis tests/workloads tests/harness/core/generators tests/harness/one_run/analysis \
+    tests/harness/core/runner tests/harness/one_run/report
 test-without-nodes: .venv/dev.stamp
 	$(BIN)/python $(PYTEST) -n logical -m "not real" $(TESTS)
 
@@ -65,7 +65,7 @@ test-versions: setup
 	.venv/$(VERSIONS)/bin/python $(ALL_TESTS)
 ifeq ($(VERSIONS),lowest)
 	.venv/lowest/bin/python -m pip install --quiet "pytest==$$(sed -n 's/^pytest = \["pytest>=\([^"]*\)".*/\1/p' pyproject.toml)"
-	.venv/lowest/bin/python -m pytest -n $(WAITING_WORKERS) tests/harness/plugin
+	.venv/lowest/bin/python -m pytest -n $(WAITING_WORKERS) tests/harness/api/plugin
 endif
 
 check: .venv/dev.stamp check-c

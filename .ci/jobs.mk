@@ -70,12 +70,12 @@ nightly-membership:
 
 # Closed bugs of other projects must still be found, and their fixed releases may only have the listed findings. At the
 # full size, each bug also gets a new seed, which only reports its rate.
-KNOWN_BUGS := $(BIN)/python examples/known_bugs
-ONE_BUG := persist-queue-get --list examples/known_bugs/bugs.toml --fixed-runs 2
+KNOWN_BUGS := $(BIN)/python benchmarks/known_bugs
+ONE_BUG := persist-queue-get --list benchmarks/known_bugs/bugs.toml --fixed-runs 2
 nightly-library-bugs:
 	$(KNOWN_BUGS) table $(call by_size,$(ONE_BUG) --shrink-time 1,persist-queue-get redis-cancel redis-pool,--new-seeds 1)
 
-TRIALS := $(addprefix examples/known_bugs/,blind.toml second_trial/jobs.toml second_trial/requests.toml)
+TRIALS := $(addprefix benchmarks/known_bugs/,blind.toml second_trial/jobs.toml second_trial/requests.toml)
 nightly-trial-bugs:
 ifeq ($(SIZE),full)
 	status=0; for list in $(TRIALS); do $(KNOWN_BUGS) trial --list $$list --new-seeds 1 || status=1; done; exit $$status
@@ -88,7 +88,7 @@ ci-fast: check run
 
 # For a Python on which nodes of the store do not run, because their storage engine has no build for it.
 ci-without-nodes: run
-	$(MAKE) test-without-nodes $(if $(filter small,$(SIZE)),TESTS=tests/harness/generators)
+	$(MAKE) test-without-nodes $(if $(filter small,$(SIZE)),TESTS=tests/harness/core/generators)
 
 # The other jobs have the versions in the lock files.
 ci-lowest ci-newest: ci-%:

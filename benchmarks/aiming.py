@@ -8,8 +8,8 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from stormcellar.harness.mutants.changes import Mutant, read_mutants
-from stormcellar.harness.mutants.trials import Effort, Way, in_process, without_change
+from stormcellar.harness.commands.mutants.changes import Mutant, read_mutants
+from stormcellar.harness.commands.mutants.trials import Effort, Way, in_process, without_change
 
 ESSENTIAL = ("workload", "level", "nodes")
 """The settings without which a mutant's code would not run."""

@@ -24,7 +24,7 @@ from typing import Any, Final, NamedTuple
 from rich.table import Table
 
 from benchmarks.databases import PR_SET_CHILD_SUBREAPER, SHOP
-from stormcellar.harness.aim.attempts import PARTS
+from stormcellar.harness.search.aim.attempts import PARTS
 
 SITE: Final = Path(__file__).with_name("notes_site")
 SHORT: Final = {"faults": [], "time_limit": 0.2, "rate": 20}

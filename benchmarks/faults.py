@@ -17,15 +17,21 @@ from rich.table import Table
 from rich.text import Text
 
 from stormcellar import interrupt
-from stormcellar.harness.cluster.base import ClusterError, Evidence, Lost, NotSent, PacketConditions
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
-from stormcellar.harness.interfaces.fault import HostNeed
-from stormcellar.harness.netns import lab
-from stormcellar.harness.netns.lab import Lab
-from stormcellar.harness.netns.layout import LabError
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.ssh.connection import Connection
-from stormcellar.harness.systems.database_system import HostedDatabase
+from stormcellar.harness.core.interfaces.cluster import (
+    ClusterError,
+    Evidence,
+    Lost,
+    NotSent,
+    PacketConditions,
+)
+from stormcellar.harness.core.interfaces.fault import HostNeed
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.definitions.database.database_system import HostedDatabase
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.netns.lab import Lab
+from stormcellar.harness.hosts.netns.layout import LabError
+from stormcellar.harness.hosts.ssh.connection import Connection
 from stormcellar.nemesis.grudge import complete
 from stormcellar.store.core.messages import Put
 from stormcellar.systems.store import Store

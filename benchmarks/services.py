@@ -31,7 +31,7 @@ import sys
 from fixed_bank import add, read
 from stormcellar import Service
 from stormcellar.harness.api.options import read_arguments
-from stormcellar.harness.fuzz.single_run import run_seed
+from stormcellar.harness.search.fuzz.single_run import run_seed
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 
 words = [sys.executable, "-m", "uvicorn", "fixed_bank:app", "--host", "{host}", "--port", "{port}"]

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from rich.table import Table
 
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.records.run_dir import RunDir
-from stormcellar.harness.runner.run import execute
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.run import execute
+from stormcellar.harness.one_run.assembly import catalog
 
 RUNS = {
     "the default: linearizable, every fault": Plan(seed=1),

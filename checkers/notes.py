@@ -1,8 +1,8 @@
 """Notes: what a reader should know besides a verdict, as values that code can tell apart.
 
-A note has fields and no wording, which `harness/report/notes.py` adds. The kinds in this module are about one
-run, and are stored with it under the names of their classes. To add one, write its class, list it in
-`RunNote`, and give it words. A note that is never stored can subclass `Note` in any other module.
+A note has fields and no wording, which `harness/one_run/analysis/notes.py` adds. The kinds in this module are
+about one run, and are stored with it under the names of their classes. To add one, write its class, list it
+in `RunNote`, and give it words. A note that is never stored can subclass `Note` in any other module.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ OUTSIDE: Final = {
     "README.md": "overview.md",
     "CHANGELOG.md": "changelog.md",
     "CONTRIBUTING.md": "contributing.md",
-    "examples/known_bugs/README.md": "known-bugs.md",
+    "benchmarks/known_bugs/README.md": "known-bugs.md",
     "benchmarks/README.md": "benchmarks.md",
     "tests/README.md": "tests.md",
     "vagrant/README.md": "vagrant.md",

@@ -24,13 +24,13 @@ from rich.terminal_theme import MONOKAI
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.linear import Stream
-from stormcellar.harness.aim.attempts import PARTS
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.cluster.base import NodeState
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.records.run_dir import RunDir
-from stormcellar.harness.report.live import Live
-from stormcellar.harness.runner.run import execute
+from stormcellar.harness.core.interfaces.cluster import NodeState
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.run import execute
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.report.live import Live
+from stormcellar.harness.search.aim.attempts import PARTS
 from tests.support.browser import Browser, program
 
 IMAGES: Final = Path(__file__).parent / "images"

@@ -15,15 +15,15 @@ from docs.hooks import commands
 from stormcellar import Scenario, Service, operation
 from stormcellar.harness import pytest_plugin
 from stormcellar.harness.api.options import Options, RunOptions, read_arguments
+from stormcellar.harness.api.plugin.clusters import PlaceOptions
+from stormcellar.harness.api.plugin.fixtures import SEARCH_FLAGS
 from stormcellar.harness.api.request import DEFAULT_RUNS
 from stormcellar.harness.api.result import SHRINK_S
-from stormcellar.harness.assembly.plan_defaults import complete
 from stormcellar.harness.cli import _parser as harness_parser
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.planning.plan_file import FIELDS
-from stormcellar.harness.planning.settings import settings_of
-from stormcellar.harness.plugin.clusters import PlaceOptions
-from stormcellar.harness.plugin.fixtures import SEARCH_FLAGS
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.plan.plan_file import FIELDS
+from stormcellar.harness.core.plan.settings import settings_of
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.old_names import KEYWORDS
 
 DEFAULTS: Final = {

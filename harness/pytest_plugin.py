@@ -1,8 +1,8 @@
 """The options `pytest --chaos` and `pytest --races`. See docs/reference/options.md.
 
 Every pytest in the environment loads this module, so it imports nothing of stormcellar. With `--chaos` or
-`--chaos-sim` it loads `harness/plugin/`; without them, tests with `chaos_cluster` or `chaos_run` are skipped.
-With `--races` it loads `harness/suites/`.
+`--chaos-sim` it loads `harness/api/plugin/`; without them, tests with `chaos_cluster` or `chaos_run` are
+skipped. With `--races` it loads `harness/races/`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 PLUGINS = tuple(
-    f"stormcellar.harness.plugin.{name}" for name in ("fixtures", "terminal_summary", "plan_files")
+    f"stormcellar.harness.api.plugin.{name}" for name in ("fixtures", "terminal_summary", "plan_files")
 )
 ASKED_BY = frozenset({"chaos_cluster", "chaos_run"})
 NEED_CHAOS = tuple(
@@ -100,7 +100,7 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None
     flags = vars(early_config.known_args_namespace)
     if any(value for name, value in flags.items() if name.partition("_")[0] == "races"):
         with _plain_imports():
-            plugin = import_module("stormcellar.harness.suites.plugin").plugin_for(early_config)
+            plugin = import_module("stormcellar.harness.races.plugin").plugin_for(early_config)
         early_config.pluginmanager.register(plugin, "races")
     return (yield)
 

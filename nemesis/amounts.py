@@ -9,7 +9,7 @@ import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from stormcellar.harness.generators.seeded import fork, uniform_int
+from stormcellar.harness.core.generators.seeded import fork, uniform_int
 
 _WHOLE: Final = re.compile(r"[+-]?[0-9]{1,15}", re.ASCII)
 _FRACTION: Final = re.compile(r"[0-9]*\.?[0-9]{1,15}", re.ASCII)

@@ -14,10 +14,10 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.cluster.base import Cluster, Evidence
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.generators.seeded import choice, fork
-from stormcellar.harness.interfaces.fault import (
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.seeded import choice, fork
+from stormcellar.harness.core.interfaces.cluster import Cluster, Evidence
+from stormcellar.harness.core.interfaces.fault import (
     MAX_SKEW_S,
     TAKES_AWAY,
     Effect,

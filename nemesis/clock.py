@@ -12,9 +12,9 @@ from typing import ClassVar, Final
 import msgspec
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Clock, Drift, Evidence, Strobe
-from stormcellar.harness.generators.seeded import fork, uniform_int
-from stormcellar.harness.interfaces.fault import MAX_SKEW_S, Effect, HostNeed
+from stormcellar.harness.core.generators.seeded import fork, uniform_int
+from stormcellar.harness.core.interfaces.cluster import Clock, Drift, Evidence, Strobe
+from stormcellar.harness.core.interfaces.fault import MAX_SKEW_S, Effect, HostNeed
 from stormcellar.nemesis.amounts import Amount, Measure, asked_or
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import Target

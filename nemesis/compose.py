@@ -12,13 +12,13 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Cluster, ClusterError
-from stormcellar.harness.generators import any_of, continued, map_ops, on_update, sequence, time_limit
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.generators.seeded import choice, fork
-from stormcellar.harness.interfaces.fault import ASKED, AWAY, MAX_SKEW_S, FaultSpec, asked_by
-from stormcellar.harness.interfaces.fault_ledger import ledger, was_skipped
+from stormcellar.harness.core.generators import any_of, continued, map_ops, on_update, sequence, time_limit
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.seeded import choice, fork
+from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError
+from stormcellar.harness.core.interfaces.fault import ASKED, AWAY, MAX_SKEW_S, FaultSpec, asked_by
+from stormcellar.harness.core.interfaces.fault_ledger import ledger, was_skipped
 from stormcellar.nemesis.amounts import Amount
 from stormcellar.nemesis.base import Fault
 from stormcellar.nemesis.clock import ClockFault, DriftFault, StrobeFault

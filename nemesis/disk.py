@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import ClassVar
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Disk, Evidence, Rot
-from stormcellar.harness.interfaces.fault import Effect, HostNeed
+from stormcellar.harness.core.interfaces.cluster import Disk, Evidence, Rot
+from stormcellar.harness.core.interfaces.fault import Effect, HostNeed
 from stormcellar.nemesis.base import Fault, FaultKind
 from stormcellar.nemesis.targets import nodes_of
 

@@ -14,10 +14,10 @@ from typing import Any, ClassVar, Final
 import msgspec
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Evidence, Files
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.generators.seeded import choice, fork, uniform_int
-from stormcellar.harness.interfaces.fault import Effect, FaultSpec
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.seeded import choice, fork, uniform_int
+from stormcellar.harness.core.interfaces.cluster import Evidence, Files
+from stormcellar.harness.core.interfaces.fault import Effect, FaultSpec
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.processes import start_again
 from stormcellar.nemesis.schedule import fault_cycle

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from stormcellar.harness.cluster.base import Grudge
+from stormcellar.harness.core.interfaces.cluster import Grudge
 
 Components = tuple[tuple[str, ...], ...]
 

@@ -9,10 +9,10 @@ from typing import ClassVar, Final
 import msgspec
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Evidence, Membership
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.generators.seeded import choice, fork
-from stormcellar.harness.interfaces.fault import Effect, FaultSpec
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.seeded import choice, fork
+from stormcellar.harness.core.interfaces.cluster import Evidence, Membership
+from stormcellar.harness.core.interfaces.fault import Effect, FaultSpec
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.schedule import fault_cycle
 from stormcellar.nemesis.targets import Target

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import ClassVar
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Evidence, OwnFaults
-from stormcellar.harness.interfaces.fault import Effect, OwnFault
-from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.core.interfaces.cluster import Evidence, OwnFaults
+from stormcellar.harness.core.interfaces.fault import Effect, OwnFault
+from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.nemesis.base import Fault, FaultKind
 from stormcellar.nemesis.targets import nodes_of
 

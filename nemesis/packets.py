@@ -13,9 +13,9 @@ from typing import ClassVar, Final
 import msgspec
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Evidence, PacketConditions, Packets
-from stormcellar.harness.generators.seeded import choice, fork
-from stormcellar.harness.interfaces.fault import Effect, FaultSpec, HostNeed
+from stormcellar.harness.core.generators.seeded import choice, fork
+from stormcellar.harness.core.interfaces.cluster import Evidence, PacketConditions, Packets
+from stormcellar.harness.core.interfaces.fault import Effect, FaultSpec, HostNeed
 from stormcellar.nemesis.amounts import FRACTION, Amount, Measure, asked_or
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import Target

@@ -10,9 +10,16 @@ from typing import ClassVar, Final, NamedTuple
 import msgspec
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import ClientPartition, Cluster, Evidence, Grudge, Partition, Talking
-from stormcellar.harness.generators.seeded import choice, fork, shuffled, uniform_int
-from stormcellar.harness.interfaces.fault import Effect, FaultSpec, HostNeed
+from stormcellar.harness.core.generators.seeded import choice, fork, shuffled, uniform_int
+from stormcellar.harness.core.interfaces.cluster import (
+    ClientPartition,
+    Cluster,
+    Evidence,
+    Grudge,
+    Partition,
+    Talking,
+)
+from stormcellar.harness.core.interfaces.fault import Effect, FaultSpec, HostNeed
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.grudge import (
     bisect,

@@ -8,9 +8,18 @@ from typing import ClassVar, Final, Protocol
 import msgspec
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Awaited, Cluster, Evidence, Kill, Pause, Power, Stop, listed
-from stormcellar.harness.generators.seeded import fork, shuffled
-from stormcellar.harness.interfaces.fault import Effect, HostNeed
+from stormcellar.harness.core.generators.seeded import fork, shuffled
+from stormcellar.harness.core.interfaces.cluster import (
+    Awaited,
+    Cluster,
+    Evidence,
+    Kill,
+    Pause,
+    Power,
+    Stop,
+    listed,
+)
+from stormcellar.harness.core.interfaces.fault import Effect, HostNeed
 from stormcellar.nemesis.amounts import Amount, Measure
 from stormcellar.nemesis.base import Fault, FaultKind
 from stormcellar.nemesis.targets import Target, nodes_of

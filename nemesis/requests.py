@@ -7,7 +7,8 @@ from typing import ClassVar, Final
 import msgspec
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import (
+from stormcellar.harness.core.generators.seeded import choice, fork, uniform_int
+from stormcellar.harness.core.interfaces.cluster import (
     Cancellation,
     Cluster,
     Disconnects,
@@ -16,8 +17,7 @@ from stormcellar.harness.cluster.base import (
     Side,
     Slowness,
 )
-from stormcellar.harness.generators.seeded import choice, fork, uniform_int
-from stormcellar.harness.interfaces.fault import Effect, HostNeed
+from stormcellar.harness.core.interfaces.fault import Effect, HostNeed
 from stormcellar.nemesis.amounts import FRACTION, Amount, Measure, asked_or
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import SIZES, Drawn, Target, draw_nodes, in_state

@@ -12,10 +12,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.generator import PENDING, Answer, Pending, fill
-from stormcellar.harness.generators.seeded import fork, mix64, uniform_int
-from stormcellar.harness.interfaces.fault_ledger import was_skipped
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import PENDING, Answer, Pending, fill
+from stormcellar.harness.core.generators.seeded import fork, mix64, uniform_int
+from stormcellar.harness.core.interfaces.fault_ledger import was_skipped
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,9 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import (
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.seeded import choice
+from stormcellar.harness.core.interfaces.cluster import (
     Cluster,
     ClusterError,
     Evidence,
@@ -18,10 +20,8 @@ from stormcellar.harness.cluster.base import (
     Power,
     StepFailure,
 )
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.generators.seeded import choice
-from stormcellar.harness.interfaces.fault import Effect, FaultSpec, RequestedFault
-from stormcellar.harness.interfaces.step_failures import FAILURES, OCCASIONS, WATCH, failures_of
+from stormcellar.harness.core.interfaces.fault import Effect, FaultSpec, RequestedFault
+from stormcellar.harness.core.interfaces.step_failures import FAILURES, OCCASIONS, WATCH, failures_of
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.schedule import fault_cycle
 

@@ -7,9 +7,9 @@ from typing import ClassVar, Final
 import msgspec
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Evidence, Stress
-from stormcellar.harness.generators.seeded import choice, fork
-from stormcellar.harness.interfaces.fault import Effect
+from stormcellar.harness.core.generators.seeded import choice, fork
+from stormcellar.harness.core.interfaces.cluster import Evidence, Stress
+from stormcellar.harness.core.interfaces.fault import Effect
 from stormcellar.nemesis.amounts import FRACTION, asked_or
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import Target, nodes_of

@@ -14,8 +14,8 @@ from typing import Final
 import msgspec
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Cluster, ClusterError, NodeState, Roles, Timed
-from stormcellar.harness.generators.seeded import choice, fork, shuffled
+from stormcellar.harness.core.generators.seeded import choice, fork, shuffled
+from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, NodeState, Roles, Timed
 
 SIZES: Final[dict[str, Callable[[int], int]]] = {
     "one": lambda count: 1,

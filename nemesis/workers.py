@@ -7,9 +7,9 @@ from typing import ClassVar
 import msgspec
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Cluster, Evidence, Workers
-from stormcellar.harness.generators.seeded import fork, uniform_int
-from stormcellar.harness.interfaces.fault import Effect
+from stormcellar.harness.core.generators.seeded import fork, uniform_int
+from stormcellar.harness.core.interfaces.cluster import Cluster, Evidence, Workers
+from stormcellar.harness.core.interfaces.fault import Effect
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import SIZES, Drawn, Target, draw_nodes
 

@@ -16,7 +16,7 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from stormcellar.harness.simulator import machine
+from stormcellar.harness.cluster import c_libraries
 
 ROOT = Path(__file__).resolve().parents[1]
 OLDEST_GLIBC = "2.28"
@@ -29,7 +29,7 @@ PLATFORMS = {"x86_64": "linux-64", "aarch64": "linux-aarch64"}
 
 def programs() -> list[list[Path]]:
     """The sources of each library or program. Outside of the simulator, each C file is one."""
-    folders = machine.PYTHON_LIBRARY, machine.SERVER_LIBRARY, machine.ISOLATION_LIBRARY
+    folders = c_libraries.PYTHON_LIBRARY, c_libraries.SERVER_LIBRARY, c_libraries.ISOLATION_LIBRARY
     libraries = [sorted(folder.resolve().glob("*.c")) for folder in folders]
     files = sorted(file for folder in ("harness", "tests") for file in (ROOT / folder).rglob("*.c"))
     return libraries + [[file] for file in files if not any(file in sources for sources in libraries)]
@@ -62,8 +62,18 @@ async def _install(package: str, prefix: Path) -> None:
 def builds(sources: list[Path], *options: str) -> bool:
     """Whether the sources compile and link. The compiler prints its complaints."""
     with TemporaryDirectory() as directory:
-        words = ["cc", *machine.OPTIONS, *STRICT, *options, "-o", f"{directory}/built.so", *map(str, sources)]
-        return subprocess.run([*words, *machine.LINKED, "-Wl,--no-undefined"], check=False).returncode == 0
+        words = [
+            "cc",
+            *c_libraries.OPTIONS,
+            *STRICT,
+            *options,
+            "-o",
+            f"{directory}/built.so",
+            *map(str, sources),
+        ]
+        return (
+            subprocess.run([*words, *c_libraries.LINKED, "-Wl,--no-undefined"], check=False).returncode == 0
+        )
 
 
 def main() -> str | None:

@@ -20,7 +20,7 @@ def test_old_module_is_new(old, new):
 
 @pytest.mark.parametrize("root", [ROOT, ""])
 def test_module_of_moved_package(root):
-    new = import_module(f"{ROOT}harness.simulator.world.world")
+    new = import_module(f"{ROOT}harness.core.world.world")
     assert import_module(f"{root}harness.cluster.sim.world") is new
 
 

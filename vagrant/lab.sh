@@ -59,7 +59,7 @@ start_machines() {
 
 check
 [ "${1:-}" != --check ] || exit 0
-if [ "${1:-}" = --inside ]; then # also started so by harness/netns/script.py, in namespaces of its own
+if [ "${1:-}" = --inside ]; then # also started so by harness/hosts/netns/script.py, in namespaces of its own
     shift
     trap 'exit 130' INT TERM
     cover_directories

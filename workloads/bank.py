@@ -13,11 +13,11 @@ from typing import Final
 from stormcellar.checkers.bank import Bank, TransfersKept
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators import each_node
-from stormcellar.harness.generators.final import AskAll
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.interfaces.calls import Refused
-from stormcellar.harness.interfaces.workload import Steps
+from stormcellar.harness.core.generators import each_node
+from stormcellar.harness.core.generators.final import AskAll
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.interfaces.calls import Refused
+from stormcellar.harness.core.interfaces.workload import Steps
 from stormcellar.workloads.integers import parse_int
 from stormcellar.workloads.level_workload import LINEARIZABLE, RandomOperations
 from stormcellar.workloads.transactions import APART, transacted

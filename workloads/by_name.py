@@ -10,9 +10,9 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.set_full import Demand
 from stormcellar.checkers.transactions.models import MODELS, REAL_TIME
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.generators.keyed import Keyed
-from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.keyed import Keyed
+from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.workloads import maelstrom, revisions
 from stormcellar.workloads.bank import BankWorkload
 from stormcellar.workloads.cart import CARTS, CartWorkload, cart_names

@@ -28,11 +28,11 @@ from stormcellar.checkers.carts import CartChecker
 from stormcellar.checkers.history import Op, OpPair
 from stormcellar.checkers.models import Value, frozen
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.generator import PENDING, Answer, Generator
-from stormcellar.harness.generators.seeded import mix64
-from stormcellar.harness.interfaces.calls import Call, Siblings
-from stormcellar.harness.interfaces.workload import Steps
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator
+from stormcellar.harness.core.generators.seeded import mix64
+from stormcellar.harness.core.interfaces.calls import Call, Siblings
+from stormcellar.harness.core.interfaces.workload import Steps
 from stormcellar.workloads.final_reads import final_reads_checker
 from stormcellar.workloads.integers import join_ints, split_ints
 from stormcellar.workloads.level_workload import ReadableWorkload, quorums_overlap

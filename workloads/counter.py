@@ -18,8 +18,8 @@ from stormcellar.checkers.final_reads import by_sums
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.monotonic import Monotonic
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Steps
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Steps
 from stormcellar.workloads.final_reads import final_reads_checker
 from stormcellar.workloads.integers import parse_int
 from stormcellar.workloads.level_workload import LINEARIZABLE, RandomOperations, ReadableWorkload, updated

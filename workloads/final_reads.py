@@ -13,10 +13,10 @@ from stormcellar.checkers.convergence import COPIES, all_equal
 from stormcellar.checkers.final_reads import Explains, FinalReads
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.models import Value, frozen
-from stormcellar.harness.generators import each_node, phases
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.final import AskAll
-from stormcellar.harness.generators.generator import PENDING, Answer, Generator, Pending
+from stormcellar.harness.core.generators import each_node, phases
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.final import AskAll
+from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator, Pending
 from stormcellar.levels import SLOPPY
 
 CONVERGENCE_TIMEOUT_S: Final = 60

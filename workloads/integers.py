@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from stormcellar.harness.interfaces.workload import Garbled
+from stormcellar.harness.core.interfaces.workload import Garbled
 
 SHOWN_BYTES: Final = 40
 _POSITIVE: Final = re.compile(rb"[1-9][0-9]{0,18}")

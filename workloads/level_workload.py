@@ -10,11 +10,11 @@ from stormcellar.checkers.convergence import COPIES, CopiesAgree
 from stormcellar.checkers.final_reads import Explains
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators import numbered
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.generators.seeded import mix64
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Steps, Workload
+from stormcellar.harness.core.generators import numbered
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.seeded import mix64
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Steps, Workload
 from stormcellar.levels import parse_level
 from stormcellar.workloads.final_reads import (
     converge_then_read,

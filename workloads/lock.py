@@ -15,11 +15,11 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.locks import Locks
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.generator import PENDING, Answer, Generator, Pending
-from stormcellar.harness.generators.seeded import mix64
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Steps
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator, Pending
+from stormcellar.harness.core.generators.seeded import mix64
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Steps
 from stormcellar.workloads.level_workload import ALL_RANGES, LevelWorkload
 
 LOCKS: Final = 3

@@ -19,12 +19,12 @@ from stormcellar.checkers.final_reads import by_elements
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.streams import Streams
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators import each_node, map_ops, phases, time_limit
-from stormcellar.harness.generators.final import AskAll
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.generators.keyed import Keyed
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Garbled, Steps
+from stormcellar.harness.core.generators import each_node, map_ops, phases, time_limit
+from stormcellar.harness.core.generators.final import AskAll
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.keyed import Keyed
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Garbled, Steps
 from stormcellar.workloads.counter import CounterWorkload
 from stormcellar.workloads.final_reads import AwaitConvergence, read_everywhere
 from stormcellar.workloads.level_workload import LINEARIZABLE, RandomOperations

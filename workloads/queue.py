@@ -16,11 +16,11 @@ from stormcellar.checkers.linear import Linearizable, Stream
 from stormcellar.checkers.models import FifoQueue
 from stormcellar.checkers.queues import TotalQueue
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators import sequence, time_limit
-from stormcellar.harness.generators.final import Drain
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Steps
+from stormcellar.harness.core.generators import sequence, time_limit
+from stormcellar.harness.core.generators.final import Drain
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Steps
 from stormcellar.workloads.final_reads import CONVERGENCE_TIMEOUT_S, keys_of
 from stormcellar.workloads.integers import int_or_text, join_ints, longer_by, split_ints
 from stormcellar.workloads.level_workload import RandomOperations, updated

@@ -12,10 +12,10 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.linear import Linearizable, Stream
 from stormcellar.checkers.models import CasRegister
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.generators.keyed import Keyed
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Steps
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.keyed import Keyed
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Steps
 from stormcellar.workloads.final_reads import final_reads_checker, keys_of, read_everywhere
 from stormcellar.workloads.level_workload import ReadWriteWorkload
 

@@ -15,11 +15,11 @@ from typing import Any, Final, NamedTuple
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.revisions import OPERATIONS, Revisions
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators import each_node, once, phases, sequence
-from stormcellar.harness.generators.final import AskAll
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Steps
+from stormcellar.harness.core.generators import each_node, once, phases, sequence
+from stormcellar.harness.core.generators.final import AskAll
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Steps
 from stormcellar.workloads.final_reads import ask_every_key
 from stormcellar.workloads.level_workload import ALL_RANGES, LINEARIZABLE, RandomOperations
 

@@ -22,8 +22,8 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.set_full import Demand, SetFull
 from stormcellar.checkers.sets import SetAtEnd
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Steps
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Steps
 from stormcellar.workloads.integers import as_data, int_or_text, longer_by
 from stormcellar.workloads.level_workload import (
     LINEARIZABLE,

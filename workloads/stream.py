@@ -19,13 +19,13 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.streams import Streams
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators import each_node
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.final import AskAll
-from stormcellar.harness.generators.generator import PENDING, Answer, Generator
-from stormcellar.harness.generators.seeded import mix64
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Garbled, Steps
+from stormcellar.harness.core.generators import each_node
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.final import AskAll
+from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator
+from stormcellar.harness.core.generators.seeded import mix64
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Garbled, Steps
 from stormcellar.workloads.integers import int_or_text, parse_int
 from stormcellar.workloads.level_workload import LevelWorkload
 from stormcellar.workloads.transactions import transacted

@@ -8,10 +8,10 @@ from typing import Final
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.tallies import Increments, Tallies
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators import each_node
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Steps
+from stormcellar.harness.core.generators import each_node
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Steps
 from stormcellar.workloads.final_reads import ask_every_key, keys_of
 from stormcellar.workloads.level_workload import ALL_RANGES, RandomOperations
 

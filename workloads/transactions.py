@@ -17,11 +17,11 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.transactions.check import Transactions
 from stormcellar.checkers.transactions.models import MODELS, SESSIONS
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators import each_node
-from stormcellar.harness.generators.final import AskAll
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.interfaces.calls import Call, Refused
-from stormcellar.harness.interfaces.workload import Garbled, Steps
+from stormcellar.harness.core.generators import each_node
+from stormcellar.harness.core.generators.final import AskAll
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.interfaces.calls import Call, Refused
+from stormcellar.harness.core.interfaces.workload import Garbled, Steps
 from stormcellar.workloads.integers import as_data, int_or_text
 from stormcellar.workloads.level_workload import LINEARIZABLE, RandomOperations
 

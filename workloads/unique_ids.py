@@ -12,10 +12,10 @@ from typing import Any, Final
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.unique_ids import UniqueIds
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.generators import each_node
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Garbled, Steps
+from stormcellar.harness.core.generators import each_node
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Garbled, Steps
 from stormcellar.workloads.final_reads import ask_every_key, keys_of
 from stormcellar.workloads.integers import parse_int
 from stormcellar.workloads.level_workload import RandomOperations, updated

@@ -54,7 +54,7 @@ jobs:
           path: |
             runs/
             !runs/known-bugs/packages/
-            examples/known_bugs/runs/
+            benchmarks/known_bugs/runs/
             htmlcov/
   # It runs in a container, because the machines' box is made from the mirror of a Debian 12.
   vagrant:

@@ -1,8 +1,8 @@
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.generators import numbered
-from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.generators import numbered
+from stormcellar.harness.core.interfaces.workload import Workload
 
 
 class Visits(Workload):

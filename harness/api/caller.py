@@ -12,10 +12,10 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
-from stormcellar.harness.assembly.definition import as_name
-from stormcellar.harness.interfaces.progress import Progress
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.records.run_dir import ROOT, RunDir, create_run_dir, point_latest
+from stormcellar.harness.core.interfaces.progress import Progress
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.run_dir import ROOT, RunDir, create_run_dir, point_latest
+from stormcellar.harness.one_run.assembly.definition import as_name
 
 
 @dataclass

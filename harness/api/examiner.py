@@ -12,17 +12,23 @@ from stormcellar.checkers.verdict import Cause
 from stormcellar.errors import Failed
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.result import Result, with_notes, with_tested_explanation
-from stormcellar.harness.assembly.definition import Definition
-from stormcellar.harness.interfaces import progress
+from stormcellar.harness.core.interfaces import progress
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan
+from stormcellar.harness.core.runner.signals import abandonment
+from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.case import is_without_chance
 from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
-from stormcellar.harness.planning.plan import SIMULATED, Plan
-from stormcellar.harness.runner.signals import abandonment
 from stormcellar.harness.search.phase import Suspect
-from stormcellar.harness.shrink.serializing import has_patterns, tested_patterns
-from stormcellar.harness.shrink.smallest import Reason, Shrinking, has_crashed, record_case, smallest_script
+from stormcellar.harness.search.shrink.serializing import has_patterns, tested_patterns
+from stormcellar.harness.search.shrink.smallest import (
+    Reason,
+    Shrinking,
+    has_crashed,
+    record_case,
+    smallest_script,
+)
 
 REPEATS_IN_REAL_TIME: Final = 3
 """The further chances of a run to end as it did in the search, where its seed does not decide the timing."""

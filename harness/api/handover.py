@@ -17,9 +17,9 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from stormcellar.errors import Failed
-from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
-from stormcellar.harness.planning.plan import SERVICE, PlanError, replay_command
-from stormcellar.harness.records.run_dir import RunDir
+from stormcellar.harness.core.plan.plan import SERVICE, PlanError, replay_command
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 
 T = TypeVar("T")
 LINES_SHOWN: Final = 6

@@ -6,7 +6,7 @@ from __future__ import annotations
 import hashlib
 import sys
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -14,12 +14,11 @@ from typing import Any
 import msgspec
 
 from stormcellar.checkers.verdict import Cause
-from stormcellar.harness.aim.unfinished import fingerprint_of, read_unfinished, write_unfinished
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.result import Result
-from stormcellar.harness.assembly.definition import Definition
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.records.atomic_write import ArtifactsError
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.search.aim.unfinished import fingerprint_of, read_unfinished, write_unfinished
 from stormcellar.harness.search.ledger import Entry, Ledger
 from stormcellar.harness.search.loop import Search
 from stormcellar.old_names import keep_attributes
@@ -82,17 +81,3 @@ class Memory:
 
     def _unfinished(self, part: str) -> Path:
         return Path(f"{self._stem}{part}.unfinished.json")
-
-
-def append_lines(file: Path, lines: Sequence[str]) -> None:
-    """Adds to a file of the user's, and leaves the rest of it as it is. Raises `ArtifactsError`."""
-    try:
-        file.parent.mkdir(parents=True, exist_ok=True)
-        before = file.read_bytes() if file.exists() else b""
-        encoding = {b"\xff\xfe": "utf-16-le", b"\xfe\xff": "utf-16-be"}.get(before[:2], "utf-8")
-        with file.open("a", encoding=encoding) as output:
-            if before and not before.endswith("\n".encode(encoding)):
-                output.write("\n")
-            output.writelines(f"{line}\n" for line in lines)
-    except OSError as error:
-        raise ArtifactsError(f"{file} could not be written: {error.strerror or error}") from None

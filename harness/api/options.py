@@ -10,19 +10,19 @@ from typing import Any, TypedDict
 from stormcellar.checkers.models import Model, model_named
 from stormcellar.checkers.verdict import Checker
 from stormcellar.duration import positive_seconds
-from stormcellar.harness.aim.attempts import PARTS
-from stormcellar.harness.assembly.catalog import FAULTS
-from stormcellar.harness.assembly.definition import Definition, is_own_client
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.journey.declaration import Journey
-from stormcellar.harness.planning.plan import PlanError
-from stormcellar.harness.planning.plan_file import FIELDS, read_plan_file, read_settings
-from stormcellar.harness.scenario.declarations import Scenario, class_of
-from stormcellar.harness.service.description import Service
-from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.function_session import Function
-from stormcellar.harness.systems.own_faults import declared_faults
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.core.plan.plan_file import FIELDS, read_plan_file, read_settings
+from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.function_session import Function
+from stormcellar.harness.definitions.database.own_faults import declared_faults
+from stormcellar.harness.definitions.journey.declaration import Journey
+from stormcellar.harness.definitions.scenario.declarations import Scenario, class_of
+from stormcellar.harness.definitions.service.description import Service
+from stormcellar.harness.one_run.assembly.catalog import FAULTS
+from stormcellar.harness.one_run.assembly.definition import Definition, is_own_client
+from stormcellar.harness.search.aim.attempts import PARTS
 from stormcellar.old_names import KEYWORDS, current_keywords
 
 Time = float | str

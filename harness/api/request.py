@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from stormcellar.harness.api.options import seconds_of
-from stormcellar.harness.planning.plan import SEARCHED, SIMULATED, Plan, PlanError
+from stormcellar.harness.core.plan.plan import SEARCHED, SIMULATED, Plan, PlanError
 from stormcellar.harness.search.phase import Budget
 
 SWITCHES: Final = ("only_earlier", "accept_all")

@@ -14,24 +14,24 @@ from stormcellar.checkers.notes import Note
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
 from stormcellar.errors import Failed
-from stormcellar.harness.analysis.evidence import Evidence
-from stormcellar.harness.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.options import seconds_of
-from stormcellar.harness.assembly.catalog import has_random_runs
-from stormcellar.harness.assembly.definition import Definition
-from stormcellar.harness.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.planning.plan import Plan, replay_command
-from stormcellar.harness.records.run_dir import RunDir
-from stormcellar.harness.report.checked_file import render_check
-from stormcellar.harness.report.counterexample import counterexamples
-from stormcellar.harness.report.explanation.of_run import explanation_of, is_users
-from stormcellar.harness.report.explanation.text import as_text
-from stormcellar.harness.report.explanation.value import Explanation
-from stormcellar.harness.report.fault_table import ledger_table
-from stormcellar.harness.report.notes import in_words
-from stormcellar.harness.shrink.serializing import with_tested_patterns
-from stormcellar.harness.shrink.smallest import Shrinking, shrink
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.plan.plan import Plan, replay_command
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.analysis.evidence import Evidence
+from stormcellar.harness.one_run.analysis.notes import in_words
+from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
+from stormcellar.harness.one_run.assembly.catalog import has_random_runs
+from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.report.checked_file import render_check
+from stormcellar.harness.one_run.report.counterexample import counterexamples
+from stormcellar.harness.one_run.report.explanation.of_run import explanation_of, is_users
+from stormcellar.harness.one_run.report.explanation.text import as_text
+from stormcellar.harness.one_run.report.explanation.value import Explanation
+from stormcellar.harness.one_run.report.fault_table import ledger_table
+from stormcellar.harness.search.shrink.serializing import with_tested_patterns
+from stormcellar.harness.search.shrink.smallest import Shrinking, shrink
 from stormcellar.terminal import Console
 
 SHRINK_S: Final = 60.0

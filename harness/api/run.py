@@ -14,7 +14,6 @@ from typing import Any, Final, Unpack
 import msgspec
 import trio
 
-from stormcellar.harness.analysis.evidence import evidence_of
 from stormcellar.harness.api import handover
 from stormcellar.harness.api.caller import Caller, current_caller
 from stormcellar.harness.api.examiner import RecordingExaminer, shrunk
@@ -22,16 +21,17 @@ from stormcellar.harness.api.options import Operations, Options, System, read_ar
 from stormcellar.harness.api.request import OF_SEARCH, request_of
 from stormcellar.harness.api.result import SHRINK_S, Result, with_notes
 from stormcellar.harness.api.search import RecordedSearch, searched_near
-from stormcellar.harness.assembly.catalog import has_random_runs
-from stormcellar.harness.assembly.definition import Definition
-from stormcellar.harness.assembly.plan_defaults import complete, notes_on_defaults
-from stormcellar.harness.interfaces import progress
-from stormcellar.harness.interfaces.progress import showing
+from stormcellar.harness.core.interfaces import progress
+from stormcellar.harness.core.interfaces.progress import showing
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.core.plan.plan_file import SCHEDULE
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.analysis.evidence import evidence_of
+from stormcellar.harness.one_run.assembly.catalog import has_random_runs
+from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.assembly.plan_defaults import complete, notes_on_defaults
 from stormcellar.harness.one_run.repetition import first_difference
 from stormcellar.harness.one_run.run_plan import prepare, run_plan
-from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
-from stormcellar.harness.planning.plan_file import SCHEDULE
-from stormcellar.harness.records.run_dir import RunDir
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 
 CLOCK_FAULTS: Final = ("clock", "strobe", "drift")

@@ -20,25 +20,26 @@ from stormcellar.checkers.notes import LeftScript, Note, first_of
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Cause, Status, Verdict, worst
 from stormcellar.errors import InvalidInput
-from stormcellar.harness.aim.planners import planner_for
-from stormcellar.harness.aim.search import AimedTries
-from stormcellar.harness.analysis.acceptance import needless
-from stormcellar.harness.analysis.evidence import NAME
-from stormcellar.harness.analysis.tolerated import notes_of_search
 from stormcellar.harness.api.examiner import RecordingExaminer
-from stormcellar.harness.api.memory import Memory, append_lines
+from stormcellar.harness.api.memory import Memory
 from stormcellar.harness.api.request import Request
 from stormcellar.harness.api.result import Result, with_notes
 from stormcellar.harness.api.search_page import with_search_page
-from stormcellar.harness.fuzz.campaign import Campaign
-from stormcellar.harness.fuzz.search import LongerRuns, RandomRuns
-from stormcellar.harness.fuzz.step_tries import step_tries
-from stormcellar.harness.interfaces import progress
+from stormcellar.harness.core.interfaces import progress
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.one_run.analysis.acceptance import needless
+from stormcellar.harness.one_run.analysis.evidence import NAME
+from stormcellar.harness.one_run.analysis.notes import in_words
+from stormcellar.harness.one_run.analysis.tolerated import notes_of_search
+from stormcellar.harness.one_run.report.search_notes import EarlierFinding, Unshown
 from stormcellar.harness.one_run.trial import FAILURES, NOT_COMPLETED, Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
-from stormcellar.harness.planning.plan import SIMULATED, Plan, PlanError
-from stormcellar.harness.report.notes import in_words
-from stormcellar.harness.report.search_notes import EarlierFinding, Unshown
+from stormcellar.harness.search.accepted_names import append_names
+from stormcellar.harness.search.aim.planners import planner_for
+from stormcellar.harness.search.aim.search import AimedTries
+from stormcellar.harness.search.fuzz.campaign import Campaign
+from stormcellar.harness.search.fuzz.search import LongerRuns, RandomRuns
+from stormcellar.harness.search.fuzz.step_tries import step_tries
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
 from stormcellar.harness.search.player import Player
@@ -289,7 +290,7 @@ class RecordedSearch:
         names = list(filter(None, map(planner.name_of, dict.fromkeys([*self._shown(), *self._alike()]))))
         if not (self._request.accept_all and names and planner.accepted_file):
             return planner.advice(self._shown(), self._alike())
-        append_lines(planner.accepted_file, names)
+        append_names(planner.accepted_file, names)
         added = f"these findings were added to {planner.accepted_file}, so the next command accepts them:"
         return [added, *[f"  {name}" for name in names]]
 

@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.api.result import Result, with_notes
-from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
-from stormcellar.harness.report.explanation.value import Explanation
-from stormcellar.harness.report.html.findings import Listed, findings_page
+from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_atomically
+from stormcellar.harness.one_run.report.explanation.value import Explanation
+from stormcellar.harness.one_run.report.html.findings import Listed, findings_page
 
 
 def with_search_page(

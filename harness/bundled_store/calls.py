@@ -8,8 +8,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from stormcellar.harness.bundled_store.library import OF_LIBRARY, LibraryCalls
-from stormcellar.harness.cluster.base import NotSent, Session
-from stormcellar.harness.interfaces.calls import (
+from stormcellar.harness.core.interfaces.calls import (
     Call,
     CallerWrapper,
     Refused,
@@ -17,6 +16,7 @@ from stormcellar.harness.interfaces.calls import (
     Undecided,
     UnfitResult,
 )
+from stormcellar.harness.core.interfaces.cluster import NotSent, Session
 from stormcellar.old_names import keep_attributes
 from stormcellar.store.client import streams
 from stormcellar.store.client.errors import NotServed, refusal

@@ -6,8 +6,8 @@ from __future__ import annotations
 import random
 from typing import Any, Final
 
-from stormcellar.harness.cluster.base import Lost, NotSent, Session
-from stormcellar.harness.interfaces.calls import Call, Refused, Undecided
+from stormcellar.harness.core.interfaces.calls import Call, Refused, Undecided
+from stormcellar.harness.core.interfaces.cluster import Lost, NotSent, Session
 from stormcellar.store.client import read_models, streams
 from stormcellar.store.client.errors import LeaseLost, Locked, NotServed, StoreError
 from stormcellar.store.client.leases import Lease

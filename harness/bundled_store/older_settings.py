@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from stormcellar.checkers.ladder import LINEARIZABLE
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.levels import SLOPPY
 
 USUAL: Final[Mapping[str, Callable[[Plan], bool]]] = {

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from stormcellar.harness.cluster.base import (
+from stormcellar.harness.cluster.membership import CHANGE_LIMIT_S, StoreMembership
+from stormcellar.harness.core.interfaces.cluster import (
     ClusterError,
     Evidence,
     Lost,
@@ -18,7 +19,6 @@ from stormcellar.harness.cluster.base import (
     check_nodes,
     listed,
 )
-from stormcellar.harness.cluster.membership import CHANGE_LIMIT_S, StoreMembership
 from stormcellar.store.core.messages import (
     Admin,
     Body,

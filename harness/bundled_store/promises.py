@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from stormcellar.harness.bundled_store.library import LEASE_S
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.levels import parse_level
 from stormcellar.nemesis.base import Fault
 from stormcellar.store.client.leases import TRUSTED

@@ -5,10 +5,10 @@ from __future__ import annotations
 from stormcellar.harness.bundled_store.calls import message, operations_at
 from stormcellar.harness.bundled_store.operator import ROLES, Operator, roles_of
 from stormcellar.harness.bundled_store.promises import expected
-from stormcellar.harness.cluster.base import NotSent
 from stormcellar.harness.cluster.membership import StoreMembership
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.cluster import NotSent
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.store.core.coordinator import refusal
 from stormcellar.store.core.ownership.layout import Placement, first_layout
 

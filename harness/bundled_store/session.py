@@ -7,8 +7,8 @@ import sys
 from typing import Final, Self
 
 from stormcellar.dialing import Dial, dial
-from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.systems.traits import Package
+from stormcellar.harness.core.interfaces.cluster import Lost, NotSent
+from stormcellar.harness.definitions.database.traits import Package
 from stormcellar.store import client
 from stormcellar.store.core.messages import Body, Response
 from stormcellar.store.net.security import PLAIN, Security

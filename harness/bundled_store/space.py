@@ -7,11 +7,11 @@ from functools import cached_property
 from typing import Any, ClassVar, Final
 
 from stormcellar.checkers.ladder import LINEARIZABLE
-from stormcellar.harness.fuzz.rules import Remedy, Rule, delay_ms, without
-from stormcellar.harness.fuzz.space import AT_ALL_LEVELS, CONCURRENCIES, Space
-from stormcellar.harness.generators.seeded import choice, fork
-from stormcellar.harness.interfaces.fault import FaultSpec
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.core.generators.seeded import choice, fork
+from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.search.fuzz.rules import Remedy, Rule, delay_ms, without
+from stormcellar.harness.search.fuzz.space import AT_ALL_LEVELS, CONCURRENCIES, Space
 from stormcellar.levels import SLOPPY
 from stormcellar.old_names import keep_attributes
 

@@ -16,9 +16,9 @@ from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from stormcellar.harness import agent
-from stormcellar.harness.ssh.connection import Connection
-from stormcellar.harness.ssh.errors import RemoteError
+from stormcellar.harness.hosts import agent
+from stormcellar.harness.hosts.ssh.connection import Connection
+from stormcellar.harness.hosts.ssh.errors import RemoteError
 
 STATE_DIR: Final = "/srv/stormcellar"
 """All our files on a host are below this directory."""
@@ -35,10 +35,12 @@ import sys
 if sys.version_info < (3, 8):
     sys.exit("python3 is %d.%d here, and at least 3.8 is needed" % sys.version_info[:2])
 
-from stormcellar.harness.agent.main import main
+from stormcellar.harness.hosts.agent.main import main
 
 sys.exit(main(sys.argv[1:]))
 """
+_PACKAGES: Final = ("stormcellar", "stormcellar/harness", "stormcellar/harness/hosts")
+"""The packages around the agent. They are empty in the bundle."""
 _LONG_AGO: Final = (1980, 1, 1, 0, 0, 0)
 
 
@@ -110,11 +112,11 @@ def current_bundle() -> AgentBundle:
 
 def modules() -> dict[str, bytes]:
     """The files of the bundle, by path."""
-    packages = {f"{name}/__init__.py": b"" for name in ("stormcellar", "stormcellar/harness")}
+    packages = {f"{name}/__init__.py": b"" for name in _PACKAGES}
     files = {"__main__.py": _MAIN.encode(), **packages}
     directory = Path(agent.__file__).parent
     for path in sorted([*directory.rglob("*.py"), *directory.rglob("*.c")]):
-        files[f"stormcellar/harness/agent/{path.relative_to(directory)}"] = path.read_bytes()
+        files[f"stormcellar/harness/hosts/agent/{path.relative_to(directory)}"] = path.read_bytes()
     return files
 
 

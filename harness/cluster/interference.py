@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Final, Literal, NamedTuple
 
-from stormcellar.harness.cluster.base import Evidence, Side, listed
+from stormcellar.harness.core.interfaces.cluster import Evidence, Side, listed
 
 Action = Literal["reset", "slow", "disconnect"]
 

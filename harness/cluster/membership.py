@@ -8,13 +8,13 @@ from collections.abc import Sequence
 from itertools import count, islice
 from typing import Any, Final
 
-from stormcellar.harness.cluster.base import (
+from stormcellar.harness.core.interfaces.cluster import (
     Evidence,
     Kill,
     NodeState,
     Timed,
 )
-from stormcellar.harness.interfaces.store_rules import MemberChanges, StoreRules
+from stormcellar.harness.core.interfaces.store_rules import MemberChanges, StoreRules
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)

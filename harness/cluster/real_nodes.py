@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 import trio
 
 from stormcellar.checkers.notes import NodeExited
-from stormcellar.harness.cluster.base import Evidence, listed
-from stormcellar.harness.cluster.deaths import Deaths
+from stormcellar.harness.core.interfaces.cluster import Evidence, listed
+from stormcellar.harness.core.runner.deaths import Deaths
 
 
 class Background:

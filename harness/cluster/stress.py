@@ -13,10 +13,10 @@ from typing import Any, Final
 
 import trio
 
-from stormcellar.harness.agent.context import Context, HostError, Operation
-from stormcellar.harness.agent.faults import stress
-from stormcellar.harness.agent.undo_log import UndoLog
-from stormcellar.harness.cluster.base import ClusterError, Evidence
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
+from stormcellar.harness.hosts.agent.context import Context, HostError, Operation
+from stormcellar.harness.hosts.agent.faults import stress
+from stormcellar.harness.hosts.agent.undo_log import UndoLog
 
 SHARED_BYTES_MAX: Final = 1 << 30
 """The limit for all nodes together on a shared machine."""

@@ -8,9 +8,9 @@ from abc import abstractmethod
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from stormcellar.harness.cluster.base import Evidence, NodeState, listed
-from stormcellar.harness.cluster.deaths import Deaths
-from stormcellar.harness.generators.seeded import choice, fork
+from stormcellar.harness.core.generators.seeded import choice, fork
+from stormcellar.harness.core.interfaces.cluster import Evidence, NodeState, listed
+from stormcellar.harness.core.runner.deaths import Deaths
 
 APPEAR_S: Final = 1.0
 """How long the fault waits for a worker, because some programs have one only while they run a job."""

@@ -13,19 +13,19 @@ import msgspec
 from stormcellar.checkers.formats import read_history
 from stormcellar.checkers.formats.jsonl import upgraded
 from stormcellar.checkers.history import Op
-from stormcellar.harness.analysis import performance
-from stormcellar.harness.analysis.analyze import analyze
 from stormcellar.harness.api.handover import with_definition
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.commands.output import add_report_flags, report_run
-from stormcellar.harness.planning import plan as plans
-from stormcellar.harness.planning.plan import PlanError
-from stormcellar.harness.records.run_dir import ROOT, RunDir, find_run_dir, read_lines
-from stormcellar.harness.report.save import save
-from stormcellar.harness.runner.processors import Shortage
-from stormcellar.harness.runner.run import RecordedRun
-from stormcellar.harness.runner.stalls import Stall
+from stormcellar.harness.core.plan import plan as plans
+from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.core.records.run_dir import ROOT, RunDir, find_run_dir, read_lines
+from stormcellar.harness.core.runner.processors import Shortage
+from stormcellar.harness.core.runner.run import RecordedRun
+from stormcellar.harness.core.runner.stalls import Stall
+from stormcellar.harness.one_run.analysis import performance
+from stormcellar.harness.one_run.analysis.analyze import analyze
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.one_run.report.save import save
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:
@@ -53,7 +53,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
 def _analyze(args: argparse.Namespace, run_dir: RunDir, plan: plans.Plan, definition: Definition) -> int:
     plan = msgspec.structs.replace(plan, expect=getattr(args, "expect", plan.expect))
     if plan.demo:
-        from stormcellar.harness.demo import catalog as demos  # they bring the store with them
+        from stormcellar.harness.commands.demos import catalog as demos  # they bring the store with them
 
         workload, requested = demos.asked_for(plan)
     else:

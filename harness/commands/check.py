@@ -24,7 +24,10 @@ from stormcellar.checkers.stats import MIN_OK
 from stormcellar.checkers.verdict import Status, Verdict, worst
 from stormcellar.duration import parse_seconds
 from stormcellar.escape import brief, one_line, print_error
-from stormcellar.harness.analysis.check import (
+from stormcellar.harness.commands.exit_codes import CODES, EXIT_REFUSED
+from stormcellar.harness.commands.output import EXIT, print_json, print_line
+from stormcellar.harness.core.plan.plan import SETTINGS, PlanError
+from stormcellar.harness.one_run.analysis.check import (
     JOBS_MAX,
     NilReads,
     consistency_model,
@@ -32,12 +35,9 @@ from stormcellar.harness.analysis.check import (
     parse_bytes,
     verdicts,
 )
-from stormcellar.harness.analysis.history_file import initial_value
-from stormcellar.harness.analysis.own_model import model_of
-from stormcellar.harness.commands.exit_codes import CODES, EXIT_REFUSED
-from stormcellar.harness.commands.output import EXIT, print_json, print_line
-from stormcellar.harness.planning.plan import SETTINGS, PlanError
-from stormcellar.harness.report import ci
+from stormcellar.harness.one_run.analysis.history_file import initial_value
+from stormcellar.harness.one_run.analysis.own_model import model_of
+from stormcellar.harness.one_run.report import ci
 from stormcellar.whole_number import whole
 
 ALL_PANELS_MAX: Final = 50
@@ -216,7 +216,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         results.append((file, verdict))
         _print(file, verdict, args)
     if ci.is_requested(args):
-        from stormcellar.harness.report.suites import suite_of_file  # slow import
+        from stormcellar.harness.one_run.report.suites import suite_of_file  # slow import
 
         ci.publish(args, [suite_of_file(file, verdict) for file, verdict in results])
     if any(isinstance(verdict, str) for _, verdict in results):
@@ -233,7 +233,7 @@ def _print(file: str, verdict: Verdict | str, args: argparse.Namespace) -> None:
     elif isinstance(verdict, Verdict) and _is_one_plain_line(verdict):
         print_line(one_line(f"{verdict.status.value:<8} {file}  {brief(verdict.summary)}"))
     elif isinstance(verdict, Verdict):
-        from stormcellar.harness.report.checked_file import PANELS_MAX, render_check  # slow imports
+        from stormcellar.harness.one_run.report.checked_file import PANELS_MAX, render_check  # slow imports
         from stormcellar.terminal import Console
 
         render_check(Console(), file, verdict, ALL_PANELS_MAX if args.all else PANELS_MAX)

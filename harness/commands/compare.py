@@ -11,11 +11,11 @@ from rich import box
 from rich.table import Table
 
 from stormcellar.harness.commands.output import print_json
-from stormcellar.harness.compare import runs
-from stormcellar.harness.compare.runs import Comparison
-from stormcellar.harness.compare.words import rows, sentences
-from stormcellar.harness.records.run_dir import ROOT, find_run_dir
-from stormcellar.harness.report.checked_file import STYLES
+from stormcellar.harness.core.records.run_dir import ROOT, find_run_dir
+from stormcellar.harness.one_run.report.checked_file import STYLES
+from stormcellar.harness.one_run.report.comparison import runs
+from stormcellar.harness.one_run.report.comparison.runs import Comparison
+from stormcellar.harness.one_run.report.comparison.words import rows, sentences
 from stormcellar.old_names import keep_attributes
 from stormcellar.terminal import Console, Text
 

@@ -35,7 +35,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
 
 def _faults(prefix: str) -> Mapping[str, str]:
     """Names, with commas between; after a colon the kinds or targets of that fault."""
-    from stormcellar.harness.assembly.catalog import FAULTS  # takes a while to import
+    from stormcellar.harness.one_run.assembly.catalog import FAULTS  # takes a while to import
 
     before, comma, last = prefix.rpartition(",")
     name, colon, _ = last.partition(":")
@@ -57,7 +57,7 @@ def _levels(prefix: str) -> Iterable[str]:
 
 
 def _systems(prefix: str) -> Mapping[str, str]:
-    from stormcellar.harness.systems import lookup  # takes a while to import
+    from stormcellar.harness.definitions.database import lookup  # takes a while to import
 
     return {name: lookup.outline(name).summary for name in lookup.names()}
 

@@ -13,13 +13,13 @@ from rich.table import Table
 from rich.text import Text
 
 from stormcellar.escape import print_error
+from stormcellar.harness.commands.demos import systems
+from stormcellar.harness.commands.demos.base import WIDTH, Claim, Conditions, Demo, DemoError
+from stormcellar.harness.commands.demos.catalog import DEMOS
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
 from stormcellar.harness.commands.output import print_json
-from stormcellar.harness.demo import systems
-from stormcellar.harness.demo.base import WIDTH, Claim, Conditions, Demo, DemoError
-from stormcellar.harness.demo.catalog import DEMOS
-from stormcellar.harness.planning.plan import SETTINGS, Plan, check_host_options
-from stormcellar.harness.systems import lookup
+from stormcellar.harness.core.plan.plan import SETTINGS, Plan, check_host_options
+from stormcellar.harness.definitions.database import lookup
 from stormcellar.terminal import Console
 
 EXAMPLES: Final = """

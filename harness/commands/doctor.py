@@ -8,30 +8,30 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from stormcellar import interrupt
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.assembly.plan_defaults import cluster_on_this_machine
-from stormcellar.harness.cluster.hosts.host_providers import OwnLab
-from stormcellar.harness.commands.exit_codes import EXIT_FAILED
-from stormcellar.harness.commands.output import print_json
-from stormcellar.harness.doctor.examine import CheckRow, examine
-from stormcellar.harness.doctor.local_machine import examine_here
-from stormcellar.harness.doctor.report import as_json, render
-from stormcellar.harness.doctor.system import (
+from stormcellar.harness.cluster.doctor.examine import CheckRow, examine
+from stormcellar.harness.cluster.doctor.local_machine import examine_here
+from stormcellar.harness.cluster.doctor.report import as_json, render
+from stormcellar.harness.cluster.doctor.system import (
     examine_hosts,
     examine_libraries,
     examine_programs,
     install_libraries,
     install_programs,
 )
-from stormcellar.harness.interfaces.fault import FaultSpec, HostNeed
-from stormcellar.harness.netns import lab
-from stormcellar.harness.planning import plan
-from stormcellar.harness.planning.plan import PlanError
-from stormcellar.harness.ssh.connection import Connection
-from stormcellar.harness.ssh.host import Host
-from stormcellar.harness.ssh.hosts_file import read_hosts
-from stormcellar.harness.systems import lookup
-from stormcellar.harness.systems.own_faults import declared_faults
+from stormcellar.harness.cluster.hosts.host_providers import OwnLab
+from stormcellar.harness.commands.exit_codes import EXIT_FAILED
+from stormcellar.harness.commands.output import print_json
+from stormcellar.harness.core.interfaces.fault import FaultSpec, HostNeed
+from stormcellar.harness.core.plan import plan
+from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.definitions.database import lookup
+from stormcellar.harness.definitions.database.own_faults import declared_faults
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.ssh.connection import Connection
+from stormcellar.harness.hosts.ssh.host import Host
+from stormcellar.harness.hosts.ssh.hosts_file import read_hosts
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.plan_defaults import cluster_on_this_machine
 from stormcellar.terminal import Console
 
 

@@ -17,19 +17,19 @@ from typing import Any, Final
 from stormcellar.checkers.verdict import Status
 from stormcellar.duration import parse_seconds
 from stormcellar.errors import Failed
-from stormcellar.harness.aim.search import AimedTries
 from stormcellar.harness.commands.run import USAGE, add_settings, given_settings
-from stormcellar.harness.fuzz.campaign import Campaign
-from stormcellar.harness.fuzz.draw import drawn, space_of
-from stormcellar.harness.fuzz.search import RandomRuns
-from stormcellar.harness.fuzz.step_tries import step_tries
+from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.core.records.run_dir import ROOT, create_run_dir
+from stormcellar.harness.one_run.analysis.notes import in_words
+from stormcellar.harness.one_run.report.checked_file import STYLES
+from stormcellar.harness.one_run.report.search_notes import Unfinished
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried
-from stormcellar.harness.planning.plan import PlanError
-from stormcellar.harness.records.run_dir import ROOT, create_run_dir
-from stormcellar.harness.report.checked_file import STYLES
-from stormcellar.harness.report.notes import in_words
-from stormcellar.harness.report.search_notes import Unfinished
+from stormcellar.harness.search.aim.search import AimedTries
+from stormcellar.harness.search.fuzz.campaign import Campaign
+from stormcellar.harness.search.fuzz.draw import drawn, space_of
+from stormcellar.harness.search.fuzz.search import RandomRuns
+from stormcellar.harness.search.fuzz.step_tries import step_tries
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
 from stormcellar.terminal import Console, Text
@@ -165,7 +165,7 @@ def _print_mutants(args: argparse.Namespace, given: Mapping[str, Any]) -> int:
     if args.time is not None or args.dask or args.resume:
         raise PlanError("--mutants cannot be combined with --time, --dask or --resume")
     from stormcellar.harness.commands.mutant_table import print_table  # few campaigns need it
-    from stormcellar.harness.mutants.trials import Effort
+    from stormcellar.harness.commands.mutants.trials import Effort
 
     effort = Effort(args.runs) if args.runs else Effort()
     return print_table(args.mutants, given, effort._replace(keep_in=str(ROOT.absolute())), args.jobs)

@@ -10,10 +10,10 @@ from stormcellar import interrupt
 from stormcellar.escape import one_line, print_error
 from stormcellar.harness.cluster.hosts.heal import heal
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
-from stormcellar.harness.netns import lab
-from stormcellar.harness.netns.layout import DEFAULT_NAME
-from stormcellar.harness.ssh.host import Host
-from stormcellar.harness.ssh.hosts_file import read_hosts
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.netns.layout import DEFAULT_NAME
+from stormcellar.harness.hosts.ssh.host import Host
+from stormcellar.harness.hosts.ssh.hosts_file import read_hosts
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:

@@ -19,15 +19,15 @@ from stormcellar.harness.api.search_page import findings_of
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED
 from stormcellar.harness.commands.journey_settings import ACCEPTED_FILE, DATABASES, Settings, read_settings
 from stormcellar.harness.commands.output import EXIT, print_json, print_line
-from stormcellar.harness.journey.shell import ShellJourney
-from stormcellar.harness.planning.plan import PlanError
-from stormcellar.harness.planning.settings import flag
-from stormcellar.harness.records.run_dir import ROOT, RunDir, find_run_dir, point_latest
-from stormcellar.harness.report import ci
-from stormcellar.harness.report.explanation.text import as_text
-from stormcellar.harness.report.html.findings import Listed
-from stormcellar.harness.report.suites import Case, Suite
-from stormcellar.harness.service.description import READY_S
+from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.core.plan.settings import flag
+from stormcellar.harness.core.records.run_dir import ROOT, RunDir, find_run_dir, point_latest
+from stormcellar.harness.definitions.journey.shell import ShellJourney
+from stormcellar.harness.definitions.service.description import READY_S
+from stormcellar.harness.one_run.report import ci
+from stormcellar.harness.one_run.report.explanation.text import as_text
+from stormcellar.harness.one_run.report.html.findings import Listed
+from stormcellar.harness.one_run.report.suites import Case, Suite
 
 EXAMPLES: Final = """examples:
   harness journey --db postgres --prepare "npm run migrate" --script "npm run e2e" -- npm start

@@ -13,9 +13,9 @@ import msgspec
 
 import stormcellar
 from stormcellar.duration import positive_seconds
-from stormcellar.harness.journey.declaration import Options
-from stormcellar.harness.planning.plan import PlanError
-from stormcellar.harness.service.description import READY_S, Service
+from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.definitions.journey.declaration import Options
+from stormcellar.harness.definitions.service.description import READY_S, Service
 
 APP: Final = "app"
 ACCEPTED_FILE: Final = "accepted-findings.txt"

@@ -11,10 +11,10 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from stormcellar.escape import print_error
-from stormcellar.harness.cluster.base import by_step
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
-from stormcellar.harness.netns import lab
-from stormcellar.harness.netns.layout import DEFAULT_NAME, HOSTS_MAX, RUNTIME, LabError, directory_of
+from stormcellar.harness.core.interfaces.cluster import by_step
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.netns.layout import DEFAULT_NAME, HOSTS_MAX, RUNTIME, LabError, directory_of
 from stormcellar.whole_number import whole
 
 HOSTS_DEFAULT: Final = 5

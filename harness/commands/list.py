@@ -10,10 +10,10 @@ from rich.table import Table
 
 from stormcellar import levels
 from stormcellar.checkers.models import MODELS
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.planning.plan_file import value_text
-from stormcellar.harness.planning.settings import PlanError
-from stormcellar.harness.systems import lookup
+from stormcellar.harness.core.plan.plan_file import value_text
+from stormcellar.harness.core.plan.settings import PlanError
+from stormcellar.harness.definitions.database import lookup
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.terminal import Console, Text
 
 NAMES: Final[Mapping[str, Mapping[str, str]]] = {

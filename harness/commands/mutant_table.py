@@ -10,9 +10,9 @@ from pathlib import Path
 from statistics import median
 from typing import Any, Final, NamedTuple
 
+from stormcellar.harness.commands.mutants.changes import Mutant, read_mutants
+from stormcellar.harness.commands.mutants.trials import Effort, Found, Small, in_process, without_change
 from stormcellar.harness.commands.output import print_line
-from stormcellar.harness.mutants.changes import Mutant, read_mutants
-from stormcellar.harness.mutants.trials import Effort, Found, Small, in_process, without_change
 
 HEAD: Final = """
 | broken part | found by | runs | CPU s | operations | faults |

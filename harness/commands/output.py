@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any, Final
 from stormcellar.checkers.verdict import Status
 from stormcellar.escape import print_error
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
-from stormcellar.harness.report import ci
+from stormcellar.harness.one_run.report import ci
 from stormcellar.json_text import json_text
 from stormcellar.stdout import silence_stdout
 
 if TYPE_CHECKING:
-    from stormcellar.harness.analysis.summary import RunSummary
+    from stormcellar.harness.one_run.analysis.summary import RunSummary
 
 EXIT: Final = {Status.VALID: 0, Status.INVALID: 1, Status.UNKNOWN: 2, Status.VACUOUS: 3}
 
@@ -39,9 +39,11 @@ def add_report_flags(parser: argparse._ActionsContainer) -> None:
 
 def report_run(summary: RunSummary, args: argparse.Namespace) -> int:
     """Prints the report or JSON, writes the files for CI, and returns the exit code."""
-    from stormcellar.harness.analysis.summary import as_json
-    from stormcellar.harness.report import console  # slow imports, and `harness check` uses this module
-    from stormcellar.harness.report.suites import suite_of_run
+    from stormcellar.harness.one_run.analysis.summary import as_json
+    from stormcellar.harness.one_run.report import (
+        console,  # slow imports, and `harness check` uses this module
+    )
+    from stormcellar.harness.one_run.report.suites import suite_of_run
     from stormcellar.terminal import Console
 
     if summary.failures:  # first, so that a terminal shows the verdict last

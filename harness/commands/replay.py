@@ -17,26 +17,26 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.duration import parse_seconds
-from stormcellar.harness.analysis.summary import RunSummary
 from stormcellar.harness.api.handover import with_definition
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED
 from stormcellar.harness.commands.output import EXIT, print_line
+from stormcellar.harness.core.plan.plan import SERVICE, SIMULATED, Plan, PlanError, replay_command
+from stormcellar.harness.core.plan.plan_file import SCHEDULE
+from stormcellar.harness.core.records.run_dir import ROOT, RunDir, find_run_dir, start_run_dir
+from stormcellar.harness.core.runner.observer import Observer
+from stormcellar.harness.one_run.analysis.summary import RunSummary
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.repetition import first_difference
+from stormcellar.harness.one_run.report import statements
+from stormcellar.harness.one_run.report.counterexample import Counterexample, counterexamples
+from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
+from stormcellar.harness.one_run.report.explanation.text import WIDTH, as_text
+from stormcellar.harness.one_run.report.explanation.value import Explanation
+from stormcellar.harness.one_run.report.messages import Window, account, messages
 from stormcellar.harness.one_run.run_plan import run_plan
-from stormcellar.harness.planning.plan import SERVICE, SIMULATED, Plan, PlanError, replay_command
-from stormcellar.harness.planning.plan_file import SCHEDULE
-from stormcellar.harness.records.run_dir import ROOT, RunDir, find_run_dir, start_run_dir
-from stormcellar.harness.report import statements
-from stormcellar.harness.report.counterexample import Counterexample, counterexamples
-from stormcellar.harness.report.explanation.of_run import explanation_of
-from stormcellar.harness.report.explanation.text import WIDTH, as_text
-from stormcellar.harness.report.explanation.value import Explanation
-from stormcellar.harness.report.messages import Window, account, messages
-from stormcellar.harness.runner.observer import Observer
-from stormcellar.harness.shrink.serializing import with_tested_patterns
-from stormcellar.harness.steps.recording import read_recording
+from stormcellar.harness.search.shrink.serializing import with_tested_patterns
+from stormcellar.harness.statements.recording import read_recording
 
 EXAMPLES: Final = """examples:
   harness replay latest

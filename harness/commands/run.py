@@ -10,21 +10,21 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from stormcellar.harness.analysis.live_anomaly import is_followed
 from stormcellar.harness.api.handover import with_definition
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
-from stormcellar.harness.assembly.plan_defaults import complete, notes_on_defaults
 from stormcellar.harness.commands.exit_codes import CODES
 from stormcellar.harness.commands.output import add_report_flags, report_run
+from stormcellar.harness.core.plan import plan as plans
+from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.core.plan.plan_file import read_plan_file
+from stormcellar.harness.core.records.run_dir import RunDir, start_run_dir
+from stormcellar.harness.core.runner.observer import SILENT
+from stormcellar.harness.one_run.analysis.live_anomaly import is_followed
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.one_run.assembly.plan_defaults import complete, notes_on_defaults
 from stormcellar.harness.one_run.repetition import repeated
+from stormcellar.harness.one_run.report.live import Live
 from stormcellar.harness.one_run.run_plan import prepare, run_plan
-from stormcellar.harness.planning import plan as plans
-from stormcellar.harness.planning.plan import Plan, PlanError
-from stormcellar.harness.planning.plan_file import read_plan_file
-from stormcellar.harness.records.run_dir import RunDir, start_run_dir
-from stormcellar.harness.report.live import Live
-from stormcellar.harness.runner.observer import SILENT
 from stormcellar.terminal import Console
 
 EXAMPLES: Final = """examples:

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Final
 
 from stormcellar.escape import one_line
-from stormcellar.harness.planning.plan import PlanError
-from stormcellar.harness.records import run_dir
-from stormcellar.harness.serve.server import Server
+from stormcellar.harness.commands.web_server.server import Server
+from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.core.records import run_dir
 from stormcellar.loopback import is_loopback
 
 HOST: Final = "127.0.0.1"

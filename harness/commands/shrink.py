@@ -10,12 +10,12 @@ from typing import Final
 from stormcellar.duration import parse_seconds
 from stormcellar.errors import Failed
 from stormcellar.harness.api.handover import with_definition
-from stormcellar.harness.assembly.definition import Definition
 from stormcellar.harness.commands.output import print_line
 from stormcellar.harness.commands.replay import find_recorded
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.records.run_dir import RunDir, start_run_dir
-from stormcellar.harness.shrink.smallest import PAGE_FILE, TEST_FILE, Shrinking, shrink, size_of
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.run_dir import RunDir, start_run_dir
+from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.search.shrink.smallest import PAGE_FILE, TEST_FILE, Shrinking, shrink, size_of
 
 EPILOG: Final = """The exit code is 0 if a small run was found. Its directory contains a report,
 the schedule and a regression test for pytest. See docs/how-to/fuzzing.md.

@@ -8,8 +8,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.planning.plan import SIMULATED, Plan
-from stormcellar.harness.script.turns import Turn
+from stormcellar.harness.core.interleaving.turns import Turn
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan
 
 SCRIPTED_WORLD = ("jitter=0", "preemption=off")
 """The conditions in which nothing but a script decides the order of steps."""
@@ -17,7 +17,7 @@ SCRIPTED_WORLD = ("jitter=0", "preemption=off")
 
 class Case(NamedTuple):
     """A plan, the operations and faults to play, and the script that orders them and their steps. Without
-    turns, the operations follow their times (`harness/generators/recorded.py`)."""
+    turns, the operations follow their times (`harness/core/generators/recorded.py`)."""
 
     plan: Plan
     operations: Sequence[Op]

@@ -12,11 +12,11 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.cluster.base import Side
+from stormcellar.harness.core.interfaces.cluster import Side
+from stormcellar.harness.core.interleaving.naming import Named
+from stormcellar.harness.core.interleaving.turns import WAIT_NS, Moment, Turn
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.case import Case
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.script.naming import Named
-from stormcellar.harness.script.turns import WAIT_NS, Moment, Turn
 
 START_NS: Final = 120_000_000_000
 """The longest that a script waits for a node to start again."""

@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
-from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.records.run_dir import RunDir
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.analysis.summary import RunSummary
 
 OTHER_HASHES: Final = {"PYTHONHASHSEED": "4711"}
 """Sets are iterated in another order."""

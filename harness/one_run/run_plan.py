@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from stormcellar.harness.analysis.analyze import analyze
-from stormcellar.harness.analysis.promises import check_expectation
-from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
-from stormcellar.harness.cluster.base import Cluster, Confirming
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.records.atomic_write import ArtifactsError, write_atomically
-from stormcellar.harness.records.run_dir import RunDir
-from stormcellar.harness.report.save import save
-from stormcellar.harness.runner.observer import CHECKING, SILENT, Observer
-from stormcellar.harness.runner.run import Pieces, execute
-from stormcellar.harness.runner.signals import StopRequest
-from stormcellar.harness.simulator.world.step_faults import StepFaults
-from stormcellar.harness.steps.node_steps import encoded
+from stormcellar.harness.core.interfaces.cluster import Cluster, Confirming
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_atomically
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.observer import CHECKING, SILENT, Observer
+from stormcellar.harness.core.runner.run import Pieces, execute
+from stormcellar.harness.core.runner.signals import StopRequest
+from stormcellar.harness.core.world.step_faults import StepFaults
+from stormcellar.harness.one_run.analysis.analyze import analyze
+from stormcellar.harness.one_run.analysis.promises import check_expectation
+from stormcellar.harness.one_run.analysis.summary import RunSummary
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.one_run.report.save import save
+from stormcellar.harness.statements.node_steps import encoded
 
 
 def prepare(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
@@ -28,7 +28,7 @@ def prepare(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     pieces = catalog.assemble(plan, definition)
     check_expectation(plan, pieces.workload)
     if plan.promises and plan.cluster not in ("ssh", "vagrant", "containers"):
-        from stormcellar.harness.systems import lookup, requirements  # few runs need them
+        from stormcellar.harness.definitions.database import lookup, requirements  # few runs need them
 
         requirements.check_programs(plan.system, definition.system or lookup.find(plan.system).kind)
     return pieces

@@ -12,15 +12,15 @@ from typing import Final
 import msgspec
 
 from stormcellar.checkers.verdict import Cause, Status, Verdict
-from stormcellar.harness.analysis.analyze import analyze
-from stormcellar.harness.analysis.evidence import Evidence, evidence_of
-from stormcellar.harness.analysis.summary import FAILED, RunSummary
-from stormcellar.harness.analysis.tolerated import Tolerated, tolerated
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.planning.plan import Plan, replay_command
-from stormcellar.harness.records.run_dir import RunDir
-from stormcellar.harness.runner.run import Pieces, execute
-from stormcellar.harness.runner.signals import abandonment
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import Plan, replay_command
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.run import Pieces, execute
+from stormcellar.harness.core.runner.signals import abandonment
+from stormcellar.harness.one_run.analysis.analyze import analyze
+from stormcellar.harness.one_run.analysis.evidence import Evidence, evidence_of
+from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
+from stormcellar.harness.one_run.analysis.tolerated import Tolerated, tolerated
 from stormcellar.marks import collected
 from stormcellar.old_names import keep_attributes
 

@@ -13,20 +13,20 @@ from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple, Self
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.analysis.analyze import analyze
-from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.assembly.definition import Definition
-from stormcellar.harness.cluster.base import Cluster, Power, Rewinds
+from stormcellar.harness.core.interfaces.cluster import Cluster, Power, Rewinds
+from stormcellar.harness.core.interleaving.naming import Names
+from stormcellar.harness.core.interleaving.turns import Turn
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.run import Pieces, RecordedRun, execute
+from stormcellar.harness.core.runner.signals import abandonment
+from stormcellar.harness.core.world.step_faults import StepFaults
+from stormcellar.harness.one_run.analysis.analyze import analyze
+from stormcellar.harness.one_run.analysis.summary import RunSummary
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.trial import Trial, trial_of
-from stormcellar.harness.records.run_dir import RunDir
-from stormcellar.harness.runner.run import Pieces, RecordedRun, execute
-from stormcellar.harness.runner.signals import abandonment
-from stormcellar.harness.script.naming import Names
-from stormcellar.harness.script.turns import Turn
-from stormcellar.harness.simulator.world.step_faults import StepFaults
-from stormcellar.harness.steps.recording import Recording
+from stormcellar.harness.statements.recording import Recording
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)

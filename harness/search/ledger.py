@@ -16,12 +16,12 @@ from typing import Final
 import msgspec
 
 from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.core.interleaving.turns import schedule_text
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.plan.plan_file import SCHEDULE
+from stormcellar.harness.core.records.atomic_write import write_atomically
+from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.case import Case
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.planning.plan_file import SCHEDULE
-from stormcellar.harness.records.atomic_write import write_atomically
-from stormcellar.harness.records.run_dir import RunDir
-from stormcellar.harness.script.turns import schedule_text
 
 ENTRY: Final = "finding.json"
 FORMAT: Final = 1

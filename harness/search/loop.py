@@ -15,10 +15,10 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from stormcellar.checkers.notes import NodeExited, first_of
-from stormcellar.harness.analysis.summary import FAILED
-from stormcellar.harness.interfaces import progress
+from stormcellar.harness.core.interfaces import progress
+from stormcellar.harness.core.runner.signals import StopRequest, abandonment
+from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.tries import Tries
-from stormcellar.harness.runner.signals import StopRequest, abandonment
 from stormcellar.harness.search.phase import Job, Phase, Suspect
 from stormcellar.harness.search.player import Played, Player
 

@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
-from stormcellar.harness.planning.plan import Plan
 
 T = TypeVar("T")
 

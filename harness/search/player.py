@@ -16,10 +16,10 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.util import Finalize
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from stormcellar.harness.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.core.runner.signals import SIGNALS, abandonment
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.tries import Tries
-from stormcellar.harness.runner.signals import SIGNALS, abandonment
 from stormcellar.harness.search.phase import Job
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts_for_ever
 

@@ -15,17 +15,17 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import Accepted, LeftScript, first_of
 from stormcellar.checkers.verdict import Cause
 from stormcellar.errors import InvalidInput
-from stormcellar.harness.analysis.summary import FAILED
-from stormcellar.harness.assembly.plan_defaults import complete
-from stormcellar.harness.interfaces import progress
+from stormcellar.harness.core.interfaces import progress
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.plan.plan_file import read_plan_file
+from stormcellar.harness.one_run.analysis.notes import in_words
+from stormcellar.harness.one_run.analysis.summary import FAILED
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.case import Case, is_without_chance
+from stormcellar.harness.one_run.report.search_notes import EarlierFinding, Fate
 from stormcellar.harness.one_run.run_plan import prepare
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.planning.plan_file import read_plan_file
-from stormcellar.harness.report.notes import in_words
-from stormcellar.harness.report.search_notes import EarlierFinding, Fate
 from stormcellar.harness.search.ledger import Ledger
 from stormcellar.harness.search.phase import Job, Phase, Suspect
 

@@ -9,8 +9,6 @@ isolation   the C library that keeps processes away from the user's files and se
 common      the C code that the libraries of `inside`, `native` and `isolation` share
 """
 
-WAY_OUT = (
-    "the same test works on real processes, so give pytest `--chaos-place local`, or `--chaos` instead of "
-    "`--chaos-sim`, or use `--cluster local`"
-)
-"""Ends every message about something that the simulator cannot run."""
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)

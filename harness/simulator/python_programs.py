@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.simulator.inside.program import split, words
-from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.node import Node
 
 
 def is_python(system: Any) -> bool:

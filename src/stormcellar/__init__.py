@@ -15,13 +15,18 @@ if TYPE_CHECKING:
     from stormcellar.checkers.models import ILLEGAL, Model
     from stormcellar.checkers.verdict import Status, Verdict
     from stormcellar.errors import Failed, InvalidInput
-    from stormcellar.harness.analysis.check import check
     from stormcellar.harness.api.result import Result
     from stormcellar.harness.api.run import run
-    from stormcellar.harness.generators import numbered
-    from stormcellar.harness.interfaces.calls import Answer, Refused
-    from stormcellar.harness.journey.declaration import journey
-    from stormcellar.harness.scenario.declarations import (
+    from stormcellar.harness.core.generators import numbered
+    from stormcellar.harness.core.interfaces.calls import Answer, Refused
+    from stormcellar.harness.definitions.database.clients import Client
+    from stormcellar.harness.definitions.database.database import Database
+    from stormcellar.harness.definitions.database.node import Node
+    from stormcellar.harness.definitions.database.own_faults import fault
+    from stormcellar.harness.definitions.fakes.description import Fake, FakeSmtp, RunningFake
+    from stormcellar.harness.definitions.fakes.messages import Email, HttpRequest
+    from stormcellar.harness.definitions.journey.declaration import journey
+    from stormcellar.harness.definitions.scenario.declarations import (
         Scenario,
         eventually,
         invariant,
@@ -29,17 +34,12 @@ if TYPE_CHECKING:
         set_up,
         set_up_client,
     )
-    from stormcellar.harness.scenario.history import History, Operation
-    from stormcellar.harness.service.description import Service
-    from stormcellar.harness.service.mysql import MySQL
-    from stormcellar.harness.service.servers import Postgres, Redis
-    from stormcellar.harness.service.sqlite import SQLite
-    from stormcellar.harness.systems.clients import Client
-    from stormcellar.harness.systems.database import Database
-    from stormcellar.harness.systems.fakes.description import Fake, FakeSmtp, RunningFake
-    from stormcellar.harness.systems.fakes.messages import Email, HttpRequest
-    from stormcellar.harness.systems.node import Node
-    from stormcellar.harness.systems.own_faults import fault
+    from stormcellar.harness.definitions.scenario.history import History, Operation
+    from stormcellar.harness.definitions.service.description import Service
+    from stormcellar.harness.definitions.service.mysql import MySQL
+    from stormcellar.harness.definitions.service.servers import Postgres, Redis
+    from stormcellar.harness.definitions.service.sqlite import SQLite
+    from stormcellar.harness.one_run.analysis.check import check
     from stormcellar.marks import always, sometimes
 
 __all__ = [
@@ -84,43 +84,43 @@ __all__ = [
 ]
 
 _HOMES = {
-    "Answer": "harness.interfaces.calls",
-    "Client": "harness.systems.clients",
-    "Database": "harness.systems.database",
-    "Email": "harness.systems.fakes.messages",
+    "Answer": "harness.core.interfaces.calls",
+    "Client": "harness.definitions.database.clients",
+    "Database": "harness.definitions.database.database",
+    "Email": "harness.definitions.fakes.messages",
     "Failed": "errors",
-    "Fake": "harness.systems.fakes.description",
-    "FakeSmtp": "harness.systems.fakes.description",
-    "HttpRequest": "harness.systems.fakes.messages",
-    "RunningFake": "harness.systems.fakes.description",
-    "History": "harness.scenario.history",
+    "Fake": "harness.definitions.fakes.description",
+    "FakeSmtp": "harness.definitions.fakes.description",
+    "HttpRequest": "harness.definitions.fakes.messages",
+    "RunningFake": "harness.definitions.fakes.description",
+    "History": "harness.definitions.scenario.history",
     "ILLEGAL": "checkers.models",
     "InvalidInput": "errors",
     "Model": "checkers.models",
-    "Node": "harness.systems.node",
+    "Node": "harness.definitions.database.node",
     "Op": "checkers.history",
-    "Operation": "harness.scenario.history",
-    "Refused": "harness.interfaces.calls",
+    "Operation": "harness.definitions.scenario.history",
+    "Refused": "harness.core.interfaces.calls",
     "Result": "harness.api.result",
-    "Scenario": "harness.scenario.declarations",
-    "Service": "harness.service.description",
-    "MySQL": "harness.service.mysql",
-    "SQLite": "harness.service.sqlite",
-    "Postgres": "harness.service.servers",
-    "Redis": "harness.service.servers",
+    "Scenario": "harness.definitions.scenario.declarations",
+    "Service": "harness.definitions.service.description",
+    "MySQL": "harness.definitions.service.mysql",
+    "SQLite": "harness.definitions.service.sqlite",
+    "Postgres": "harness.definitions.service.servers",
+    "Redis": "harness.definitions.service.servers",
     "Status": "checkers.verdict",
     "Verdict": "checkers.verdict",
     "always": "marks",
-    "check": "harness.analysis.check",
-    "eventually": "harness.scenario.declarations",
-    "fault": "harness.systems.own_faults",
-    "invariant": "harness.scenario.declarations",
-    "journey": "harness.journey.declaration",
-    "numbered": "harness.generators",
-    "operation": "harness.scenario.declarations",
+    "check": "harness.one_run.analysis.check",
+    "eventually": "harness.definitions.scenario.declarations",
+    "fault": "harness.definitions.database.own_faults",
+    "invariant": "harness.definitions.scenario.declarations",
+    "journey": "harness.definitions.journey.declaration",
+    "numbered": "harness.core.generators",
+    "operation": "harness.definitions.scenario.declarations",
     "run": "harness.api.run",
-    "set_up": "harness.scenario.declarations",
-    "set_up_client": "harness.scenario.declarations",
+    "set_up": "harness.definitions.scenario.declarations",
+    "set_up_client": "harness.definitions.scenario.declarations",
     "sometimes": "marks",
 }
 

@@ -21,13 +21,13 @@ from django.core.management import CommandError
 from django.test.runner import DiscoverRunner
 
 from stormcellar.errors import InvalidInput
-from stormcellar.harness.interfaces.progress import Progress, showing
+from stormcellar.harness.core.interfaces.progress import Progress, showing
 from stormcellar.harness.pytest_plugin import add_races_flags
-from stormcellar.harness.suites import rerun
-from stormcellar.harness.suites.options import options_of
-from stormcellar.harness.suites.output import Output
-from stormcellar.harness.suites.search import search_suite
-from stormcellar.harness.suites.sightings import Observer
+from stormcellar.harness.races import rerun
+from stormcellar.harness.races.options import options_of
+from stormcellar.harness.races.output import Output
+from stormcellar.harness.races.search import search_suite
+from stormcellar.harness.races.sightings import Observer
 
 
 class Races(DiscoverRunner):  # type: ignore[misc]

@@ -15,10 +15,10 @@ from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import CasRegister
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster
-from stormcellar.harness.cluster.base import Evidence, Grudge
-from stormcellar.harness.generators import limit, map_ops
-from stormcellar.harness.generators.generator import Generator
-from stormcellar.harness.planning.plan import Plan, node_names
+from stormcellar.harness.core.generators import limit, map_ops
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.interfaces.cluster import Evidence, Grudge
+from stormcellar.harness.core.plan.plan import Plan, node_names
 from stormcellar.workloads.register import RegisterWorkload
 from tests.support.judged import judged
 

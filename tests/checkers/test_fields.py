@@ -9,7 +9,7 @@ from stormcellar.checkers.history import HistoryError
 from stormcellar.checkers.models import ILLEGAL, Model
 from stormcellar.checkers.verdict import Status
 from stormcellar.errors import InvalidInput
-from stormcellar.harness.analysis.check import check
+from stormcellar.harness.one_run.analysis.check import check
 from tests.checkers.test_revisions import Server, put, ranged, record, served
 from tests.checkers.test_unknown_outcomes import timed_out_creates
 

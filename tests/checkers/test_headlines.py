@@ -9,8 +9,8 @@ from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import CasRegister, Counter
 from stormcellar.checkers.registry import CHECKERS
 from stormcellar.checkers.verdict import Status
-from stormcellar.harness.analysis.check import check
-from stormcellar.harness.analysis.summary import reason_for
+from stormcellar.harness.one_run.analysis.check import check
+from stormcellar.harness.one_run.analysis.summary import reason_for
 
 SECOND = 10**9
 

@@ -14,7 +14,7 @@ from stormcellar.checkers.history import HistoryError
 from stormcellar.checkers.models import MODELS
 from stormcellar.checkers.registry import CHECKERS
 from stormcellar.checkers.verdict import Status
-from stormcellar.harness.analysis.check import check
+from stormcellar.harness.one_run.analysis.check import check
 from tests import checker_campaign, files_campaign, transactions_campaign
 from tests.checkers.wrong_values import Sweep, cases, subjects
 from tests.support.recorded import STEPS, Step, history_of, recorded
@@ -107,7 +107,7 @@ def hang(*_: object) -> None:
 
 @pytest.mark.parametrize("bug", [crash, hang])
 def test_files_campaign_fails(bug: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("stormcellar.harness.analysis.history_file.load_history", bug)
+    monkeypatch.setattr("stormcellar.harness.one_run.analysis.history_file.load_history", bug)
     monkeypatch.setattr(files_campaign, "CPU_SECONDS_MAX", 0.2)
     monkeypatch.setattr("sys.argv", ["campaign", "--files", "1"])
     assert files_campaign.main() == 1

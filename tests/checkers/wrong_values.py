@@ -30,11 +30,11 @@ from stormcellar.checkers.model_names import MODELS as OF_REGISTERS
 from stormcellar.checkers.models import MODELS
 from stormcellar.checkers.registry import CHECKERS
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.analysis.history_file import FileCheck
 from stormcellar.harness.commands.check import as_json
-from stormcellar.harness.report.checked_file import render_check
-from stormcellar.harness.report.junit import junit
-from stormcellar.harness.report.suites import suite_of_file
+from stormcellar.harness.one_run.analysis.history_file import FileCheck
+from stormcellar.harness.one_run.report.checked_file import render_check
+from stormcellar.harness.one_run.report.junit import junit
+from stormcellar.harness.one_run.report.suites import suite_of_file
 from stormcellar.json_text import json_text
 from tests.checkers.speed import speed
 from tests.support.damage import FAULTS, WRITTEN, Event

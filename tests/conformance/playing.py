@@ -13,13 +13,13 @@ from stormcellar.harness.bundled_store import operator
 from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.cluster import membership as members
-from stormcellar.harness.cluster.base import Cluster
 from stormcellar.harness.cluster.hosts import processes
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
 from stormcellar.harness.cluster.hosts.host_providers import HostProvider
 from stormcellar.harness.cluster.local.cluster import LocalCluster
 from stormcellar.harness.cluster.membership import StoreMembership
-from stormcellar.harness.interfaces.fault import HostNeed
+from stormcellar.harness.core.interfaces.cluster import Cluster
+from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.store.core.options import Options
 from tests.support import stores
 from tests.support.fault_words import NETEM, claims

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.cluster.base import Cluster
 from stormcellar.harness.cluster.hosts.host_providers import OwnLab, listed_hosts
+from stormcellar.harness.core.interfaces.cluster import Cluster
 from tests.conformance import playing
 from tests.conformance.faults import FAULTS
 from tests.conformance.scenarios import SCENARIOS

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.cluster.base import Evidence
+from stormcellar.harness.core.interfaces.cluster import Evidence
 from tests.conformance.faults import FAULTS
 from tests.conformance.playing import claimed, play_simulated, sim
 from tests.conformance.scenarios import SCENARIOS

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from stormcellar.harness.cluster.hosts.host_providers import OwnLab
-from stormcellar.harness.netns import lab
-from stormcellar.harness.ssh.hosts_file import read_hosts
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.ssh.hosts_file import read_hosts
 from tests.conformance.faults import FAULTS
 from tests.conformance.playing import claimed, on_hosts, one_for_each, play_real
 from tests.conformance.scenarios import SCENARIOS

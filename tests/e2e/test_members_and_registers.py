@@ -10,8 +10,8 @@ import pytest
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.bundled_store.sim.cluster import SimOptions
-from stormcellar.harness.planning.plan import Plan, node_names
-from stormcellar.harness.simulator.world.network import NetworkOptions
+from stormcellar.harness.core.plan.plan import Plan, node_names
+from stormcellar.harness.core.world.network import NetworkOptions
 from tests.support.judged import judged
 from tests.support.seeds import seeds
 

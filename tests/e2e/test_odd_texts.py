@@ -11,19 +11,19 @@ from xml.etree import ElementTree
 import pytest
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.analysis.summary import as_json
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.result import Result
-from stormcellar.harness.assembly.definition import NAMES_ONLY
 from stormcellar.harness.commands.output import print_json
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.report.console import render
-from stormcellar.harness.report.html import page
-from stormcellar.harness.report.plots import plots
-from stormcellar.harness.runner.node_status import StatusSample
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.node_status import StatusSample
+from stormcellar.harness.one_run.analysis.summary import as_json
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
+from stormcellar.harness.one_run.report.console import render
+from stormcellar.harness.one_run.report.html import page
+from stormcellar.harness.one_run.report.plots import plots
 from stormcellar.terminal import Console
-from tests.harness.compare.test_runs import recorded
-from tests.harness.report.html.test_page import hostile_run
+from tests.harness.one_run.report.comparison.test_runs import recorded
+from tests.harness.one_run.report.html.test_page import hostile_run
 from tests.support.command import call_harness
 from tests.support.odd_texts import ODD_TEXTS, demand_text_only
 

@@ -12,10 +12,10 @@ import pytest
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.report.html import page
-from stormcellar.harness.runner.node_status import StatusSample
-from tests.harness.report.html.test_page import HOSTILE, hostile_run, summary, wrong_run
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.runner.node_status import StatusSample
+from stormcellar.harness.one_run.report.html import page
+from tests.harness.one_run.report.html.test_page import HOSTILE, hostile_run, summary, wrong_run
 from tests.support.browser import Browser, program
 from tests.support.sample_run import EXPLANATION, WRONG, WRONG_HISTORY
 

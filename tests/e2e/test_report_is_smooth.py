@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.report.html import page
+from stormcellar.harness.one_run.report.html import page
 from tests.e2e.test_report_in_a_browser import box, choose, enter, show, status_samples, text
-from tests.harness.report.html.test_page import summary
+from tests.harness.one_run.report.html.test_page import summary
 from tests.support.browser import Browser, program
 from tests.support.many import many
 

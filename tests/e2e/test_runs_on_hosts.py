@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from stormcellar.harness.cluster.hosts.host_providers import RUN_LABS
-from stormcellar.harness.netns import lab, state
-from stormcellar.harness.netns.lab import Lab
-from stormcellar.harness.netns.layout import RUNTIME, directory_of
+from stormcellar.harness.hosts.netns import lab, state
+from stormcellar.harness.hosts.netns.lab import Lab
+from stormcellar.harness.hosts.netns.layout import RUNTIME, directory_of
 from tests.support.command import Running, call_harness, doubts, eventually, long_enough, part, result_of
 from tests.support.machine import family, living, network_and_mounts
 

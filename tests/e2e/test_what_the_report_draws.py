@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from stormcellar.checkers.history import Op, Type
-from stormcellar.harness.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.report.html import page
-from stormcellar.harness.runner.node_status import StatusSample
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.runner.node_status import StatusSample
+from stormcellar.harness.one_run.report.html import page
 from tests.e2e.test_report_in_a_browser import DRAWN, box, painted, show, text
-from tests.harness.report.html.test_page import summary
+from tests.harness.one_run.report.html.test_page import summary
 from tests.support.browser import Browser, program
 
 pytestmark = [pytest.mark.real, pytest.mark.skipif(program() is None, reason="needs chromium")]

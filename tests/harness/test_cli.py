@@ -16,7 +16,7 @@ from stormcellar.checkers.formats import write_jsonl
 from stormcellar.harness import cli
 from stormcellar.harness.__main__ import main
 from stormcellar.harness.commands import list as listing_command
-from stormcellar.harness.demo.catalog import DEMOS
+from stormcellar.harness.commands.demos.catalog import DEMOS
 from tests.support.histories import history
 
 
@@ -92,17 +92,22 @@ def test_ctrl_c_with_silent_host(words: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("words", "not_needed"),
     [
-        ("--version", {"msgspec", "rich", "stormcellar.checkers", "stormcellar.harness.planning.plan"}),
-        ("--help", {"msgspec", "rich", "stormcellar.checkers", "stormcellar.harness.planning.plan"}),
+        ("--version", {"msgspec", "rich", "stormcellar.checkers", "stormcellar.harness.core.plan.plan"}),
+        ("--help", {"msgspec", "rich", "stormcellar.checkers", "stormcellar.harness.core.plan.plan"}),
         (
             "check good.jsonl",
             {"rich", "trio", "xml", "multiprocessing", "importlib.metadata", "stormcellar.checkers.ladder"}
-            | {"stormcellar.checkers.transactions.check", "stormcellar.harness.cluster.base"},
+            | {"stormcellar.checkers.transactions.check", "stormcellar.harness.core.interfaces.cluster"},
         ),
         ("check --help", {"trio", "paramiko", "stormcellar.nemesis", "stormcellar.workloads"}),
         (
             "run --help",
-            {"paramiko", "cryptography", "stormcellar.harness.demo", "stormcellar.harness.doctor"},
+            {
+                "paramiko",
+                "cryptography",
+                "stormcellar.harness.commands.demos",
+                "stormcellar.harness.cluster.doctor",
+            },
         ),
     ],
 )

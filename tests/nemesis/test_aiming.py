@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import NodeState
+from stormcellar.harness.core.interfaces.cluster import NodeState
 from stormcellar.nemesis.base import nemesis_op
 from stormcellar.nemesis.partition import SHAPES
 from stormcellar.nemesis.targets import SIZES

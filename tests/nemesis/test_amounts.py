@@ -12,12 +12,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.interfaces.fault import FaultSpec
-from stormcellar.harness.interfaces.fault_ledger import ledger
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.records.run_dir import RunDir
-from stormcellar.harness.runner.run import execute
+from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.fault_ledger import ledger
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.run import execute
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.nemesis.amounts import Amount, Measure, parse_amount
 from stormcellar.nemesis.compose import AMOUNTS, make_faults
 from stormcellar.nemesis.targets import SIZES

@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.generator import Generator, Pending
-from stormcellar.harness.interfaces.fault import FaultSpec
-from stormcellar.harness.interfaces.fault_ledger import ledger
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import Generator, Pending
+from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.fault_ledger import ledger
 from stormcellar.nemesis.base import Fault
 from stormcellar.nemesis.compose import Nemesis, make_faults
 from stormcellar.nemesis.files import FilesFault

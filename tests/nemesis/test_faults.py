@@ -11,10 +11,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.cluster.base import ClusterError, Evidence, Grudge, NodeState, PacketConditions
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.generator import Pending
-from stormcellar.harness.interfaces.fault import FaultSpec
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import Pending
+from stormcellar.harness.core.interfaces.cluster import (
+    ClusterError,
+    Evidence,
+    Grudge,
+    NodeState,
+    PacketConditions,
+)
+from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.nemesis.base import Fault, nemesis_op
 from stormcellar.nemesis.clock import draw_offset_ms, draw_period_ms, draw_rate_ppm
 from stormcellar.nemesis.compose import FAULTS, Nemesis, make_faults

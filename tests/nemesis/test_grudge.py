@@ -3,7 +3,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from stormcellar.harness.cluster.base import Grudge
+from stormcellar.harness.core.interfaces.cluster import Grudge
 from stormcellar.nemesis.grudge import (
     bisect,
     bridge,

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from stormcellar.harness.cluster.base import PacketConditions
-from stormcellar.harness.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.cluster import PacketConditions
+from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.nemesis.base import nemesis_op
 from stormcellar.nemesis.packets import PacketsFault, Shaped
 from stormcellar.nemesis.partition import draw_cut

@@ -9,13 +9,13 @@ import trio
 
 from stormcellar.checkers.faults import FaultTimeline
 from stormcellar.checkers.history import Op, OpPair
-from stormcellar.harness.analysis.expected_availability import Timeline
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.cluster.base import Cluster, Evidence, Pause
-from stormcellar.harness.interfaces.fault import Effect, FaultSpec, HostNeed
-from stormcellar.harness.interfaces.fault_ledger import ledger
-from stormcellar.harness.planning.plan import Plan, replay_command
-from stormcellar.harness.report.live import LiveState
+from stormcellar.harness.core.interfaces.cluster import Cluster, Evidence, Pause
+from stormcellar.harness.core.interfaces.fault import Effect, FaultSpec, HostNeed
+from stormcellar.harness.core.interfaces.fault_ledger import ledger
+from stormcellar.harness.core.plan.plan import Plan, replay_command
+from stormcellar.harness.one_run.analysis.expected_availability import Timeline
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.report.live import LiveState
 from stormcellar.nemesis.amounts import FRACTION
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import nodes_of

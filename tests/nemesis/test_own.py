@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from stormcellar import Client, Database, Node, Refused, Scenario, fault, operation, run
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.planning.plan import PlanError
-from stormcellar.harness.systems import own_faults
-from stormcellar.harness.systems.running_database import RunningDatabase
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.definitions.database import own_faults
+from stormcellar.harness.definitions.database.running_database import RunningDatabase
+from stormcellar.harness.one_run.assembly import catalog
 from tests.support.command import call_harness, part, result_of
 from tests.support.programs.raft import Raft
 

@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.analysis.expected_availability import Timeline
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster
-from stormcellar.harness.cluster.base import Cluster, Evidence, NodeState
-from stormcellar.harness.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.cluster import Cluster, Evidence, NodeState
+from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.one_run.analysis.expected_availability import Timeline
 from stormcellar.nemesis.base import nemesis_op
 from stormcellar.nemesis.processes import RestartFault, restart_in_turn, storm
 from stormcellar.nemesis.targets import nodes_of

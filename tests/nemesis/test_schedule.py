@@ -6,11 +6,11 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.generators import nemesis as for_nemesis
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.generator import Generator, Pending
-from stormcellar.harness.interfaces.fault import FaultSpec
-from stormcellar.harness.runner.scheduler import Dispatch, Finished, Scheduler, Wait
+from stormcellar.harness.core.generators import nemesis as for_nemesis
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import Generator, Pending
+from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.runner.scheduler import Dispatch, Finished, Scheduler, Wait
 from stormcellar.nemesis.base import nemesis_op
 from stormcellar.nemesis.compose import Nemesis, make_faults
 from stormcellar.nemesis.schedule import fault_cycle

@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from stormcellar import run
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.assembly.plan_defaults import complete
-from stormcellar.harness.interfaces.step_failures import FAILURES
+from stormcellar.harness.core.interfaces.step_failures import FAILURES
+from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from stormcellar.harness.one_run.report.fault_table import describe
 from stormcellar.harness.one_run.trial import summarized
-from stormcellar.harness.planning.plan import PlanError
-from stormcellar.harness.report.fault_table import describe
 from tests.support.command import call_harness
 from tests.support.programs.raft import Raft
 

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.nemesis.stress import FRACTIONS, StressFault
 from stormcellar.nemesis.targets import Target
 from tests.nemesis.test_faults import struck

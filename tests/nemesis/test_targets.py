@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import Cluster, ClusterError, Evidence
-from stormcellar.harness.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Evidence
+from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.nemesis.base import nemesis_op
 from stormcellar.nemesis.compose import Nemesis, make_faults
 from stormcellar.nemesis.targets import (

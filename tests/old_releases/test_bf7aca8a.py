@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.fuzz.campaign import Campaign
-from stormcellar.harness.records.run_dir import RunDir
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.search.fuzz.campaign import Campaign
 from tests.support.command import LIMIT_S, call_harness, harness
 
 SERVERS = pytest.mark.needs("linux", "cc", "postgres")

@@ -36,10 +36,10 @@ from store.net.security import secret, tls
 """
 SAME_OBJECTS = """
 import pickle
-import stormcellar.checkers.history, stormcellar.harness.plugin
+import stormcellar.checkers.history, stormcellar.harness.api.plugin
 import store.client
 assert Op is stormcellar.checkers.history.Op
-assert Refused is stormcellar.harness.plugin.Refused
+assert Refused is stormcellar.harness.api.plugin.Refused
 assert store.client is stormcellar.store.client
 assert stormcellar.checkers.history.__spec__.name == "stormcellar.checkers.history"
 assert pickle.loads(b"ccheckers.history\\nOp\\n.") is Op
@@ -183,7 +183,9 @@ def test_user_folders_win(module: str, tmp_path: Path) -> None:
     names = [f"{name}.{inner}".strip(".") for name in FOLDERS]
     code = f"import {', '.join(names)}\n"
     code += "".join(f"assert 'stormcellar' not in {name}.__name__\n" for name in FOLDERS)
-    done = run_python(tmp_path, "-c", code + "import stormcellar.store.client, stormcellar.harness.plugin")
+    done = run_python(
+        tmp_path, "-c", code + "import stormcellar.store.client, stormcellar.harness.api.plugin"
+    )
     assert done.returncode == 0, done.stderr
 
 
@@ -216,7 +218,10 @@ def test_project_with_same_folder_names(chaos: tuple[str, ...], tmp_path: Path) 
         (tmp_path / name / "__init__.py").write_text(f"NAME = '{name}'\n")
     lines = [f"import {name}\nassert {name}.NAME == '{name}'" for name in (*FOLDERS, "tests")]
     if chaos:  # pytest has not rewritten the package
-        lines += ["import sys", "loader = sys.modules['stormcellar.harness.assembly.catalog'].__loader__"]
+        lines += [
+            "import sys",
+            "loader = sys.modules['stormcellar.harness.one_run.assembly.catalog'].__loader__",
+        ]
         lines.append("assert 'pytest' not in type(loader).__module__")
     (tmp_path / "tests/test_mine.py").write_text("\n".join([*lines, "def test_it(): pass\n"]))
     done = run_python(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider", *chaos)

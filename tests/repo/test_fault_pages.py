@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from stormcellar import Service
-from stormcellar.harness.assembly.catalog import CLUSTERS
-from stormcellar.harness.interfaces.fault import FaultSpec
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.assembly.catalog import CLUSTERS
 from stormcellar.harness.simulator.programs.cluster import ProgramCluster
 from stormcellar.nemesis.compose import AMOUNTS, FAULTS, make_faults
 

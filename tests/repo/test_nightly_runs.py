@@ -2,9 +2,9 @@
 
 import pytest
 
-from stormcellar.harness.assembly import catalog
 from stormcellar.harness.cli import _parser
 from stormcellar.harness.commands.run import plan_of
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.systems.store import Store
 from tests.nightly_runs import RUNS, SIZES, Run, runs_of, verdicts_of
 from tests.support.stores import WORKLOADS

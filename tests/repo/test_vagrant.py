@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from stormcellar.harness.agent.command import PACKAGES
+from stormcellar.harness.hosts.agent.command import PACKAGES
 from vagrant.starter.settings import Machine
 
 pytestmark = pytest.mark.real

@@ -18,9 +18,9 @@ from typing import Any, NamedTuple
 import pytest
 import yaml
 
-from stormcellar.harness.assembly import catalog
 from stormcellar.harness.cli import _parser
 from stormcellar.harness.commands import run
+from stormcellar.harness.one_run.assembly import catalog
 
 ROOT = Path(__file__).resolve().parents[2]
 WORKFLOWS = sorted((ROOT / ".github/workflows").glob("*.yml"))

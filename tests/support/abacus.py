@@ -11,8 +11,8 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.systems.base import Daemon, Site
+from stormcellar.harness.core.interfaces.cluster import Lost, NotSent
+from stormcellar.harness.definitions.database.base import Daemon, Site
 from stormcellar.store.core.messages import Body, Done, Failed, Found, Get, Put, Response
 
 PROGRAM: Final = "/srv/abacus.py"

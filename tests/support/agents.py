@@ -10,18 +10,18 @@ from pathlib import Path
 from typing import Final
 
 from stormcellar.harness.cluster import agent_bundle
-from stormcellar.harness.netns import state
-from stormcellar.harness.netns.lab import Lab
+from stormcellar.harness.hosts.netns import state
+from stormcellar.harness.hosts.netns.lab import Lab
 from tests.support.machine import family
 
 TABLE: Final = '''
 import os, subprocess, time
 from pathlib import Path
 
-from stormcellar.harness.agent import controller_address
-from stormcellar.harness.agent import command
-from stormcellar.harness.agent.context import HostError
-from stormcellar.harness.agent.linux.proc import identify, inspect_process
+from stormcellar.harness.hosts.agent import controller_address
+from stormcellar.harness.hosts.agent import command
+from stormcellar.harness.hosts.agent.context import HostError
+from stormcellar.harness.hosts.agent.linux.proc import identify, inspect_process
 
 
 def mark(context, args):
@@ -102,9 +102,9 @@ UNDOERS = {"mark": unmark, "daemon": undaemon, "hang": forever}
 
 def harmless(**changed: bytes) -> agent_bundle.AgentBundle:
     """An agent bundle for hosts, in which modules can be replaced by name."""
-    modules = {f"stormcellar/harness/agent/{name}.py": content for name, content in changed.items()}
+    modules = {f"stormcellar/harness/hosts/agent/{name}.py": content for name, content in changed.items()}
     return agent_bundle.pack(
-        {**agent_bundle.modules(), "stormcellar/harness/agent/operations.py": TABLE.encode(), **modules}
+        {**agent_bundle.modules(), "stormcellar/harness/hosts/agent/operations.py": TABLE.encode(), **modules}
     )
 
 

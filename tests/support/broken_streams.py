@@ -8,8 +8,8 @@ import msgspec
 
 from stormcellar.harness.bundled_store.calls import StoreCalls
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster
-from stormcellar.harness.cluster.base import Session
-from stormcellar.harness.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.cluster import Session
 from stormcellar.store.core.data import streams
 from stormcellar.store.core.data.streams import Event
 from stormcellar.store.core.gossip.clocks import Clocks

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from stormcellar.harness.cli import main
-from stormcellar.harness.runner.processors import Shortage, describe_shortages
+from stormcellar.harness.core.runner.processors import Shortage, describe_shortages
 from tests.support.machine import living
 
 LIMIT_S = 240

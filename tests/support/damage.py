@@ -19,9 +19,9 @@ from stormcellar.checkers.model_names import EXPECTED
 from stormcellar.checkers.models import MODELS
 from stormcellar.checkers.registry import CHECKERS
 from stormcellar.checkers.verdict import Status
-from stormcellar.harness.analysis.history_file import FileCheck
 from stormcellar.harness.commands.check import as_json
-from stormcellar.harness.report.checked_file import render_check
+from stormcellar.harness.one_run.analysis.history_file import FileCheck
+from stormcellar.harness.one_run.report.checked_file import render_check
 from tests.support.recorded import recorded
 
 Event = dict[str, Any]

@@ -10,8 +10,8 @@ from typing import ClassVar
 
 import trio
 
-from stormcellar.harness.cluster.base import Lost, NotSent, Session
-from stormcellar.harness.systems.base import Daemon, Site
+from stormcellar.harness.core.interfaces.cluster import Lost, NotSent, Session
+from stormcellar.harness.definitions.database.base import Daemon, Site
 from stormcellar.store.core.messages import Body, Cas, Done, Failed, Found, Get, Put, Response
 
 POSTGRES = max(glob.glob("/usr/lib/postgresql/*/bin"), default="/usr/lib/postgresql/bin")

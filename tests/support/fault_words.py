@@ -22,8 +22,8 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Final
 
-from stormcellar.harness.cluster import base
-from stormcellar.harness.cluster.base import Cluster, Evidence, Grudge, LateMs, PacketConditions
+from stormcellar.harness.core.interfaces import cluster as base
+from stormcellar.harness.core.interfaces.cluster import Cluster, Evidence, Grudge, LateMs, PacketConditions
 from stormcellar.nemesis.grudge import complete, one_way
 
 SEED: Final = 7

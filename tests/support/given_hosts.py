@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from stormcellar.harness.ssh.host import Host
+from stormcellar.harness.hosts.ssh.host import Host
 
 
 class GivenHosts:

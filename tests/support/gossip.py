@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Generator, Iterable
 from typing import Any, NamedTuple, TypeVar, cast
 
-from stormcellar.harness.simulator.world.world import MS, SECOND, World
+from stormcellar.harness.core.world.world import MS, SECOND, World
 from stormcellar.store.core.component import NodeContext
 from stormcellar.store.core.gossip.clocks import Clocks
 from stormcellar.store.core.gossip.swim import Swim

@@ -6,14 +6,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 from stormcellar.checkers.verdict import Verdict
-from stormcellar.harness.analysis.analyze import analyze
-from stormcellar.harness.assembly import catalog
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.bundled_store.sim.host import MakeMachine
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.records.run_dir import RunDir
-from stormcellar.harness.runner.run import execute
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.run import execute
+from stormcellar.harness.one_run.analysis.analyze import analyze
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.store.core.node import Node
 
 ORDINARY = SimOptions()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from stormcellar.harness.agent.linux.proc import running_processes
+from stormcellar.harness.hosts.agent.linux.proc import running_processes
 
 NETWORK = (
     ("ip", "netns", "list"),

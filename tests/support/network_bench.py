@@ -10,13 +10,13 @@ from typing import Final, TypeVar
 
 import trio
 
-from stormcellar.harness.cluster.base import Grudge, NodeState
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
 from stormcellar.harness.cluster.hosts.network import Partitions
-from stormcellar.harness.netns.client import ClientNamespace
-from stormcellar.harness.netns.lab import Lab
-from stormcellar.harness.ssh.connection import Connection
-from stormcellar.harness.systems.base import Site
+from stormcellar.harness.core.interfaces.cluster import Grudge, NodeState
+from stormcellar.harness.definitions.database.base import Site
+from stormcellar.harness.hosts.netns.client import ClientNamespace
+from stormcellar.harness.hosts.netns.lab import Lab
+from stormcellar.harness.hosts.ssh.connection import Connection
 
 NODES: Final = ("n1", "n2", "n3", "n4")
 TIMEOUT_S: Final = 60

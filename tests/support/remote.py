@@ -12,9 +12,9 @@ from typing import Final
 import pytest
 import trio
 
-from stormcellar.harness.ssh.connection import Connection
-from stormcellar.harness.ssh.errors import RemoteError
-from stormcellar.harness.ssh.host import Host
+from stormcellar.harness.hosts.ssh.connection import Connection
+from stormcellar.harness.hosts.ssh.errors import RemoteError
+from stormcellar.harness.hosts.ssh.host import Host
 from tests.support.machine import living
 
 TIMEOUT_S: Final = 30

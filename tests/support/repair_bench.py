@@ -7,9 +7,9 @@ from typing import Any
 
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.bundled_store.sim.disk import SimDisk
-from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.simulator.world.network import NetworkOptions
-from stormcellar.harness.simulator.world.world import SECOND
+from stormcellar.harness.core.interfaces.cluster import Lost, NotSent
+from stormcellar.harness.core.world.network import NetworkOptions
+from stormcellar.harness.core.world.world import SECOND
 from stormcellar.store.core.machine import Persist
 from stormcellar.store.core.messages import Body, Cell, DataRecord, Record, Response, Status
 from stormcellar.store.core.node import Node

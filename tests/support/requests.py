@@ -6,8 +6,8 @@ from typing import Any
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.bundled_store.calls import StoreCalls, message
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.runner.operation import perform
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.runner.operation import perform
 from stormcellar.store.core.messages import Body, Response
 
 

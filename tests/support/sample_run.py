@@ -5,9 +5,9 @@ from random import Random
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.analysis.summary import RunSummary
 
 S = 1_000_000_000
 

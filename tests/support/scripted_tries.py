@@ -4,12 +4,12 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS
 from stormcellar.checkers.verdict import Cause
-from stormcellar.harness.analysis.evidence import Evidence
-from stormcellar.harness.assembly.definition import NAMES_ONLY
+from stormcellar.harness.core.interleaving.naming import Names
+from stormcellar.harness.one_run.analysis.evidence import Evidence
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.trial import FAILURES, Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
-from stormcellar.harness.script.naming import Names
-from stormcellar.harness.steps.recording import Recording
+from stormcellar.harness.statements.recording import Recording
 from tests.support.steps import step
 
 SECOND = 1_000_000_000

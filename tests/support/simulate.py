@@ -9,10 +9,10 @@ from heapq import heappop, heappush
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op, Type
-from stormcellar.harness.generators import numbered
-from stormcellar.harness.generators.context import Context, Thread
-from stormcellar.harness.generators.generator import Generator, Source, as_generator
-from stormcellar.harness.runner.scheduler import Dispatch, Finished, Scheduler, Wait
+from stormcellar.harness.core.generators import numbered
+from stormcellar.harness.core.generators.context import Context, Thread
+from stormcellar.harness.core.generators.generator import Generator, Source, as_generator
+from stormcellar.harness.core.runner.scheduler import Dispatch, Finished, Scheduler, Wait
 
 S = 1_000_000_000
 

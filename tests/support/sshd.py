@@ -23,8 +23,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from stormcellar.harness.netns.keys import KeyPair, new_key_pair
-from stormcellar.harness.ssh.host import Host
+from stormcellar.harness.hosts.netns.keys import KeyPair, new_key_pair
+from stormcellar.harness.hosts.ssh.host import Host
 from tests.support.machine import living
 
 PROGRAM = shutil.which("sshd", path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin")

@@ -24,7 +24,7 @@ n3. The effects of a fault are observed through requests to nodes:
     n1 scrub -> clean                            or repaired, if records were damaged
     pace n1 put k 1 all -> measured              duration of such requests; later: slower, or as before
 
-Only the protocols of harness/cluster/base.py are used.
+Only the protocols of harness/core/interfaces/cluster.py are used.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from stormcellar.harness.cluster.base import Cluster, ClusterError, Lost, NotSent, Roles, Session
+from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Lost, NotSent, Roles, Session
 from stormcellar.store.core.messages import (
     Admin,
     Body,

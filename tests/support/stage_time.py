@@ -8,8 +8,8 @@ from typing import Any, Protocol
 
 import trio
 
-from stormcellar.harness.simulator.world.clock import WallClock
-from stormcellar.harness.simulator.world.world import SECOND, Future, World
+from stormcellar.harness.core.world.clock import WallClock
+from stormcellar.harness.core.world.world import SECOND, Future, World
 
 Act = Coroutine[Any, Any, str]
 

@@ -1,8 +1,8 @@
 """Makes steps from text, as if a run had recorded them."""
 
-from stormcellar.harness.datastores import sql_text
-from stormcellar.harness.steps.recording import Decoded
-from stormcellar.harness.steps.step import Step
+from stormcellar.harness.statements.recording import Decoded
+from stormcellar.harness.statements.sql import text as sql_text
+from stormcellar.harness.statements.step import Step
 
 SERVERS = {"sql": "db", "redis": "cache", "http": "provider"}
 

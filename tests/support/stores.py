@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from stormcellar.harness.bundled_store.calls import operations_at
 from stormcellar.harness.cluster.local.cluster import LocalCluster
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.systems.database_system import HostedDatabase
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.definitions.database.database_system import HostedDatabase
 from stormcellar.systems.store import Store
 from stormcellar.workloads import by_name
 

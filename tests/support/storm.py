@@ -13,9 +13,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
-from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.simulator.world.network import NetworkOptions
-from stormcellar.harness.simulator.world.world import SECOND
+from stormcellar.harness.core.interfaces.cluster import Lost, NotSent
+from stormcellar.harness.core.world.network import NetworkOptions
+from stormcellar.harness.core.world.world import SECOND
 from stormcellar.nemesis.grudge import complete
 from stormcellar.store.core.messages import (
     DEFINITE,

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from stormcellar.harness.interfaces.calls import Refused
-from stormcellar.harness.systems import lookup
+from stormcellar.harness.core.interfaces.calls import Refused
+from stormcellar.harness.definitions.database import lookup
 from stormcellar.systems import Node
 
 NODES = [Node(f"n{number}", f"127.0.0.{number}", 5000) for number in range(1, 8)]

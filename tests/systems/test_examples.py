@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from stormcellar.checkers.formats import read_history
-from stormcellar.harness.demo.systems import run_pairs
-from stormcellar.harness.systems import lookup
+from stormcellar.harness.commands.demos.systems import run_pairs
+from stormcellar.harness.definitions.database import lookup
 from tests.support.command import call_harness, part, result_of
 
 IN_CI = ("etcd", "postgresql", "pysyncobj", "redis")

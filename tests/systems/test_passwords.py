@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from stormcellar.harness.systems import lookup
+from stormcellar.harness.definitions.database import lookup
 from stormcellar.systems import Node
 
 WITH_PASSWORD = ("galera", "minio", "mongodb", "nats", "postgresql", "pysyncobj", "rabbitmq", "redis")

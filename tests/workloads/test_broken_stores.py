@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
-from stormcellar.harness.cluster.base import NotSent, Session
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.core.interfaces.cluster import NotSent, Session
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.store.core.data import siblings
 from stormcellar.store.core.messages import (
     Body,

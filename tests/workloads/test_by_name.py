@@ -3,8 +3,8 @@
 import pytest
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.interfaces.calls import Call
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.workloads.by_name import WORKLOADS, Expected, make
 from stormcellar.workloads.lock import LockWorkload
 

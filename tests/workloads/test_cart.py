@@ -9,13 +9,13 @@ from msgspec.structs import replace
 from stormcellar.checkers.carts import CartChecker
 from stormcellar.checkers.history import Op, Type, pair
 from stormcellar.checkers.verdict import Checker, Status
-from stormcellar.harness.assembly import catalog
 from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.bundled_store.sim.cluster import SimOptions
-from stormcellar.harness.generators import clients
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.generator import Generator, Wrapper
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.core.generators import clients
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import Generator, Wrapper
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.store.core.messages import (
     Body,
     Cas,

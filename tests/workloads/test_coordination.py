@@ -8,7 +8,7 @@ from stormcellar.checkers.verdict import Status
 from stormcellar.harness.bundled_store.library import LibraryCalls
 from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
-from stormcellar.harness.planning.plan import Plan, node_names
+from stormcellar.harness.core.plan.plan import Plan, node_names
 from tests.support.judged import judged
 from tests.support.seeds import seeds
 

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from stormcellar.checkers.final_reads import by_writes
 from stormcellar.checkers.history import Op, Type
 from stormcellar.checkers.verdict import Status
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.generators import clients
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.core.generators import clients
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.workloads.final_reads import (
     CONVERGENCE_TIMEOUT_S,
     converge_then_read,

@@ -14,9 +14,9 @@ from stormcellar.checkers.staleness import Staleness
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.bundled_store.sim.cluster import SimOptions
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.generator import Generator, Pending
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import Generator, Pending
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.store.core.messages import Delete, Done, Found, FoundCopies, Get, Inspect, Put
 from stormcellar.store.core.options import QUIET
 from stormcellar.workloads.final_reads import CONVERGENCE_TIMEOUT_S, POLL_INTERVAL_NS, AwaitConvergence

@@ -15,17 +15,17 @@ from stormcellar.checkers.compose import check_all
 from stormcellar.checkers.formats import write_jsonl
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status
-from stormcellar.harness.analysis.history_file import FileCheck
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.assembly.plan_defaults import complete
-from stormcellar.harness.generators import clients, limit, phases
-from stormcellar.harness.generators.final import Later
-from stormcellar.harness.interfaces.calls import Call, Refused
-from stormcellar.harness.interfaces.workload import Garbled, Workload
-from stormcellar.harness.maelstrom.messages import Body
-from stormcellar.harness.maelstrom.operations import OPERATIONS, request
-from stormcellar.harness.maelstrom.services import LinearizableKv
-from stormcellar.harness.runner.scheduler import Dispatch, Finished, Scheduler, Wait
+from stormcellar.harness.core.generators import clients, limit, phases
+from stormcellar.harness.core.generators.final import Later
+from stormcellar.harness.core.interfaces.calls import Call, Refused
+from stormcellar.harness.core.interfaces.workload import Garbled, Workload
+from stormcellar.harness.core.runner.scheduler import Dispatch, Finished, Scheduler, Wait
+from stormcellar.harness.one_run.analysis.history_file import FileCheck
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from stormcellar.harness.simulator.maelstrom.messages import Body
+from stormcellar.harness.simulator.maelstrom.operations import OPERATIONS, request
+from stormcellar.harness.simulator.maelstrom.services import LinearizableKv
 
 OPERATIONS_COUNT = 300
 FORGETS_AT = 200

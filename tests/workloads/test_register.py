@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.generator import PENDING, Generator
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import PENDING, Generator
 from stormcellar.store.core.messages import Cas, Done, Found, Get, Put
 from stormcellar.workloads.register import RegisterWorkload
 from tests.support.requests import first_request, performed

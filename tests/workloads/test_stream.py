@@ -12,9 +12,9 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
-from stormcellar.harness.interfaces.calls import Call
-from stormcellar.harness.interfaces.workload import Garbled
-from stormcellar.harness.planning.plan import Plan, node_names
+from stormcellar.harness.core.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.workload import Garbled
+from stormcellar.harness.core.plan.plan import Plan, node_names
 from stormcellar.workloads.stream import StreamWorkload
 from tests.support import broken_streams
 from tests.support.judged import judged

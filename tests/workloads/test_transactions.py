@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.assembly.plan_defaults import complete
-from stormcellar.harness.generators import clients
-from stormcellar.harness.generators.seeded import mix64
-from stormcellar.harness.planning.plan import Plan, PlanError
+from stormcellar.harness.core.generators import clients
+from stormcellar.harness.core.generators.seeded import mix64
+from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.store.core.messages import Access, Done, Failed, Found, Get, Put, Transact, Transacted
 from stormcellar.workloads.transactions import SLOTS, TRANSACTIONS_PER_KEY
 from tests.support.requests import performed

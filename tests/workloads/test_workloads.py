@@ -11,13 +11,13 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.assembly import catalog
 from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.bundled_store.sim.cluster import SimOptions
-from stormcellar.harness.generators.context import Context
-from stormcellar.harness.generators.generator import PENDING, Generator
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.planning.plan import Plan
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import PENDING, Generator
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.store.core.messages import (
     Cas,
     ChangeElements,

@@ -20,21 +20,21 @@ from stormcellar.harness.bundled_store.operator import ROLES, Operator, ask, rol
 from stormcellar.harness.bundled_store.sim.disk import DiskOptions
 from stormcellar.harness.bundled_store.sim.host import Host, MakeMachine
 from stormcellar.harness.bundled_store.sim.session import SimSession
-from stormcellar.harness.cluster.base import (
+from stormcellar.harness.cluster.membership import StoreMembership, spare_names
+from stormcellar.harness.core.interfaces.cluster import (
     ClusterError,
     Evidence,
     NotSent,
     listed,
 )
-from stormcellar.harness.cluster.membership import StoreMembership, spare_names
-from stormcellar.harness.simulator.world.conditions import Conditions
-from stormcellar.harness.simulator.world.failpoints import Failpoints
-from stormcellar.harness.simulator.world.host_faults import HostFaults, probed
-from stormcellar.harness.simulator.world.network import Network, NetworkOptions
-from stormcellar.harness.simulator.world.network_faults import NetworkFaults
-from stormcellar.harness.simulator.world.step_faults import StepFaults
-from stormcellar.harness.simulator.world.world import MS, SECOND, ShuffledWorld, World
-from stormcellar.harness.traces.recorder import SimulatedSpans, TraceRecorder
+from stormcellar.harness.core.world.conditions import Conditions
+from stormcellar.harness.core.world.failpoints import Failpoints
+from stormcellar.harness.core.world.host_faults import HostFaults, probed
+from stormcellar.harness.core.world.network import Network, NetworkOptions
+from stormcellar.harness.core.world.network_faults import NetworkFaults
+from stormcellar.harness.core.world.step_faults import StepFaults
+from stormcellar.harness.core.world.world import MS, SECOND, ShuffledWorld, World
+from stormcellar.harness.statements.traces.recorder import SimulatedSpans, TraceRecorder
 from stormcellar.marks import declare
 from stormcellar.store.core.messages import PeerMessage, Status, Traced
 from stormcellar.store.core.node import Node

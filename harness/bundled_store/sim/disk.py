@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from stormcellar.harness.bundled_store.sim.payloads import CommitPayload
-from stormcellar.harness.simulator.world.disk import DiskState
-from stormcellar.harness.simulator.world.failpoints import Failpoints
-from stormcellar.harness.simulator.world.world import US, World
-from stormcellar.harness.steps.node_steps import NodeStep
+from stormcellar.harness.core.world.disk import DiskState
+from stormcellar.harness.core.world.failpoints import Failpoints
+from stormcellar.harness.core.world.world import US, World
+from stormcellar.harness.statements.node_steps import NodeStep
 from stormcellar.store.core.machine import DamagedRecord, Persist
 from stormcellar.store.core.messages import Record
 

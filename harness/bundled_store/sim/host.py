@@ -12,11 +12,11 @@ from msgspec.structs import replace
 
 from stormcellar.harness.bundled_store.sim.disk import DiskOptions, SimDisk
 from stormcellar.harness.bundled_store.sim.payloads import PeerPayload
-from stormcellar.harness.cluster.base import NodeState
-from stormcellar.harness.simulator.world.clock import WallClock
-from stormcellar.harness.simulator.world.failpoints import Failpoints
-from stormcellar.harness.simulator.world.network import Network
-from stormcellar.harness.simulator.world.world import SECOND, US, World
+from stormcellar.harness.core.interfaces.cluster import NodeState
+from stormcellar.harness.core.world.clock import WallClock
+from stormcellar.harness.core.world.failpoints import Failpoints
+from stormcellar.harness.core.world.network import Network
+from stormcellar.harness.core.world.world import SECOND, US, World
 from stormcellar.store.core.machine import (
     ClientGone,
     DamagedRecord,

@@ -8,8 +8,8 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from stormcellar.harness.steps.node_steps import SYNC, Payload
-from stormcellar.harness.steps.peer_wire import as_name
+from stormcellar.harness.statements.node_steps import SYNC, Payload
+from stormcellar.harness.statements.peer_wire import as_name
 from stormcellar.store.core.machine import Persist
 from stormcellar.store.core.messages import Cell, PeerAnswer, PeerMessage, Register, Traced
 

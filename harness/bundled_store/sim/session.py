@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from stormcellar.harness.bundled_store.sim.host import Process
-from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.simulator.world.world import SECOND, Future, World
+from stormcellar.harness.core.interfaces.cluster import Lost, NotSent
+from stormcellar.harness.core.world.world import SECOND, Future, World
 from stormcellar.store.core.machine import FromClient
 from stormcellar.store.core.messages import Body, Request, Response, coordinators_ms
 from stormcellar.store.net.wire import WireError, check_body

@@ -9,16 +9,16 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.containers import routes
 from stormcellar.harness.cluster.containers.container import Container
 from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.helper import Helper
 from stormcellar.harness.cluster.containers.nodes import ContainerNodes
-from stormcellar.harness.runner.client_exceptions import recorded
-from stormcellar.harness.systems.database import Database, WrongSetting
-from stormcellar.harness.systems.node import Node
-from stormcellar.harness.systems.running_database import name_of
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.runner.client_exceptions import recorded
+from stormcellar.harness.definitions.database.database import Database, WrongSetting
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.database.running_database import name_of
 
 _IN_FILE: Final = re.compile(r"(\w+_(?:PASSWORD|USER|USERNAME|DB|DATABASE))_FILE")
 NOWHERE: Final = "node.invalid"

@@ -16,17 +16,17 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from stormcellar.harness.agent.context import HostError
-from stormcellar.harness.agent.faults.process_clock import (
+from stormcellar.harness.cluster.containers.model import Model, as_mapping
+from stormcellar.harness.cluster.local.child_process import comes_true
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, NodeState, check_nodes, listed
+from stormcellar.harness.hosts.agent.context import HostError
+from stormcellar.harness.hosts.agent.faults.process_clock import (
     PAGE_BYTES,
     Line,
     build_library,
     read_line,
     write_line,
 )
-from stormcellar.harness.cluster.base import ClusterError, Evidence, NodeState, check_nodes, listed
-from stormcellar.harness.cluster.containers.model import Model, as_mapping
-from stormcellar.harness.cluster.local.child_process import comes_true
 
 INSIDE: Final = "/run/stormcellar"
 """The directory of the library and of all clocks in a container."""

@@ -20,18 +20,6 @@ from typing import Any, Final
 import trio
 
 from stormcellar.escape import one_line
-from stormcellar.harness.cluster.base import (
-    ClusterError,
-    Evidence,
-    Grudge,
-    NodeState,
-    NotSent,
-    PacketConditions,
-    Side,
-    TooSlow,
-    check_nodes,
-    listed,
-)
 from stormcellar.harness.cluster.containers import routes, target
 from stormcellar.harness.cluster.containers.clients import ClientRoutes, introduce
 from stormcellar.harness.cluster.containers.clocks import ClockFaults
@@ -47,14 +35,26 @@ from stormcellar.harness.cluster.containers.prefixed import Prefixed
 from stormcellar.harness.cluster.containers.project import PrivateProject
 from stormcellar.harness.cluster.containers.recovery import Guard, undo
 from stormcellar.harness.cluster.containers.target import Private, Running
-from stormcellar.harness.cluster.deaths import Deaths
 from stormcellar.harness.cluster.real_nodes import Background, RealNodes, late_nodes
-from stormcellar.harness.interfaces.calls import Caller
-from stormcellar.harness.interfaces.fault import HostNeed, OwnFault
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.node import Node
-from stormcellar.harness.systems.running_database import RunningDatabase
+from stormcellar.harness.core.interfaces.calls import Caller
+from stormcellar.harness.core.interfaces.cluster import (
+    ClusterError,
+    Evidence,
+    Grudge,
+    NodeState,
+    NotSent,
+    PacketConditions,
+    Side,
+    TooSlow,
+    check_nodes,
+    listed,
+)
+from stormcellar.harness.core.interfaces.fault import HostNeed, OwnFault
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.runner.deaths import Deaths
+from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.database.running_database import RunningDatabase
 
 READY_S: Final = 60.0
 SERVE_LIMIT_S: Final = 6.0

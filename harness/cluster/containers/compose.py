@@ -14,11 +14,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from stormcellar.harness.cluster.base import ClusterError, listed
 from stormcellar.harness.cluster.containers import model as models
 from stormcellar.harness.cluster.containers.container import Container
 from stormcellar.harness.cluster.containers.engine import LIMIT_S, Engine
 from stormcellar.harness.cluster.containers.model import Model, Service
+from stormcellar.harness.core.interfaces.cluster import ClusterError, listed
 
 COMPOSE: Final = "STORMCELLAR_COMPOSE"
 """The environment variable with the program to use, such as `podman-compose`."""

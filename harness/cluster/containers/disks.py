@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from stormcellar.harness.cluster.base import ClusterError, Evidence, check_nodes
 from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.helper import Helper
 from stormcellar.harness.cluster.containers.model import Model, mounts
 from stormcellar.harness.cluster.containers.nodes import ContainerNodes
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, check_nodes
 
 SIZE_MB: Final = 256
 NO_SLOW_DISKS: Final = "containers have no slow disks: choose disk:full"

@@ -20,8 +20,8 @@ from urllib.parse import urlsplit
 
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError, TooSlow
 from stormcellar.harness.cluster.containers.container import Container, parse
+from stormcellar.harness.core.interfaces.cluster import ClusterError, TooSlow
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)

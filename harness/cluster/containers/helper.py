@@ -21,9 +21,9 @@ from typing import Final, NamedTuple
 
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError, TooSlow
 from stormcellar.harness.cluster.containers.container import Container
 from stormcellar.harness.cluster.containers.engine import LIMIT_S, SHOWN, Engine
+from stormcellar.harness.core.interfaces.cluster import ClusterError, TooSlow
 
 ENTER: Final = "STORMCELLAR_ENTER"
 """The environment variable that is `root` if the harness enters the networks itself, as root of the engine's

@@ -15,9 +15,9 @@ from copy import deepcopy
 from pathlib import Path
 from typing import Any, Final
 
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.containers import model as models
 from stormcellar.harness.cluster.containers.model import Model, Mount, Service
+from stormcellar.harness.core.interfaces.cluster import ClusterError
 
 BUILT_BY: Final = "stormcellar.build"
 """The label of the images that a run builds. It makes them differ from the user's images, which the build

@@ -14,19 +14,6 @@ from typing import Final
 import trio
 from msgspec.structs import asdict
 
-from stormcellar.harness.agent.context import HostError
-from stormcellar.harness.agent.faults import netem
-from stormcellar.harness.cluster.base import (
-    SILENT_CLIENTS,
-    SILENT_NODES,
-    ClusterError,
-    Evidence,
-    Grudge,
-    PacketConditions,
-    Side,
-    check_nodes,
-    listed,
-)
 from stormcellar.harness.cluster.containers.container import Container
 from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.helper import Command, Helper
@@ -40,7 +27,20 @@ from stormcellar.harness.cluster.containers.rules import (
     listening_ports,
 )
 from stormcellar.harness.cluster.interference import NO_REQUESTS
-from stormcellar.harness.interfaces.fault import HostNeed
+from stormcellar.harness.core.interfaces.cluster import (
+    SILENT_CLIENTS,
+    SILENT_NODES,
+    ClusterError,
+    Evidence,
+    Grudge,
+    PacketConditions,
+    Side,
+    check_nodes,
+    listed,
+)
+from stormcellar.harness.core.interfaces.fault import HostNeed
+from stormcellar.harness.hosts.agent.context import HostError
+from stormcellar.harness.hosts.agent.faults import netem
 
 PROBE_S: Final = 3.0
 """For the first packet that a fault drops or delays."""

@@ -8,11 +8,11 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError, Evidence, NodeState, check_nodes
 from stormcellar.harness.cluster.containers.container import Container
 from stormcellar.harness.cluster.containers.engine import Engine
-from stormcellar.harness.cluster.deaths import Deaths
 from stormcellar.harness.cluster.real_nodes import effect
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, NodeState, check_nodes
+from stormcellar.harness.core.runner.deaths import Deaths
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)

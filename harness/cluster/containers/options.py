@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from stormcellar.harness.planning.plan import Plan, PlanError, compose_paths
+from stormcellar.harness.core.plan.plan import Plan, PlanError, compose_paths
 
 DEFAULT_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 OVERRIDE_FILES: Final = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from stormcellar.harness.interfaces.calls import Call, Caller, CallerWrapper
+from stormcellar.harness.core.interfaces.calls import Call, Caller, CallerWrapper
 
 
 class Prefixed(CallerWrapper):

@@ -20,13 +20,13 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Final
 
-from stormcellar.harness.cluster.base import ClusterError, TooSlow, listed
 from stormcellar.harness.cluster.containers.compose import COMPOSE_S, Compose
 from stormcellar.harness.cluster.containers.container import PROJECT, Container
 from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.helper import Helper
 from stormcellar.harness.cluster.containers.isolation import PrivateModel, is_missing
 from stormcellar.harness.cluster.containers.model import Model
+from stormcellar.harness.core.interfaces.cluster import ClusterError, TooSlow, listed
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)

@@ -14,11 +14,11 @@ from typing import Final, NamedTuple
 
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.containers.container import Container
 from stormcellar.harness.cluster.containers.helper import Command, Helper
 from stormcellar.harness.cluster.real_nodes import source_towards
-from stormcellar.harness.systems.node import Node
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.definitions.database.node import Node
 
 LISTEN: Final = "0A"
 ESTABLISHED: Final = "01"

@@ -13,9 +13,9 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from stormcellar.harness.agent.faults import reset
-from stormcellar.harness.cluster.base import Side
 from stormcellar.harness.cluster.containers.container import Attachment
+from stormcellar.harness.core.interfaces.cluster import Side
+from stormcellar.harness.hosts.agent.faults import reset
 
 TABLE: Final = "inet stormcellar"
 REMOVE: Final = f"add table {TABLE}\ndelete table {TABLE}\n"

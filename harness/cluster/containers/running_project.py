@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from stormcellar.harness.cluster.base import ClusterError, listed
 from stormcellar.harness.cluster.containers import model as models
 from stormcellar.harness.cluster.containers.compose import Compose
 from stormcellar.harness.cluster.containers.container import FILES, Container
@@ -15,6 +14,7 @@ from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.model import Service
 from stormcellar.harness.cluster.containers.options import read_env_file
 from stormcellar.harness.cluster.containers.project import is_own
+from stormcellar.harness.core.interfaces.cluster import ClusterError, listed
 
 
 async def of_file(engine: Engine, file: Path) -> list[Container]:

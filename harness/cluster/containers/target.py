@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 from secrets import token_hex
 from typing import Final
 
-from stormcellar.harness.cluster.base import ClusterError, listed
 from stormcellar.harness.cluster.containers import network
 from stormcellar.harness.cluster.containers.compose import Compose
 from stormcellar.harness.cluster.containers.container import Container
@@ -21,7 +20,8 @@ from stormcellar.harness.cluster.containers.model import Model, service_of
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.project import new_name
 from stormcellar.harness.cluster.containers.running_project import check_unchanged, running_project
-from stormcellar.harness.interfaces.fault import HostNeed
+from stormcellar.harness.core.interfaces.cluster import ClusterError, listed
+from stormcellar.harness.core.interfaces.fault import HostNeed
 
 NEED_PRIVATE: Final = frozenset({HostNeed.OWN_CLOCK, HostNeed.OWN_DISK})
 

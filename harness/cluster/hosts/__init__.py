@@ -2,6 +2,6 @@
 
 `cluster.py` combines one part for each kind of fault: `processes.py`, `network.py`, `packets.py`,
 `clocks.py`, `disks.py`, `files.py` and `stress.py`. `lifecycle.py` sets the cluster up and tears it down, and
-`access.py` keeps other hosts away from it. The parts send requests to the fault agent (`harness/agent/`) on
-each host through `agent_client.py`.
+`access.py` keeps other hosts away from it. The parts send requests to the fault agent
+(`harness/hosts/agent/`) on each host through `agent_client.py`.
 """

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from stormcellar.harness.cluster.at_once import at_once
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.hosts.network import Partitions
 from stormcellar.harness.cluster.real_nodes import source_towards
-from stormcellar.harness.systems.client_session import ClientThread
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.definitions.database.client_session import ClientThread
 
 ANSWER_S: Final = 10.0
 """For a host to refuse a connection, as no database runs yet."""

@@ -16,7 +16,6 @@ import msgspec
 import trio
 from msgspec import Struct
 
-from stormcellar.harness.agent.server import GOODBYE, LINE_BYTES_MAX
 from stormcellar.harness.cluster.agent_bundle import (
     PROGRAM,
     STATE_DIR,
@@ -24,11 +23,12 @@ from stormcellar.harness.cluster.agent_bundle import (
     inspect_host,
     this_machine,
 )
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.real_nodes import Background
-from stormcellar.harness.ssh.connection import Connection
-from stormcellar.harness.ssh.errors import ConnectionLost, OutputTooLong, RemoteError
-from stormcellar.harness.ssh.remote_command import RemoteCommand
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.hosts.agent.server import GOODBYE, LINE_BYTES_MAX
+from stormcellar.harness.hosts.ssh.connection import Connection
+from stormcellar.harness.hosts.ssh.errors import ConnectionLost, OutputTooLong, RemoteError
+from stormcellar.harness.hosts.ssh.remote_command import RemoteCommand
 
 HEARTBEAT_S: Final = 1.0
 START_LIMIT_S: Final = 60.0

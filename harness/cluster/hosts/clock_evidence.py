@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from stormcellar.harness.cluster.base import ClusterError, Evidence
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
 
 RIGHT_MS: Final = 5.0
 """A smaller offset after a reset counts as correct."""

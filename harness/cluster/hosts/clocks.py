@@ -17,7 +17,6 @@ import trio
 
 from stormcellar.harness.cluster.agent_bundle import this_machine
 from stormcellar.harness.cluster.at_once import at_once
-from stormcellar.harness.cluster.base import ClusterError, Evidence, Lost, NotSent
 from stormcellar.harness.cluster.hosts.clock_evidence import (
     BEYOND,
     EXACT_MS,
@@ -38,8 +37,9 @@ from stormcellar.harness.cluster.hosts.clock_evidence import (
     was_wrong,
 )
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
-from stormcellar.harness.interfaces.fault import HostNeed
-from stormcellar.harness.systems.base import TellsTime
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, Lost, NotSent
+from stormcellar.harness.core.interfaces.fault import HostNeed
+from stormcellar.harness.definitions.database.base import TellsTime
 
 TELL_LIMIT_S: Final = 1.0
 """For a system to report the time of a node."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
-from stormcellar.harness.cluster.base import Evidence, NodeState, OwnFaults
+from stormcellar.harness.cluster.doctor.examine import preflight
 from stormcellar.harness.cluster.hosts.access import AccessRules
 from stormcellar.harness.cluster.hosts.clocks import ClockFaults
 from stormcellar.harness.cluster.hosts.disks import Disks
@@ -16,17 +16,17 @@ from stormcellar.harness.cluster.hosts.processes import START_LIMIT_S
 from stormcellar.harness.cluster.hosts.requests import RequestFaults
 from stormcellar.harness.cluster.hosts.stress import StressFaults
 from stormcellar.harness.cluster.membership import StoreMembership
-from stormcellar.harness.doctor.examine import preflight
-from stormcellar.harness.interfaces.fault import HostNeed, OwnFault
-from stormcellar.harness.interfaces.store_rules import StoreRules
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.systems.base import System
-from stormcellar.harness.systems.database_system import HostedDatabase
+from stormcellar.harness.core.interfaces.cluster import Evidence, NodeState, OwnFaults
+from stormcellar.harness.core.interfaces.fault import HostNeed, OwnFault
+from stormcellar.harness.core.interfaces.store_rules import StoreRules
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.definitions.database.base import System
+from stormcellar.harness.definitions.database.database_system import HostedDatabase
 
 
 class HostCluster(Lifecycle, AccessRules, ClockFaults, Disks, RequestFaults, StressFaults, StoreMembership):
-    """Implements the capabilities of `harness/cluster/base.py` other than `Rot`, `Slowness` and
+    """Implements the capabilities of `harness/core/interfaces/cluster.py` other than `Rot`, `Slowness` and
     `Disconnects`; `Membership` for systems that offer it."""
 
     def notes(self) -> list[str]:

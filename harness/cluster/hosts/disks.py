@@ -14,10 +14,10 @@ from typing import Any, Final
 import trio
 
 from stormcellar.harness.cluster.at_once import at_once
-from stormcellar.harness.cluster.base import ClusterError, Evidence, listed
 from stormcellar.harness.cluster.hosts.files import FileDamage
 from stormcellar.harness.cluster.hosts.hosted_nodes import Value
-from stormcellar.harness.interfaces.fault import HostNeed
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, listed
+from stormcellar.harness.core.interfaces.fault import HostNeed
 
 DISK_BYTES: Final = 1 << 30
 """The size of a node's own disk. The image file is sparse; some systems create large files before they need

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from stormcellar.harness.cluster.base import ClusterError, Evidence
 from stormcellar.harness.cluster.hosts.hosted_nodes import Value
 from stormcellar.harness.cluster.hosts.processes import Processes
-from stormcellar.harness.generators.seeded import fork
+from stormcellar.harness.core.generators.seeded import fork
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
 
 
 class FileDamage(Processes):

@@ -11,9 +11,9 @@ from msgspec import Struct
 from stormcellar.harness.cluster.agent_bundle import PROGRAM, STATE_DIR, deliver, inspect_host
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.hosts.agent_client import format_undone
-from stormcellar.harness.ssh.connection import Connection
-from stormcellar.harness.ssh.errors import RemoteError
-from stormcellar.harness.ssh.host import Host
+from stormcellar.harness.hosts.ssh.connection import Connection
+from stormcellar.harness.hosts.ssh.errors import RemoteError
+from stormcellar.harness.hosts.ssh.host import Host
 
 HEAL_LIMIT_S: Final = 180.0
 """For one host. An agent that does not end is killed, and each entry has its own limit."""

@@ -13,13 +13,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Protocol
 
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.membership import spare_names
-from stormcellar.harness.netns import lab
-from stormcellar.harness.netns.layout import LabError
-from stormcellar.harness.ssh.errors import HostsFileError
-from stormcellar.harness.ssh.host import Host
-from stormcellar.harness.ssh.hosts_file import read_hosts
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.netns.layout import LabError
+from stormcellar.harness.hosts.ssh.errors import HostsFileError
+from stormcellar.harness.hosts.ssh.host import Host
+from stormcellar.harness.hosts.ssh.hosts_file import read_hosts
 
 RUN_LABS: Final = "run-"
 """The prefix of the names of labs that belong to a run."""
@@ -144,5 +144,5 @@ def standing_lab(name: str, cluster: str) -> ExistingHosts:
 
 
 def listed_hosts(path: Path) -> ExistingHosts:
-    """Hosts listed in a file (`harness/ssh/hosts_file.py`)."""
+    """Hosts listed in a file (`harness/hosts/ssh/hosts_file.py`)."""
     return ExistingHosts("ssh", str(path), lambda: read_hosts(path))

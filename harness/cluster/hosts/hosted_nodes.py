@@ -11,12 +11,12 @@ from typing import Any
 import trio
 
 from stormcellar.harness.cluster.at_once import at_once
-from stormcellar.harness.cluster.base import ClusterError, NodeState, check_nodes
 from stormcellar.harness.cluster.hosts.addresses import Interface
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
-from stormcellar.harness.interfaces.fault import HostNeed
-from stormcellar.harness.ssh.host import Host
-from stormcellar.harness.systems.base import Site, System
+from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState, check_nodes
+from stormcellar.harness.core.interfaces.fault import HostNeed
+from stormcellar.harness.definitions.database.base import Site, System
+from stormcellar.harness.hosts.ssh.host import Host
 
 Value = dict[str, Any]
 

@@ -12,21 +12,21 @@ import trio
 
 from stormcellar.harness.cluster.agent_bundle import sharing_a_kernel
 from stormcellar.harness.cluster.at_once import at_once
-from stormcellar.harness.cluster.base import ClusterError, NotSent, Session, TooSlow, listed
 from stormcellar.harness.cluster.hosts.addresses import Choice, choices, interfaces
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient, limited
 from stormcellar.harness.cluster.hosts.host_providers import VAGRANT, HostProvider, OwnLab
 from stormcellar.harness.cluster.hosts.hosted_nodes import knock
 from stormcellar.harness.cluster.hosts.processes import Processes
 from stormcellar.harness.cluster.real_nodes import Background
-from stormcellar.harness.interfaces.calls import Caller
-from stormcellar.harness.interfaces.fault import HostNeed
-from stormcellar.harness.ssh.connection import Connection
-from stormcellar.harness.ssh.errors import RemoteError, Unreachable
-from stormcellar.harness.ssh.host import Host
-from stormcellar.harness.systems.base import Site, System
-from stormcellar.harness.systems.database_system import HostedDatabase
-from stormcellar.harness.traces.recorder import TraceRecorder
+from stormcellar.harness.core.interfaces.calls import Caller
+from stormcellar.harness.core.interfaces.cluster import ClusterError, NotSent, Session, TooSlow, listed
+from stormcellar.harness.core.interfaces.fault import HostNeed
+from stormcellar.harness.definitions.database.base import Site, System
+from stormcellar.harness.definitions.database.database_system import HostedDatabase
+from stormcellar.harness.hosts.ssh.connection import Connection
+from stormcellar.harness.hosts.ssh.errors import RemoteError, Unreachable
+from stormcellar.harness.hosts.ssh.host import Host
+from stormcellar.harness.statements.traces.recorder import TraceRecorder
 
 FIRST_START_LIMIT_S: Final = 90.0
 """For the first start of all nodes, and again until they serve."""

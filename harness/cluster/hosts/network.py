@@ -12,12 +12,12 @@ from collections.abc import Mapping
 from secrets import token_hex
 from typing import Final
 
-from stormcellar.harness.agent.linux.icmp import CALLS
 from stormcellar.harness.cluster.at_once import at_once
-from stormcellar.harness.cluster.base import SILENT_CLIENTS, SILENT_NODES, Evidence, Grudge
 from stormcellar.harness.cluster.hosts.hosted_nodes import Value, knock
 from stormcellar.harness.cluster.hosts.packets import PacketShaping
-from stormcellar.harness.cluster.latency import Link
+from stormcellar.harness.core.interfaces.cluster import SILENT_CLIENTS, SILENT_NODES, Evidence, Grudge
+from stormcellar.harness.core.world.latency import Link
+from stormcellar.harness.hosts.agent.linux.icmp import CALLS
 
 SILENT_S: Final = 0.08
 """A node that does not answer a client's connection for so long is cut off."""

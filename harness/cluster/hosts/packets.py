@@ -13,12 +13,12 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from stormcellar.harness.agent.faults.netem import burst_bytes
-from stormcellar.harness.agent.linux.icmp import LIMIT_S
-from stormcellar.harness.agent.server import OPERATION_LIMIT_S
-from stormcellar.harness.cluster.base import SILENT_NODES, Evidence, LateMs, PacketConditions
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
-from stormcellar.harness.cluster.latency import evidence, links
+from stormcellar.harness.core.interfaces.cluster import SILENT_NODES, Evidence, LateMs, PacketConditions
+from stormcellar.harness.core.world.latency import evidence, links
+from stormcellar.harness.hosts.agent.faults.netem import burst_bytes
+from stormcellar.harness.hosts.agent.linux.icmp import LIMIT_S
+from stormcellar.harness.hosts.agent.server import OPERATION_LIMIT_S
 
 ECHOES: Final = 20
 ECHO_BYTES: Final = 100

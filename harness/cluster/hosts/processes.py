@@ -10,10 +10,10 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError, Evidence, NodeState, TooSlow, listed
-from stormcellar.harness.cluster.deaths import Deaths
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
 from stormcellar.harness.cluster.real_nodes import RealNodes, effect, ending, exit_reason, late_nodes
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, NodeState, TooSlow, listed
+from stormcellar.harness.core.runner.deaths import Deaths
 
 START_LIMIT_S: Final = 60.0
 """For a node to accept connections; a whole fault has 90 s."""

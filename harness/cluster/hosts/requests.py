@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from stormcellar.harness.cluster.base import Evidence, Side, listed
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes
 from stormcellar.harness.cluster.interference import NO_REQUESTS
-from stormcellar.harness.systems.cancellation import Cancellations
+from stormcellar.harness.core.interfaces.cluster import Evidence, Side, listed
+from stormcellar.harness.definitions.database.cancellation import Cancellations
 
 
 class RequestFaults(HostedNodes):

@@ -6,7 +6,6 @@ evidence mentions, and the amount of memory is limited.
 
 from __future__ import annotations
 
-from stormcellar.harness.cluster.base import Evidence
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes
 from stormcellar.harness.cluster.stress import (
     SHARED_BYTES_MAX,
@@ -14,6 +13,7 @@ from stormcellar.harness.cluster.stress import (
     healing_evidence,
     memory_evidence,
 )
+from stormcellar.harness.core.interfaces.cluster import Evidence
 
 
 class StressFaults(HostedNodes):

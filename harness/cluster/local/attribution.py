@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from stormcellar.harness.steps.step import Step
-from stormcellar.harness.traces.recorder import CLIENTS
+from stormcellar.harness.statements.step import Step
+from stormcellar.harness.statements.traces.recorder import CLIENTS
 
 TURN_NS: Final = 50_000_000
 """A request that has been silent for this long is taken to wait for something that we cannot see, such as a

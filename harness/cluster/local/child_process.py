@@ -19,19 +19,19 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.stacks import sitecustomize as stacks
+from stormcellar.harness.statements.call_stacks import sitecustomize
 
 with suppress(ImportError):
     import psutil  # for systems without /proc
 
 from stormcellar.escape import without_colours
-from stormcellar.harness.agent.deadline import Deadline
-from stormcellar.harness.agent.faults.daemons import last_output
-from stormcellar.harness.agent.linux.proc import TAG, has_tag, inspect_process, running_processes
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.local import exec_child
 from stormcellar.harness.cluster.real_nodes import exit_reason
 from stormcellar.harness.cluster.workers import is_helper
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.hosts.agent.deadline import Deadline
+from stormcellar.harness.hosts.agent.faults.daemons import last_output
+from stormcellar.harness.hosts.agent.linux.proc import TAG, has_tag, inspect_process, running_processes
 
 SIGNAL_LIMIT_S: Final = 5.0
 """The time within which a signal must have an effect."""
@@ -142,12 +142,12 @@ class Program:
         """Asks its Python processes for their stacks, and waits a little for them. Only for Linux."""
 
         def written() -> int:
-            return self._log.read_bytes().count(stacks.PREFIX.encode())
+            return self._log.read_bytes().count(sitecustomize.PREFIX.encode())
 
         expected = written()
         for pid in filter(_shows_stacks, self.remaining()):
             with suppress(OSError):
-                os.kill(pid, stacks.SIGNAL)
+                os.kill(pid, sitecustomize.SIGNAL)
                 expected += 1
         await comes_true(lambda: written() >= expected, SIGNAL_LIMIT_S)
 
@@ -233,7 +233,7 @@ def _shows_stacks(pid: int) -> bool:
         is_python = Path(f"/proc/{pid}/exe").readlink().name.startswith(("python", "pypy"))
     except OSError:
         return False
-    return is_python and caught is not None and bool(int(caught[1], 16) >> (stacks.SIGNAL - 1) & 1)
+    return is_python and caught is not None and bool(int(caught[1], 16) >> (sitecustomize.SIGNAL - 1) & 1)
 
 
 def process_state(pid: int) -> str:

@@ -22,8 +22,19 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.agent.faults.daemons import last_output
-from stormcellar.harness.cluster.base import (
+from stormcellar.harness.cluster.interference import CLIENTS, ConnectionFaults, Interference
+from stormcellar.harness.cluster.local.child_process import NodePrograms, Program, comes_true
+from stormcellar.harness.cluster.local.loopback import Place, fixed_ports, own_ports
+from stormcellar.harness.cluster.local.outside_servers import ServerGuard
+from stormcellar.harness.cluster.local.process_cluster import ProcessCluster
+from stormcellar.harness.cluster.local.queries import UnusedServers
+from stormcellar.harness.cluster.local.relay import HeldBack, Relay, Watcher, Ways
+from stormcellar.harness.cluster.local.socket_owner import Address, holder
+from stormcellar.harness.cluster.membership import StoreMembership, spare_names
+from stormcellar.harness.cluster.stress import OwnStress
+from stormcellar.harness.cluster.workers import WorkerFaults, needs_runtime_directory, starts_workers
+from stormcellar.harness.core.interfaces.calls import Caller
+from stormcellar.harness.core.interfaces.cluster import (
     SILENT_CLIENTS,
     SILENT_NODES,
     ClientPartition,
@@ -44,32 +55,26 @@ from stormcellar.harness.cluster.base import (
     antithesis_output,
     listed,
 )
-from stormcellar.harness.cluster.deaths import Deaths, never_accepted
-from stormcellar.harness.cluster.interference import CLIENTS, ConnectionFaults, Interference
-from stormcellar.harness.cluster.latency import evidence, links
-from stormcellar.harness.cluster.local.child_process import NodePrograms, Program, comes_true
-from stormcellar.harness.cluster.local.command_line import CommandLine
-from stormcellar.harness.cluster.local.loopback import Place, fixed_ports, own_ports
-from stormcellar.harness.cluster.local.outside_servers import ServerGuard
-from stormcellar.harness.cluster.local.process_cluster import ProcessCluster
-from stormcellar.harness.cluster.local.queries import UnusedServers
-from stormcellar.harness.cluster.local.relay import HeldBack, Relay, Watcher, Ways
-from stormcellar.harness.cluster.local.socket_owner import Address, holder
-from stormcellar.harness.cluster.membership import StoreMembership, spare_names
-from stormcellar.harness.cluster.stress import OwnStress
-from stormcellar.harness.cluster.workers import WorkerFaults, needs_runtime_directory, starts_workers
-from stormcellar.harness.interfaces.calls import Caller
-from stormcellar.harness.interfaces.fault import OwnFault
-from stormcellar.harness.interfaces.store_rules import StoreRules
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.records.janitor import Janitor
-from stormcellar.harness.stacks import sitecustomize as stacks
-from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.fakes.description import RunningFake
-from stormcellar.harness.systems.fakes.serving import FakeServers, failures_of
-from stormcellar.harness.systems.node import Node
-from stormcellar.harness.systems.orms import OrmGuard
-from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_as, command_lines
+from stormcellar.harness.core.interfaces.fault import OwnFault
+from stormcellar.harness.core.interfaces.store_rules import StoreRules
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.records.janitor import Janitor
+from stormcellar.harness.core.runner.deaths import Deaths, never_accepted
+from stormcellar.harness.core.world.latency import evidence, links
+from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.database.orms import OrmGuard
+from stormcellar.harness.definitions.database.running_database import (
+    PREPARE_S,
+    RunningDatabase,
+    command_as,
+    command_lines,
+)
+from stormcellar.harness.definitions.fakes.description import RunningFake
+from stormcellar.harness.definitions.fakes.serving import FakeServers, failures_of
+from stormcellar.harness.definitions.service.command_line import CommandLine
+from stormcellar.harness.hosts.agent.faults.daemons import last_output
+from stormcellar.harness.statements.call_stacks import sitecustomize
 
 READY_S: Final = 60.0
 """For all nodes to accept connections, and again until they serve."""
@@ -440,7 +445,10 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         if any(map(needs_runtime_directory, commands.values())):
             env = {"XDG_RUNTIME_DIR": self._runtime_directory(node), **env}
         path = env.get("PYTHONPATH", os.environ.get("PYTHONPATH"))
-        env = {**env, "PYTHONPATH": os.pathsep.join(filter(None, [str(Path(stacks.__file__).parent), path]))}
+        env = {
+            **env,
+            "PYTHONPATH": os.pathsep.join(filter(None, [str(Path(sitecustomize.__file__).parent), path])),
+        }
         begun = self._launched[node] = NodePrograms(node)
         try:
             if self._relay is not None:

@@ -14,10 +14,10 @@ import trio
 
 from stormcellar.harness.cluster.local.child_process import comes_true
 from stormcellar.harness.cluster.local.scripted import AttributedClients, ScriptedCluster
-from stormcellar.harness.datastores.base import Saved
-from stormcellar.harness.datastores.errors import NotRestorable
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.runner.client_threads import ClientThreads
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.runner.client_threads import ClientThreads
+from stormcellar.harness.statements.datastores.base import Saved
+from stormcellar.harness.statements.datastores.errors import NotRestorable
 
 QUIET_NS: Final = 30_000_000
 SETTLE_MAX_S: Final = 1.0

@@ -16,10 +16,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.local.relay import Route
 from stormcellar.harness.cluster.local.socket_owner import Address
-from stormcellar.harness.systems.node import Node
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.definitions.database.node import Node
 
 HOST: Final = "127.0.0.1"
 PORTS: Final = range(20_000, 32_000)

@@ -14,9 +14,9 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import Final
 
-from stormcellar.harness.datastores.elsewhere import SERVER_PROGRAMS, SERVER_USERS, USUAL_PORTS
-from stormcellar.harness.records.janitor import Janitor
-from stormcellar.harness.simulator.machine import compiled
+from stormcellar.harness.cluster.c_libraries import compiled
+from stormcellar.harness.core.records.janitor import Janitor
+from stormcellar.harness.statements.datastores.elsewhere import SERVER_PROGRAMS, SERVER_USERS, USUAL_PORTS
 
 SOURCE: Final = Path(__file__).with_name("guard") / "connect.c"
 _LISTENING: Final = "0A"

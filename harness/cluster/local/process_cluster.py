@@ -9,10 +9,17 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError, Evidence, NodeState, TooSlow, check_nodes, listed
-from stormcellar.harness.cluster.deaths import Deaths
 from stormcellar.harness.cluster.local.child_process import NodePrograms
 from stormcellar.harness.cluster.real_nodes import RealNodes, effect, late_nodes
+from stormcellar.harness.core.interfaces.cluster import (
+    ClusterError,
+    Evidence,
+    NodeState,
+    TooSlow,
+    check_nodes,
+    listed,
+)
+from stormcellar.harness.core.runner.deaths import Deaths
 
 READY_LIMIT_S: Final = 20.0
 """The usual time from the start of a node until it must be ready."""

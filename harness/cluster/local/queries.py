@@ -8,8 +8,8 @@ from pathlib import Path
 
 import trio
 
-from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.node import Node
+from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.node import Node
 
 
 class UnusedServers:

@@ -22,10 +22,10 @@ from typing import Final, NamedTuple, Protocol
 
 import trio
 
-from stormcellar.harness.cluster.base import LateMs, PacketConditions, Side
 from stormcellar.harness.cluster.interference import CLIENTS, Conversation, Interference
 from stormcellar.harness.cluster.local.socket_owner import Address
 from stormcellar.harness.cluster.real_nodes import Background
+from stormcellar.harness.core.interfaces.cluster import LateMs, PacketConditions, Side
 
 LATELY_S: Final = 5.0
 _CHUNK_BYTES: Final = 1 << 16

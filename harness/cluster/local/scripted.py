@@ -8,15 +8,15 @@ from typing import Final
 import trio
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.local.child_process import NodePrograms, process_state
 from stormcellar.harness.cluster.local.cluster import ACCEPT_SHARE, LocalCluster
 from stormcellar.harness.cluster.local.relay import Watcher
 from stormcellar.harness.cluster.local.tap import Tap
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.runner.client_threads import ClientThreads
-from stormcellar.harness.script.gate import Gate
-from stormcellar.harness.steps.recording import Recording
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.interleaving.gate import Gate
+from stormcellar.harness.core.runner.client_threads import ClientThreads
+from stormcellar.harness.statements.recording import Recording
 
 ASLEEP_S: Final = 1.0
 """A worker that sends nothing has started once it has needed no processor for this long."""

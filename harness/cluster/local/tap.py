@@ -8,13 +8,13 @@ from typing import Final
 
 import trio
 
-from stormcellar.harness.cluster.base import Side
 from stormcellar.harness.cluster.local.attribution import Attribution
-from stormcellar.harness.interfaces.workload import Steer
-from stormcellar.harness.script.gate import Gate
-from stormcellar.harness.script.traffic import Traffic
-from stormcellar.harness.steps.step import Dialogue, Step, Steps
-from stormcellar.harness.traces.recorder import CLIENTS, operation_id
+from stormcellar.harness.core.interfaces.cluster import Side
+from stormcellar.harness.core.interfaces.workload import Steer
+from stormcellar.harness.core.interleaving.gate import Gate
+from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.statements.step import Dialogue, Step, Steps
+from stormcellar.harness.statements.traces.recorder import CLIENTS, operation_id
 from stormcellar.trace_context import TraceContext
 
 ROUNDING_S: Final = 1e-6

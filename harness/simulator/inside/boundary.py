@@ -11,7 +11,7 @@ from traceback import FrameSummary, extract_stack
 from types import FrameType
 from typing import Any, NoReturn
 
-from stormcellar.harness.simulator import WAY_OUT
+from stormcellar.harness.core.interfaces.way_out import WAY_OUT
 from stormcellar.harness.simulator.inside.kernel import kernel, real_exit
 from stormcellar.harness.simulator.inside.sharing import library_folders
 from stormcellar.harness.simulator.protocol import actions

@@ -16,20 +16,20 @@ from typing import Any, Final
 import trio
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import ClusterError, Evidence, Session
-from stormcellar.harness.datastores.base import Saved
-from stormcellar.harness.datastores.catalog import Catalog
-from stormcellar.harness.interfaces.calls import Caller
-from stormcellar.harness.interfaces.fault import OwnFault
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.runner.client_threads import ClientThreads
+from stormcellar.harness.core.interfaces.calls import Caller
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, Session
+from stormcellar.harness.core.interfaces.fault import OwnFault
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.runner.client_threads import ClientThreads
+from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.database.running_database import RunningDatabase
+from stormcellar.harness.definitions.fakes.serving import FakeServers
 from stormcellar.harness.simulator.inside.files import set_clients_working
 from stormcellar.harness.simulator.inside.sharing import inherited
-from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.fakes.serving import FakeServers
-from stormcellar.harness.systems.node import Node
-from stormcellar.harness.systems.running_database import RunningDatabase
-from stormcellar.harness.traces.recorder import traced_run
+from stormcellar.harness.statements.datastores.base import Saved
+from stormcellar.harness.statements.datastores.catalog import Catalog
+from stormcellar.harness.statements.traces.recorder import traced_run
 from stormcellar.marks import declare
 
 PORT: Final = 1

@@ -18,7 +18,7 @@ from typing import Any
 
 from stormcellar.harness.simulator.inside.files import preloaded
 from stormcellar.harness.simulator.inside.scheduler import scheduler
-from stormcellar.harness.stacks.covered_lines import VARIABLE, FrameLines, Recorder
+from stormcellar.harness.statements.call_stacks.covered_lines import VARIABLE, FrameLines, Recorder
 
 FIRST_FD = 900
 """The file stays out of the way of the program's descriptors."""

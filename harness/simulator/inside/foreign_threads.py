@@ -15,7 +15,7 @@ from collections.abc import Callable
 from itertools import count, takewhile
 from typing import Any
 
-from stormcellar.harness.simulator import WAY_OUT
+from stormcellar.harness.core.interfaces.way_out import WAY_OUT
 from stormcellar.harness.simulator.inside import boundary, polling
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 

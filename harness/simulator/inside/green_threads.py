@@ -15,14 +15,14 @@ from collections.abc import Callable
 from types import ModuleType
 from typing import Any
 
-from stormcellar.harness.drivers.imports import after_import
-from stormcellar.harness.simulator import WAY_OUT
+from stormcellar.harness.core.interfaces.way_out import WAY_OUT
 from stormcellar.harness.simulator.inside import sockets, spawning
 from stormcellar.harness.simulator.inside.boundary import refuse
 from stormcellar.harness.simulator.inside.descriptors import RawFile
 from stormcellar.harness.simulator.inside.gevent_loop import Loop
 from stormcellar.harness.simulator.inside.polling import open_files
 from stormcellar.harness.simulator.inside.tls import SecureSocket
+from stormcellar.harness.statements.drivers.imports import after_import
 
 NAMES = ("getaddrinfo", "gethostbyname", "gethostbyname_ex", "gethostbyaddr", "getnameinfo", "gethostname")
 """The functions of `_socket` that `names.py` replaces in `socket`."""

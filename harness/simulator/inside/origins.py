@@ -31,7 +31,7 @@ _ENTRIES = (
 request on, so they are not the cause of what a framework sends by itself."""
 WAITERS_MAX = 20
 FRAMES_MAX = 4
-"""The innermost frames may be those of a helper (`steps/helpers.py`)."""
+"""The innermost frames may be those of a helper (`statements/helpers.py`)."""
 
 Role = Literal["application", "framework", "entry"]
 
@@ -65,7 +65,7 @@ def _role_of(frame: FrameType) -> Role:
     if module.startswith(_ENTRIES):
         return "entry"
     is_standard = package in sys.stdlib_module_names and file.startswith((sys.base_prefix, "<"))
-    is_demo = module.startswith("stormcellar.harness.demo.")
+    is_demo = module.startswith("stormcellar.harness.commands.demos.")
     is_framework = is_standard or file.startswith("<") or (package in FRAMEWORKS and not is_demo)
     return "framework" if is_framework else "application"
 

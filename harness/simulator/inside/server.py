@@ -17,7 +17,6 @@ from contextlib import suppress
 from typing import Any
 
 from stormcellar import marks
-from stormcellar.harness.drivers.imports import after_import
 from stormcellar.harness.simulator.inside import (
     boundary,
     coverage,
@@ -41,7 +40,8 @@ from stormcellar.harness.simulator.inside.polling import open_files
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 from stormcellar.harness.simulator.protocol import ProtocolError, events, journal
 from stormcellar.harness.simulator.protocol.order import CLIENTS, Inheritance, Order
-from stormcellar.harness.stacks.sitecustomize import SQLITE_VARIABLE, write_stacks
+from stormcellar.harness.statements.call_stacks.sitecustomize import SQLITE_VARIABLE, write_stacks
+from stormcellar.harness.statements.drivers.imports import after_import
 
 
 def serve(control: socket, journal_fd: int) -> None:
@@ -164,7 +164,7 @@ def _write_stacks() -> None:
 
 def _hook_sqlite() -> None:
     if settings := os.environ.get(SQLITE_VARIABLE):
-        from stormcellar.harness.drivers import sqlite
+        from stormcellar.harness.statements.drivers import sqlite
 
         sqlite.install(settings)
         after_import("aiosqlite.core", sqlite.adapt_aiosqlite)

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.simulator.machine import SERVER_LIBRARY, preloading
+from stormcellar.harness.cluster.c_libraries import SERVER_LIBRARY, preloading
+from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.simulator.native.binaries import why_uncontrollable
 from stormcellar.harness.simulator.native.server import Server, refusal
 from stormcellar.harness.simulator.protocol.order import Order

@@ -15,9 +15,9 @@ from signal import SIGKILL
 from tempfile import mkdtemp
 from typing import Any, Final
 
-from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.cluster.c_libraries import fixed_addresses
+from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.simulator.inside.boundary import ESCAPES, UNCONTROLLED
-from stormcellar.harness.simulator.machine import fixed_addresses
 from stormcellar.harness.simulator.native import linux
 from stormcellar.harness.simulator.native.connections import Connections
 from stormcellar.harness.simulator.native.disk import Disk

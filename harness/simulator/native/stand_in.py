@@ -18,7 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NoReturn
 
-from stormcellar.harness.simulator import WAY_OUT
+from stormcellar.harness.core.interfaces.way_out import WAY_OUT
 from stormcellar.harness.simulator.inside import boundary, signals
 from stormcellar.harness.simulator.inside.children import real_waitpid
 from stormcellar.harness.simulator.inside.files import disk

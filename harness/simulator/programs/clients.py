@@ -8,16 +8,16 @@ from typing import Any, Final
 
 import cloudpickle
 
-from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.script.traffic import Traffic
-from stormcellar.harness.simulator import WAY_OUT
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.interfaces.way_out import WAY_OUT
+from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.core.world.world import SECOND, Future, World
+from stormcellar.harness.definitions.database import copies
 from stormcellar.harness.simulator.inside.clients import PORT, STEERING, complete, framed
 from stormcellar.harness.simulator.inside.endpoints import CREDIT_BYTES
 from stormcellar.harness.simulator.programs.host import Program, ProgramHost, last_line
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.protocol import actions, events
-from stormcellar.harness.simulator.world.world import SECOND, Future, World
-from stormcellar.harness.systems import copies
 
 CONNECTION: Final = -1
 UNAWAITED: Final = -1

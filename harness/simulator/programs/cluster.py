@@ -16,24 +16,39 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import NodeExited
-from stormcellar.harness.cluster.base import (
+from stormcellar.harness.cluster.interference import ConnectionFaults, Interference
+from stormcellar.harness.cluster.workers import starts_workers
+from stormcellar.harness.core.interfaces import progress
+from stormcellar.harness.core.interfaces.calls import Caller
+from stormcellar.harness.core.interfaces.cluster import (
     ClusterError,
     Evidence,
     Power,
     Session,
     listed,
 )
-from stormcellar.harness.cluster.deaths import Deaths, never_accepted
-from stormcellar.harness.cluster.interference import ConnectionFaults, Interference
-from stormcellar.harness.cluster.workers import starts_workers
-from stormcellar.harness.interfaces import progress
-from stormcellar.harness.interfaces.calls import Caller
-from stormcellar.harness.interfaces.fault import OwnFault
-from stormcellar.harness.interfaces.workload import Workload
-from stormcellar.harness.records.janitor import Janitor
-from stormcellar.harness.script.gate import Gate
-from stormcellar.harness.script.turns import Turn
-from stormcellar.harness.simulator import WAY_OUT
+from stormcellar.harness.core.interfaces.fault import OwnFault
+from stormcellar.harness.core.interfaces.way_out import WAY_OUT
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.interleaving.gate import Gate
+from stormcellar.harness.core.interleaving.turns import Turn
+from stormcellar.harness.core.records.janitor import Janitor
+from stormcellar.harness.core.runner.deaths import Deaths, never_accepted
+from stormcellar.harness.core.world.conditions import USUAL, Conditions
+from stormcellar.harness.core.world.failpoints import Failpoints
+from stormcellar.harness.core.world.host_faults import SERVE_LIMIT_S, HostFaults
+from stormcellar.harness.core.world.network import Network, NetworkOptions, Packet
+from stormcellar.harness.core.world.network_faults import NetworkFaults
+from stormcellar.harness.core.world.step_faults import StepFaults
+from stormcellar.harness.core.world.world import MS, SECOND, ShuffledWorld, World
+from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.database.running_database import (
+    PREPARE_S,
+    RunningDatabase,
+    command_lines,
+)
+from stormcellar.harness.definitions.fakes.serving import failures_of
 from stormcellar.harness.simulator.programs.clients import READY_S, ClientsHost, NoAnswer
 from stormcellar.harness.simulator.programs.fakes import place_fakes, stations_of
 from stormcellar.harness.simulator.programs.host import ProgramHost
@@ -45,22 +60,11 @@ from stormcellar.harness.simulator.programs.starts import Starts
 from stormcellar.harness.simulator.programs.wires import Station, Wires
 from stormcellar.harness.simulator.programs.workers import SimulatedWorkers
 from stormcellar.harness.simulator.protocol import events
-from stormcellar.harness.simulator.world.conditions import USUAL, Conditions
-from stormcellar.harness.simulator.world.failpoints import Failpoints
-from stormcellar.harness.simulator.world.host_faults import SERVE_LIMIT_S, HostFaults
-from stormcellar.harness.simulator.world.network import Network, NetworkOptions, Packet
-from stormcellar.harness.simulator.world.network_faults import NetworkFaults
-from stormcellar.harness.simulator.world.step_faults import StepFaults
-from stormcellar.harness.simulator.world.world import MS, SECOND, ShuffledWorld, World
-from stormcellar.harness.steps.helpers import skip_helpers
-from stormcellar.harness.steps.recording import Recording, ThreadStop, VariableUse
-from stormcellar.harness.steps.step import Steps
-from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.fakes.serving import failures_of
-from stormcellar.harness.systems.node import Node
-from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase, command_lines
-from stormcellar.harness.traces.messages import MessageTraces
-from stormcellar.harness.traces.recorder import TraceRecorder, operation_id
+from stormcellar.harness.statements.helpers import skip_helpers
+from stormcellar.harness.statements.recording import Recording, ThreadStop, VariableUse
+from stormcellar.harness.statements.step import Steps
+from stormcellar.harness.statements.traces.messages import MessageTraces
+from stormcellar.harness.statements.traces.recorder import TraceRecorder, operation_id
 from stormcellar.old_names import keep_attributes
 from stormcellar.trace_context import TraceContext
 

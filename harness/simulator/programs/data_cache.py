@@ -20,7 +20,7 @@ from typing import Final
 
 import msgspec
 
-from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.simulator.programs.fork_server import Shortcuts
 from stormcellar.harness.simulator.programs.inputs import Inputs, are_unchanged
 

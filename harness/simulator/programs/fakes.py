@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.fakes.description import RunningFake
 from stormcellar.harness.simulator.inside.clients import FIRST_FAKE_PORT
 from stormcellar.harness.simulator.programs.wires import Station
 from stormcellar.harness.simulator.protocol import FAKES_NETWORK
-from stormcellar.harness.systems.database import Database
-from stormcellar.harness.systems.fakes.description import RunningFake
 
 
 def place_fakes(database: Database) -> dict[str, str]:

@@ -15,10 +15,10 @@ from tempfile import TemporaryFile
 from typing import Final, Protocol
 
 import stormcellar
-from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.runner.signals import abandonment
+from stormcellar.harness.cluster.c_libraries import fixed_addresses, not_loaded
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.simulator.inside.link import Link
-from stormcellar.harness.simulator.machine import fixed_addresses, not_loaded
 from stormcellar.harness.simulator.protocol import journal
 from stormcellar.harness.simulator.protocol.order import Order
 

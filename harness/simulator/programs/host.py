@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import assert_never
 
-from stormcellar.harness.cluster.base import NodeState
+from stormcellar.harness.core.interfaces.cluster import NodeState
+from stormcellar.harness.core.world.clock import WallClock
+from stormcellar.harness.core.world.disk import DiskState
+from stormcellar.harness.core.world.network import Network
+from stormcellar.harness.core.world.world import SECOND, World
 from stormcellar.harness.simulator.inside.durable import keep_all, lose_unsynced
 from stormcellar.harness.simulator.programs.fork_server import Starter
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.programs.wires import Station, Wires
 from stormcellar.harness.simulator.protocol import actions, events
 from stormcellar.harness.simulator.protocol.order import Order
-from stormcellar.harness.simulator.world.clock import WallClock
-from stormcellar.harness.simulator.world.disk import DiskState
-from stormcellar.harness.simulator.world.network import Network
-from stormcellar.harness.simulator.world.world import SECOND, World
 
 FIRST_PID = 100
 BOOT_MIN_NS, BOOT_MAX_NS = 5 * SECOND, 30 * SECOND

@@ -14,7 +14,7 @@ from pathlib import Path
 from tempfile import gettempdir
 from typing import Final
 
-from stormcellar.harness.cluster.base import listed
+from stormcellar.harness.core.interfaces.cluster import listed
 from stormcellar.harness.simulator.inside.durable import listing
 from stormcellar.harness.simulator.protocol.journal import RULE
 

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Final
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.datastores.errors import NotRestorable
-from stormcellar.harness.interfaces.workload import Workload
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.simulator.inside.durable import listing
 from stormcellar.harness.simulator.programs.clients import NoAnswer
 from stormcellar.harness.simulator.programs.cluster import CLIENTS, ProgramCluster
+from stormcellar.harness.statements.datastores.errors import NotRestorable
 
 QUIET_S: Final = 0.1
 SETTLE_MAX_S: Final = 1.0

@@ -12,10 +12,11 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from stormcellar import marks
-from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.interfaces import progress
-from stormcellar.harness.runner.signals import abandonment
-from stormcellar.harness.simulator import WAY_OUT
+from stormcellar.harness.core.interfaces import progress
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.interfaces.way_out import WAY_OUT
+from stormcellar.harness.core.runner.signals import abandonment
+from stormcellar.harness.core.world.world import MS, US, World
 from stormcellar.harness.simulator.inside.boundary import STUCK_SIGNAL
 from stormcellar.harness.simulator.inside.link import Link
 from stormcellar.harness.simulator.programs import fork_server
@@ -24,7 +25,6 @@ from stormcellar.harness.simulator.protocol import Key
 from stormcellar.harness.simulator.protocol.actions import Action, Exit, Killed, decoded
 from stormcellar.harness.simulator.protocol.events import Accepted, Ended, Event, encoded
 from stormcellar.harness.simulator.protocol.order import STAND_IN, Order
-from stormcellar.harness.simulator.world.world import MS, US, World
 
 START_NS: Final = 200 * MS
 """The time that a Python program takes to load. Others, such as `git`, take a millisecond."""

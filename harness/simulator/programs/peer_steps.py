@@ -6,11 +6,11 @@ import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
+from stormcellar.harness.core.world.failpoints import Failpoints
 from stormcellar.harness.simulator.protocol.actions import Sync
-from stormcellar.harness.simulator.world.failpoints import Failpoints
-from stormcellar.harness.steps.node_steps import SYNC, NodeStep, Plain
-from stormcellar.harness.steps.peer_wire import Written, as_name
-from stormcellar.harness.steps.step import Step
+from stormcellar.harness.statements.node_steps import SYNC, NodeStep, Plain
+from stormcellar.harness.statements.peer_wire import Written, as_name
+from stormcellar.harness.statements.step import Step
 
 
 @dataclass(slots=True)

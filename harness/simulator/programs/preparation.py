@@ -12,16 +12,16 @@ from hashlib import sha256
 from pathlib import Path
 from tempfile import gettempdir
 
-from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.world.world import SECOND, World
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.database.running_database import PREPARE_S, RunningDatabase
 from stormcellar.harness.simulator.inside.program import words
 from stormcellar.harness.simulator.programs import inputs, templates
 from stormcellar.harness.simulator.programs.data_cache import DataCache
 from stormcellar.harness.simulator.programs.host import ProgramHost, last_line
 from stormcellar.harness.simulator.programs.process import until_ended
 from stormcellar.harness.simulator.programs.starts import Starts
-from stormcellar.harness.simulator.world.world import SECOND, World
-from stormcellar.harness.systems.node import Node
-from stormcellar.harness.systems.running_database import PREPARE_S, RunningDatabase
 from stormcellar.version import version
 
 

@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import Any, Final, Protocol, assert_never
 
 from stormcellar.harness.cluster.workers import is_helper
+from stormcellar.harness.core.world.world import MS, US, World
 from stormcellar.harness.simulator.programs.fork_server import Starter
 from stormcellar.harness.simulator.programs.member import Member
 from stormcellar.harness.simulator.programs.relatives import Relatives
 from stormcellar.harness.simulator.programs.routes import Routes
 from stormcellar.harness.simulator.protocol import actions, events
 from stormcellar.harness.simulator.protocol.order import STAND_IN, Order
-from stormcellar.harness.simulator.world.world import MS, US, World
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)

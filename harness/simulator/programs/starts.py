@@ -10,11 +10,15 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from stormcellar.harness.cluster.base import ClusterError, antithesis_output
+from stormcellar.harness.cluster.c_libraries import PYTHON_LIBRARY, preloading
 from stormcellar.harness.cluster.workers import needs_runtime_directory
+from stormcellar.harness.core.interfaces.cluster import ClusterError, antithesis_output
+from stormcellar.harness.core.world.clock import EPOCH_NS, WallClock
+from stormcellar.harness.core.world.world import SECOND
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.database.running_database import RunningDatabase
 from stormcellar.harness.simulator.inside import program as programs
 from stormcellar.harness.simulator.inside.clients import PORT as CLIENTS_PORT
-from stormcellar.harness.simulator.machine import PYTHON_LIBRARY, preloading
 from stormcellar.harness.simulator.native.launcher import Launcher
 from stormcellar.harness.simulator.programs.host import Program, ProgramHost
 from stormcellar.harness.simulator.programs.isolation import Isolation
@@ -23,15 +27,11 @@ from stormcellar.harness.simulator.programs.templates import Prepared
 from stormcellar.harness.simulator.programs.warm_starts import RunServers, Wanted
 from stormcellar.harness.simulator.protocol import Port, journal
 from stormcellar.harness.simulator.protocol.order import CLIENTS
-from stormcellar.harness.simulator.world.clock import EPOCH_NS, WallClock
-from stormcellar.harness.simulator.world.world import SECOND
-from stormcellar.harness.systems.node import Node
-from stormcellar.harness.systems.running_database import RunningDatabase
 
 CLIENTS_MODULE: Final = "stormcellar.harness.simulator.inside.clients"
 WORKLOAD_MODULES: Final = (
-    "stormcellar.harness.assembly.client_functions",
-    "stormcellar.harness.scenario.workload",
+    "stormcellar.harness.one_run.assembly.client_functions",
+    "stormcellar.harness.definitions.scenario.workload",
 )
 CALL_GETENV: Final = frozenset({"chown", "initdb", "mariadbd", "postgres", "redis-server", "valkey-server"})
 """Programs that ask for each variable by its name. Others, such as shells, may read any without a trace."""

@@ -17,8 +17,8 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import NamedTuple
 
-from stormcellar.harness.cluster.base import ClusterError
-from stormcellar.harness.records.janitor import Janitor
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.records.janitor import Janitor
 from stormcellar.harness.simulator.inside.durable import listing
 from stormcellar.harness.simulator.programs.data_cache import copy_tree
 from stormcellar.harness.simulator.programs.fork_server import Shortcuts

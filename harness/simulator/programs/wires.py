@@ -14,21 +14,21 @@ from functools import partial
 from itertools import count, islice
 from typing import Any, Final, NamedTuple, TypeVarTuple
 
-from stormcellar.harness.cluster.base import Side
 from stormcellar.harness.cluster.interference import CLIENTS, Conversation, Interference
-from stormcellar.harness.script.gate import Gate
-from stormcellar.harness.script.traffic import Traffic
+from stormcellar.harness.core.interfaces.cluster import Side
+from stormcellar.harness.core.interleaving.gate import Gate
+from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.core.world.network import Network, Packet
+from stormcellar.harness.core.world.world import MS, SECOND, US, World
 from stormcellar.harness.simulator.inside.endpoints import TIME_WAIT_NS
 from stormcellar.harness.simulator.programs.peer_steps import LastRequest, PeerSteps
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.protocol import actions, events
-from stormcellar.harness.simulator.world.network import Network, Packet
-from stormcellar.harness.simulator.world.world import MS, SECOND, US, World
-from stormcellar.harness.steps.node_steps import NodeStep
-from stormcellar.harness.steps.peer_wire import Written
-from stormcellar.harness.steps.step import Dialogue, Origin, Step, StepMishap, Steps
-from stormcellar.harness.traces.messages import MessageTraces
-from stormcellar.harness.traces.recorder import OpenSpan
+from stormcellar.harness.statements.node_steps import NodeStep
+from stormcellar.harness.statements.peer_wire import Written
+from stormcellar.harness.statements.step import Dialogue, Origin, Step, StepMishap, Steps
+from stormcellar.harness.statements.traces.messages import MessageTraces
+from stormcellar.harness.statements.traces.recorder import OpenSpan
 
 LOOPBACK_NS: Final = 20 * US
 RESEND_NS: Final = 200 * MS

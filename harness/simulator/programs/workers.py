@@ -6,10 +6,10 @@ import random
 from typing import Final
 
 from stormcellar.harness.cluster.workers import WorkerFaults
+from stormcellar.harness.core.world.world import MS, World
 from stormcellar.harness.simulator.programs.host import ProgramHost
 from stormcellar.harness.simulator.programs.member import Member
 from stormcellar.harness.simulator.programs.process import Process
-from stormcellar.harness.simulator.world.world import MS, World
 
 LINES_EXPONENT: Final = 14
 """The most lines of Python until the worker is killed, as a power of 2."""

@@ -2,11 +2,11 @@
 
 A description of your own database imports these classes, too. See docs/how-to/systems.md."""
 
-from stormcellar.harness.interfaces.calls import Answer, Refused
-from stormcellar.harness.systems.clients import Client, OptimisticClient, TransactionalClient
-from stormcellar.harness.systems.database import Database, Example, WrongSetting
-from stormcellar.harness.systems.node import Node
-from stormcellar.harness.systems.own_faults import fault
+from stormcellar.harness.core.interfaces.calls import Answer, Refused
+from stormcellar.harness.definitions.database.clients import Client, OptimisticClient, TransactionalClient
+from stormcellar.harness.definitions.database.database import Database, Example, WrongSetting
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.database.own_faults import fault
 from stormcellar.trace_context import headers as trace_headers
 
 __all__ = [

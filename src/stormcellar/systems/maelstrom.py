@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Literal
 
-from stormcellar.harness.systems.traits import Traits
+from stormcellar.harness.definitions.database.traits import Traits
 from stormcellar.systems import Client, Database, Node
 
 if TYPE_CHECKING:
-    from stormcellar.harness.fuzz.space import Space
+    from stormcellar.harness.search.fuzz.space import Space
 
 Isolation = Literal["read-uncommitted", "read-committed", "serializable", "strict-serializable"]
 Topology = Literal["grid", "line", "tree", "tree2", "tree3", "tree4", "total"]
@@ -43,6 +43,6 @@ class Maelstrom(Database):
         return {}
 
     def search_space(self) -> type[Space]:
-        from stormcellar.harness.fuzz.maelstrom import MaelstromSpace  # only a search needs it
+        from stormcellar.harness.search.fuzz.maelstrom import MaelstromSpace  # only a search needs it
 
         return MaelstromSpace

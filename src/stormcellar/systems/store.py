@@ -15,12 +15,12 @@ from stormcellar.harness.bundled_store.operator import ASK_S
 from stormcellar.harness.bundled_store.rules import Rules
 from stormcellar.harness.bundled_store.session import CONNECT_LIMIT_S, PACKAGE, StoreSession
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
-from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.interfaces.store_rules import StoreRules
-from stormcellar.harness.planning.plan import STORE_OFFERS, Plan, PlanError
-from stormcellar.harness.simulator.world.conditions import parse_conditions
-from stormcellar.harness.simulator.world.network import NetworkOptions
-from stormcellar.harness.systems.traits import Traits
+from stormcellar.harness.core.interfaces.cluster import Lost, NotSent
+from stormcellar.harness.core.interfaces.store_rules import StoreRules
+from stormcellar.harness.core.plan.plan import STORE_OFFERS, Plan, PlanError
+from stormcellar.harness.core.world.conditions import parse_conditions
+from stormcellar.harness.core.world.network import NetworkOptions
+from stormcellar.harness.definitions.database.traits import Traits
 from stormcellar.loopback import is_loopback
 from stormcellar.store.config import Timing
 from stormcellar.store.core.messages import Report, Status
@@ -30,7 +30,7 @@ from stormcellar.store.net.security import PLAIN, Security
 from stormcellar.systems import Client, Database, Node
 
 if TYPE_CHECKING:
-    from stormcellar.harness.fuzz.space import Space
+    from stormcellar.harness.search.fuzz.space import Space
 
 RULES: Final[StoreRules] = Rules()
 """What the harness asks about the store, also when it only has the plan of a recorded run."""

@@ -2,7 +2,7 @@ import math
 
 import pytest
 
-from stormcellar.harness.analysis import stuck
+from stormcellar.harness.one_run.analysis import stuck
 
 
 @pytest.fixture(autouse=True)

@@ -7,12 +7,12 @@ import pytest
 
 import stormcellar
 from stormcellar import Client, Database, InvalidInput, Op, Service, Status, Verdict, numbered, run
-from stormcellar.harness.analysis.promises import checkers_of
 from stormcellar.harness.api.options import Options, read_arguments
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.core.plan.plan import SETTINGS
+from stormcellar.harness.one_run.analysis.promises import checkers_of
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.run_plan import prepare
-from stormcellar.harness.planning.plan import SETTINGS
 from tests.support.programs.orders import Shop
 
 PROGRAM = (

@@ -93,7 +93,7 @@ class Leak(Scenario):
 @pytest.mark.usefixtures("load_is_no_excuse")
 def test_real_node_shows_tasks(monkeypatch):
     monkeypatch.setattr(
-        "stormcellar.harness.scenario.workload.ScenarioWorkload.final_generator", lambda *_: None
+        "stormcellar.harness.definitions.scenario.workload.ScenarioWorkload.final_generator", lambda *_: None
     )
     until_leaked = {"time_limit": 0.1, "min_operations": 4, "concurrency": 1}
     result = run(Leak, faults=[], recovery_limit=0.5, op_timeout=3, seed=1, **until_leaked)

@@ -10,7 +10,7 @@ import pytest
 
 from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
-from stormcellar.harness.cluster.base import ClusterError, Evidence
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
 from stormcellar.store.core.messages import Admin, Body, Done, Found, Get, Put, Report, Response, Status
 
 NODES = ("n1", "n2", "n3", "n4")

@@ -10,8 +10,6 @@ from typing import Any
 import pytest
 import trio
 
-from stormcellar.harness.agent.linux.proc import running_processes
-from stormcellar.harness.cluster.base import NodeState, Stress
 from stormcellar.harness.cluster.hosts import agent_client
 from stormcellar.harness.cluster.hosts.stress import StressFaults
 from stormcellar.harness.cluster.stress import (
@@ -21,8 +19,10 @@ from stormcellar.harness.cluster.stress import (
     healing_evidence,
     memory_evidence,
 )
-from stormcellar.harness.netns import lab
-from stormcellar.harness.ssh.connection import Connection
+from stormcellar.harness.core.interfaces.cluster import NodeState, Stress
+from stormcellar.harness.hosts.agent.linux.proc import running_processes
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.ssh.connection import Connection
 
 MIB = 1 << 20
 TIMEOUT_S = 60

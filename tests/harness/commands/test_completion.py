@@ -31,7 +31,7 @@ LINES = {
 COMMANDS = """
 import json, os, sys
 from argcomplete import autocomplete
-from stormcellar.harness.assembly import catalog
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness import cli
 from stormcellar.store.cli import main
 for number, line in enumerate(json.loads(sys.argv[1])):

@@ -6,7 +6,7 @@ import pytest
 
 from stormcellar.harness import cli
 from stormcellar.harness.commands import demo as command
-from stormcellar.harness.demo.base import Claim, Conditions, Demo, Shown
+from stormcellar.harness.commands.demos.base import Claim, Conditions, Demo, Shown
 
 SHOWN = Shown(
     ["a part"], {"figure": 7}, [Claim("it holds", "7 of 7", True), Claim("and this", "0 of 7", False)]

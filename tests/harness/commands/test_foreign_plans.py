@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from stormcellar.harness.demo.quorum import DEMO
+from stormcellar.harness.commands.demos.quorum import DEMO
 from tests.support.command import call_harness
 
 

@@ -9,8 +9,8 @@ from xml.etree.ElementTree import parse
 
 import pytest
 
-from stormcellar.harness.journey.messages import Request, Response
-from stormcellar.harness.journey.recording import Stop, is_idle_read
+from stormcellar.harness.definitions.journey.messages import Request, Response
+from stormcellar.harness.definitions.journey.recording import Stop, is_idle_read
 from tests.support.command import LIMIT_S, alive, call_harness, eventually, harness, result_of
 
 APP = """

@@ -13,9 +13,9 @@ import stormcellar.systems
 from stormcellar.checkers.formats.jsonl import write_jsonl
 from stormcellar.harness import cli
 from stormcellar.harness.commands import demo as demo_command
-from stormcellar.harness.demo.base import Claim, Conditions, Demo, DemoError, Shown
-from stormcellar.harness.planning.plan import Plan
-from tests.harness.compare.test_runs import recorded, two, valid_verdict
+from stormcellar.harness.commands.demos.base import Claim, Conditions, Demo, DemoError, Shown
+from stormcellar.harness.core.plan.plan import Plan
+from tests.harness.one_run.report.comparison.test_runs import recorded, two, valid_verdict
 from tests.support.golden import assert_golden
 from tests.support.histories import history
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from stormcellar.harness import cli
-from stormcellar.harness.records.run_dir import RunDir, find_run_dir
-from stormcellar.harness.report.counterexample import counterexamples
+from stormcellar.harness.core.records.run_dir import RunDir, find_run_dir
+from stormcellar.harness.one_run.report.counterexample import counterexamples
 
 STALE = (
     "run --quiet --level one --expect linearizable --faults partition:halves --seed 7 "

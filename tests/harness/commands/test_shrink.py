@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from stormcellar.harness import cli
-from stormcellar.harness.records.run_dir import find_run_dir
+from stormcellar.harness.core.records.run_dir import find_run_dir
 
 SYSTEM = "tests.support.broken_store:BrokenStore"
 RUN = f"run --quiet --system {SYSTEM} --seed 1 --time-limit 1s --rate 100 --faults"

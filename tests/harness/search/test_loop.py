@@ -8,9 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar.checkers.notes import NodeExited
-from stormcellar.harness.analysis.evidence import Evidence
-from stormcellar.harness.planning.plan import Plan
-from stormcellar.harness.runner.signals import StopRequest, abandonment
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.signals import StopRequest, abandonment
+from stormcellar.harness.one_run.analysis.evidence import Evidence
 from stormcellar.harness.search import loop
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect

@@ -5,7 +5,7 @@ import pytest
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import Accepted, LeftScript
 from stormcellar.checkers.verdict import Cause
-from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.search.ledger import Entry, Ledger
 from stormcellar.harness.search.loop import Search

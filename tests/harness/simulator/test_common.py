@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
+from stormcellar.harness.core.world.world import SECOND
 from stormcellar.harness.simulator.native.launcher import Launcher
 from stormcellar.harness.simulator.programs.host import Program
-from stormcellar.harness.simulator.world.world import SECOND
 from tests.support.programs.snippets import Machine
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux", "cc")]

@@ -7,15 +7,15 @@ import sys
 from copy import copy
 from pathlib import Path
 
-from stormcellar.harness.simulator.machine import PYTHON_LIBRARY, preloading
+from stormcellar.harness.cluster.c_libraries import PYTHON_LIBRARY, preloading
+from stormcellar.harness.core.world.network import Network
+from stormcellar.harness.core.world.world import MS, SECOND, World
 from stormcellar.harness.simulator.programs.cluster import DELAYS
 from stormcellar.harness.simulator.programs.fork_server import ForkServer
 from stormcellar.harness.simulator.programs.host import Program, ProgramHost
 from stormcellar.harness.simulator.programs.isolation import Isolation
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.programs.wires import Station, Wires
-from stormcellar.harness.simulator.world.network import Network
-from stormcellar.harness.simulator.world.world import MS, SECOND, World
 
 HOSTS = {"n1": "10.0.0.1", "n2": "10.0.0.2"}
 

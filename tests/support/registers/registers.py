@@ -4,8 +4,8 @@ from pathlib import Path
 
 import trio
 
-from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.systems.base import Daemon
+from stormcellar.harness.core.interfaces.cluster import Lost, NotSent
+from stormcellar.harness.definitions.database.base import Daemon
 from stormcellar.store.core.messages import Cas, Done, Failed, Found, Get, Put
 
 SERVER = Path(__file__).with_name("server.py")

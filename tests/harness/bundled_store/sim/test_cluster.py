@@ -3,7 +3,7 @@ from functools import partial
 import pytest
 
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster
-from stormcellar.harness.cluster.base import (
+from stormcellar.harness.core.interfaces.cluster import (
     ClientPartition,
     Clock,
     ClusterError,
@@ -22,8 +22,8 @@ from stormcellar.harness.cluster.base import (
     Rot,
     Strobe,
 )
-from stormcellar.harness.simulator.world.clock import EPOCH_NS
-from stormcellar.harness.simulator.world.world import MS, SECOND
+from stormcellar.harness.core.world.clock import EPOCH_NS
+from stormcellar.harness.core.world.world import MS, SECOND
 from stormcellar.store.core.machine import Input
 from stormcellar.store.core.messages import Done, Put, Status
 from tests.support.echo import Echo

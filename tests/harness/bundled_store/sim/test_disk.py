@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.harness.bundled_store.sim.disk import DiskOptions, SimDisk
-from stormcellar.harness.simulator.world.world import US, World
+from stormcellar.harness.core.world.world import US, World
 from stormcellar.store.core.machine import Persist
 from stormcellar.store.core.messages import Cell
 

@@ -6,9 +6,9 @@ from stormcellar.harness.bundled_store.sim.cluster import wire_bytes
 from stormcellar.harness.bundled_store.sim.disk import DiskOptions
 from stormcellar.harness.bundled_store.sim.host import Host
 from stormcellar.harness.bundled_store.sim.session import SimSession
-from stormcellar.harness.cluster.base import Lost, NotSent
-from stormcellar.harness.simulator.world.network import Network, NetworkOptions
-from stormcellar.harness.simulator.world.world import MS, SECOND, US, World
+from stormcellar.harness.core.interfaces.cluster import Lost, NotSent
+from stormcellar.harness.core.world.network import Network, NetworkOptions
+from stormcellar.harness.core.world.world import MS, SECOND, US, World
 from stormcellar.store.core.machine import FromClient, FromPeer, Input, Persisted, Started, TimerFired
 from stormcellar.store.core.messages import Cell, Done, Found, Get, Put, Status, Store, Stored
 from stormcellar.store.core.options import QUIET

@@ -8,8 +8,8 @@ from typing import Any
 from stormcellar.harness.bundled_store.sim.cluster import wire_bytes
 from stormcellar.harness.bundled_store.sim.disk import DiskOptions
 from stormcellar.harness.bundled_store.sim.host import Host
-from stormcellar.harness.simulator.world.network import Network, NetworkOptions
-from stormcellar.harness.simulator.world.world import MS, SECOND, World
+from stormcellar.harness.core.world.network import Network, NetworkOptions
+from stormcellar.harness.core.world.world import MS, SECOND, World
 from stormcellar.store.core.machine import (
     DiskFull,
     Effect,

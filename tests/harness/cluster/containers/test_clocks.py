@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from stormcellar.harness.agent.faults.process_clock import build_library
 from stormcellar.harness.cluster.containers import clocks
+from stormcellar.harness.hosts.agent.faults.process_clock import build_library
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux", "cc")]
 

@@ -12,14 +12,14 @@ from unittest.mock import Mock
 import pytest
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError, Evidence
 from stormcellar.harness.cluster.containers import cluster as cluster_module
 from stormcellar.harness.cluster.containers.cluster import ContainerCluster
 from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.recovery import Guard, heal
 from stormcellar.harness.cluster.containers.target import Private, Running, of_project
-from stormcellar.harness.interfaces.fault import HostNeed
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
+from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.systems import Client, Database, WrongSetting
 from tests.support.fake_engine import FakeEngine, container
 

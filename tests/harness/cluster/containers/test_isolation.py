@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.containers.isolation import PrivateModel
 from stormcellar.harness.cluster.containers.model import extended, read_yaml
 from stormcellar.harness.cluster.containers.project import own_layers
+from stormcellar.harness.core.interfaces.cluster import ClusterError
 
 
 def isolated(services, share=(), taken=(), directory=Path("/"), **others):

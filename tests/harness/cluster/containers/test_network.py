@@ -1,10 +1,10 @@
 from unittest.mock import AsyncMock, Mock
 
-from stormcellar.harness.cluster.base import PacketConditions
 from stormcellar.harness.cluster.containers.container import parse
 from stormcellar.harness.cluster.containers.network import NetworkFaults
 from stormcellar.harness.cluster.containers.nodes import ContainerNodes
-from stormcellar.harness.cluster.deaths import Deaths
+from stormcellar.harness.core.interfaces.cluster import PacketConditions
+from stormcellar.harness.core.runner.deaths import Deaths
 from tests.support.fake_engine import container
 
 

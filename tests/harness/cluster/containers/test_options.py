@@ -8,8 +8,8 @@ import pytest
 
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.commands import run
-from stormcellar.harness.planning.plan import Plan, PlanError, compose_paths, replay_command
-from stormcellar.harness.planning.plan_file import read_settings
+from stormcellar.harness.core.plan.plan import Plan, PlanError, compose_paths, replay_command
+from stormcellar.harness.core.plan.plan_file import read_settings
 
 
 def plan_of(*words):

@@ -5,7 +5,7 @@ from typing import Any
 import trio
 
 from stormcellar.harness.cluster.containers.prefixed import Prefixed
-from stormcellar.harness.interfaces.calls import Call
+from stormcellar.harness.core.interfaces.calls import Call
 
 
 class Echo:

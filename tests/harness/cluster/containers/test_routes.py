@@ -6,13 +6,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.containers import routes
 from stormcellar.harness.cluster.containers.container import parse
 from stormcellar.harness.cluster.containers.engine import Engine, remote_host
 from stormcellar.harness.cluster.containers.helper import Command, Helper
 from stormcellar.harness.cluster.containers.routes import Socket, confirm, parse_sockets, route_to
-from stormcellar.harness.systems.node import Node
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.definitions.database.node import Node
 from tests.support.fake_engine import container
 
 LISTENING = "0: 00000000:1538 00000000:0000 0A\n"

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError, NodeState
 from stormcellar.harness.cluster.hosts import access
 from stormcellar.harness.cluster.hosts.access import AccessRules
+from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState
 
 HOST = SimpleNamespace(host=SimpleNamespace(host=SimpleNamespace(enter=lambda: None)), address="10.0.0.1")
 

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.hosts.addresses import Interface, choices, interfaces
+from stormcellar.harness.core.interfaces.cluster import ClusterError
 
 HOSTS = ("n1", "n2", "n3")
 

@@ -20,11 +20,11 @@ import pytest
 import trio
 
 from stormcellar.harness.cluster import agent_bundle
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
-from stormcellar.harness.netns import lab
-from stormcellar.harness.netns.lab import Lab
-from stormcellar.harness.ssh.connection import Connection
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.netns.lab import Lab
+from stormcellar.harness.hosts.ssh.connection import Connection
 from tests.support.agents import agents, cut_sessions, harmless, kill_at_once, processes, srv
 from tests.support.sshd import sshd_in
 
@@ -216,8 +216,8 @@ import sys, time, trio
 from pathlib import Path
 from stormcellar.harness.cluster import agent_bundle
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
-from stormcellar.harness.netns import lab
-from stormcellar.harness.ssh.connection import Connection
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.ssh.connection import Connection
 from tests.support.agents import harmless
 
 async def main():

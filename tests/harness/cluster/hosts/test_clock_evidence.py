@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from stormcellar.harness.cluster.base import ClusterError, Evidence
 from stormcellar.harness.cluster.hosts.clock_evidence import (
     BEYOND,
     Answer,
@@ -18,6 +17,7 @@ from stormcellar.harness.cluster.hosts.clock_evidence import (
     shows,
     view,
 )
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
 
 HOUR_MS = 3_600_000
 READS = Daemon(asked=True, beyond={})

@@ -13,13 +13,13 @@ import pytest
 import trio
 import trio.testing
 
-from stormcellar.harness.cluster.base import Clock, ClusterError, Drift, Evidence, Strobe
 from stormcellar.harness.cluster.hosts import clocks
 from stormcellar.harness.cluster.hosts.clocks import ClockFaults
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
-from stormcellar.harness.interfaces.fault import HostNeed
-from stormcellar.harness.netns import lab
-from stormcellar.harness.netns.lab import Lab
+from stormcellar.harness.core.interfaces.cluster import Clock, ClusterError, Drift, Evidence, Strobe
+from stormcellar.harness.core.interfaces.fault import HostNeed
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.netns.lab import Lab
 from tests.support.given_hosts import GivenHosts
 from tests.support.stores import on_hosts
 

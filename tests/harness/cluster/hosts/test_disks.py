@@ -16,14 +16,14 @@ from typing import Any
 import pytest
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError, Disk, Files, Lost, NotSent, Power
 from stormcellar.harness.cluster.hosts import disks, processes
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
 from stormcellar.harness.cluster.hosts.disks import Disks
-from stormcellar.harness.interfaces.fault import HostNeed
-from stormcellar.harness.netns import lab, state
-from stormcellar.harness.netns.lab import Lab
-from stormcellar.harness.systems.base import Daemon, Site, System
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Disk, Files, Lost, NotSent, Power
+from stormcellar.harness.core.interfaces.fault import HostNeed
+from stormcellar.harness.definitions.database.base import Daemon, Site, System
+from stormcellar.harness.hosts.netns import lab, state
+from stormcellar.harness.hosts.netns.lab import Lab
 from stormcellar.store.core.messages import Done, Failed, Found, Get, Put, Response
 from tests.support.abacus import PROGRAM, Abacus, Line
 from tests.support.given_hosts import GivenHosts

@@ -10,12 +10,12 @@ import pytest
 import trio
 import trio.testing
 
-from stormcellar.harness.agent.linux.icmp import CALLS
-from stormcellar.harness.cluster.base import Evidence
 from stormcellar.harness.cluster.hosts.clock_evidence import ClockReading
 from stormcellar.harness.cluster.hosts.clocks import ClockFaults
 from stormcellar.harness.cluster.hosts.disks import Disks
 from stormcellar.harness.cluster.hosts.network import Partitions
+from stormcellar.harness.core.interfaces.cluster import Evidence
+from stormcellar.harness.hosts.agent.linux.icmp import CALLS
 from tests.support.abacus import Abacus
 
 ONE = ("n1",)

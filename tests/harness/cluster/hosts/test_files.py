@@ -9,9 +9,9 @@ from typing import Any, cast
 import pytest
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.hosts.files import FileDamage
-from stormcellar.harness.systems.base import Site, System
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.definitions.database.base import Site, System
 
 
 class Broken(FileDamage):

@@ -16,13 +16,13 @@ import pytest
 import trio
 
 from stormcellar.harness.cluster import agent_bundle
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
 from stormcellar.harness.cluster.hosts.heal import heal
 from stormcellar.harness.commands import heal as heal_command
-from stormcellar.harness.netns import lab
-from stormcellar.harness.netns.lab import Lab
-from stormcellar.harness.ssh.connection import Connection
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.netns.lab import Lab
+from stormcellar.harness.hosts.ssh.connection import Connection
 from tests.support.agents import agents, harmless, kill_at_once, srv
 
 pytestmark = [
@@ -108,7 +108,7 @@ def test_heal_ends_running_agent(made: Lab) -> None:
 
 
 def test_heal_kills_stuck_agent(made: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    patient = agent_bundle.modules()["stormcellar/harness/agent/recover.py"]
+    patient = agent_bundle.modules()["stormcellar/harness/hosts/agent/recover.py"]
     content = harmless(recover=patient.replace(b"END_LIMIT_S = 15.0", b"END_LIMIT_S = 0.3"))
     monkeypatch.setattr(agent_bundle, "current_bundle", lambda: content)
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.hosts.host_providers import listed_hosts
 from stormcellar.harness.cluster.membership import spare_names
+from stormcellar.harness.core.interfaces.cluster import ClusterError
 
 
 @pytest.fixture

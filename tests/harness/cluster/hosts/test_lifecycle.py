@@ -12,14 +12,14 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.hosts import lifecycle
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
 from stormcellar.harness.cluster.hosts.host_providers import HostProvider
-from stormcellar.harness.ssh.connection import Connection
-from stormcellar.harness.ssh.errors import Unreachable
-from stormcellar.harness.ssh.host import Host
-from stormcellar.harness.systems.base import Site, System
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.definitions.database.base import Site, System
+from stormcellar.harness.hosts.ssh.connection import Connection
+from stormcellar.harness.hosts.ssh.errors import Unreachable
+from stormcellar.harness.hosts.ssh.host import Host
 
 
 def test_teardown_that_hangs() -> None:

@@ -11,8 +11,8 @@ from functools import partial
 import pytest
 import trio
 
-from stormcellar.harness.cluster.base import ClusterError, Grudge, PacketConditions
-from stormcellar.harness.netns import lab
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Grudge, PacketConditions
+from stormcellar.harness.hosts.netns import lab
 from stormcellar.nemesis.grudge import bisect, complete, one_way
 from stormcellar.nemesis.partition import draw_cut
 from tests.support.agents import cut_sessions

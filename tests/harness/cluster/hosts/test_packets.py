@@ -8,8 +8,6 @@ from typing import Any
 import pytest
 import trio
 
-from stormcellar.harness.agent.server import OPERATION_LIMIT_S
-from stormcellar.harness.cluster.base import Evidence, PacketConditions
 from stormcellar.harness.cluster.hosts.packets import (
     ECHO_BYTES_MAX,
     ECHOES,
@@ -22,6 +20,8 @@ from stormcellar.harness.cluster.hosts.packets import (
     shows,
     summed,
 )
+from stormcellar.harness.core.interfaces.cluster import Evidence, PacketConditions
+from stormcellar.harness.hosts.agent.server import OPERATION_LIMIT_S
 from stormcellar.nemesis.packets import DELAY, RATES_KBIT
 
 QUIET = Rounds(sent=80, answered=80, twice=0, overtaken=0, spoilt=0, round_ms=1.0, all_ms=4.0)

@@ -13,14 +13,14 @@ from pathlib import Path
 import pytest
 import trio
 
-from stormcellar.harness.agent.linux.proc import running_processes
-from stormcellar.harness.cluster.base import ClusterError, Kill, Membership, NotSent, Pause, Stop
 from stormcellar.harness.cluster.hosts import processes
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
-from stormcellar.harness.netns import lab
-from stormcellar.harness.netns.lab import Lab
-from stormcellar.harness.ssh.host import Host
-from stormcellar.harness.systems.base import System
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Kill, Membership, NotSent, Pause, Stop
+from stormcellar.harness.definitions.database.base import System
+from stormcellar.harness.hosts.agent.linux.proc import running_processes
+from stormcellar.harness.hosts.netns import lab
+from stormcellar.harness.hosts.netns.lab import Lab
+from stormcellar.harness.hosts.ssh.host import Host
 from stormcellar.store.core.messages import Done, Found, Get, Put
 from tests.support.abacus import PROGRAM, Abacus
 from tests.support.given_hosts import GivenHosts

@@ -15,12 +15,12 @@ from hypothesis import strategies as st
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from stormcellar.harness.cluster.agent_bundle import HostState, Machine
-from stormcellar.harness.cluster.base import ClusterError
 from stormcellar.harness.cluster.hosts import agent_client
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
-from stormcellar.harness.ssh.connection import Connection
-from stormcellar.harness.ssh.errors import ConnectionLost, Unreachable
-from stormcellar.harness.ssh.host import Host
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.hosts.ssh.connection import Connection
+from stormcellar.harness.hosts.ssh.errors import ConnectionLost, Unreachable
+from stormcellar.harness.hosts.ssh.host import Host
 from tests.support.seeds import examples
 
 SILENCE_S = 10.0

@@ -3,8 +3,8 @@
 from itertools import count
 
 from stormcellar.harness.cluster.local.attribution import TURN_NS, Attribution
-from stormcellar.harness.steps.recording import Decoded
-from stormcellar.harness.steps.step import Step
+from stormcellar.harness.statements.recording import Decoded
+from stormcellar.harness.statements.step import Step
 
 
 class Traffic:

@@ -12,7 +12,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from stormcellar.harness.cluster.base import (
+from stormcellar.harness.cluster.local import cluster as cluster_module
+from stormcellar.harness.cluster.local.child_process import Program, comes_true
+from stormcellar.harness.cluster.local.cluster import LocalCluster
+from stormcellar.harness.core.interfaces.cluster import (
     Clock,
     Cluster,
     ClusterError,
@@ -22,9 +25,6 @@ from stormcellar.harness.cluster.base import (
     Partition,
     Pause,
 )
-from stormcellar.harness.cluster.local import cluster as cluster_module
-from stormcellar.harness.cluster.local.child_process import Program, comes_true
-from stormcellar.harness.cluster.local.cluster import LocalCluster
 from stormcellar.store.core.messages import Done, Failed, Found, Get, Put, Status
 from tests.support.machine import living
 from tests.support.stores import on_loopback

@@ -7,7 +7,9 @@ import sys
 import pytest
 import trio
 
-from stormcellar.harness.cluster.base import (
+from stormcellar.harness.cluster.local.child_process import Program, comes_true, process_state
+from stormcellar.harness.cluster.local.cluster import LocalCluster
+from stormcellar.harness.core.interfaces.cluster import (
     ClientPartition,
     ClusterError,
     Kill,
@@ -16,10 +18,8 @@ from stormcellar.harness.cluster.base import (
     Pause,
     Stop,
 )
-from stormcellar.harness.cluster.local.child_process import Program, comes_true, process_state
-from stormcellar.harness.cluster.local.cluster import LocalCluster
-from stormcellar.harness.cluster.local.command_line import CommandLine
-from stormcellar.harness.planning.plan import node_names
+from stormcellar.harness.core.plan.plan import node_names
+from stormcellar.harness.definitions.service.command_line import CommandLine
 
 SERVER = """
 import os, socket, sys

@@ -8,11 +8,11 @@ from functools import partial
 import pytest
 import trio
 
-from stormcellar.harness.cluster.base import PacketConditions
 from stormcellar.harness.cluster.interference import CLIENTS
 from stormcellar.harness.cluster.local.child_process import comes_true
 from stormcellar.harness.cluster.local.loopback import free_ports
 from stormcellar.harness.cluster.local.relay import Relay, Route
+from stormcellar.harness.core.interfaces.cluster import PacketConditions
 
 LIMIT_S = 20
 

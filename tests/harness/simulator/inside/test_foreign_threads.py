@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from stormcellar import Scenario, Service, operation, run
-from stormcellar.harness.simulator import WAY_OUT
+from stormcellar.harness.core.interfaces.way_out import WAY_OUT
 from tests.support.programs.snippets import Machine
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux", "cc")]

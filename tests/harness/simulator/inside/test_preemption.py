@@ -4,8 +4,8 @@ from zlib import crc32
 
 import pytest
 
+from stormcellar.harness.core.world.world import SECOND
 from stormcellar.harness.simulator.protocol.events import Stop
-from stormcellar.harness.simulator.world.world import SECOND
 from tests.support.programs.snippets import Machine
 
 pytestmark = pytest.mark.real

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from stormcellar.harness.simulator.machine import SERVER_LIBRARY
+from stormcellar.harness.cluster.c_libraries import SERVER_LIBRARY
 from stormcellar.harness.simulator.native import page
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux", "cc")]

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from stormcellar.harness.simulator import WAY_OUT
+from stormcellar.harness.core.interfaces.way_out import WAY_OUT
 from tests.support.programs.snippets import Machine
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux", "cc", "git")]

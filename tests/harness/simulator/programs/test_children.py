@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.agent.deadline import wait_until
-from stormcellar.harness.agent.linux.proc import running_processes
-from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.world.world import SECOND
+from stormcellar.harness.hosts.agent.deadline import wait_until
+from stormcellar.harness.hosts.agent.linux.proc import running_processes
 from stormcellar.harness.simulator.programs import fork_server
-from stormcellar.harness.simulator.world.world import SECOND
 from tests.support.programs.snippets import Machine
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from stormcellar.harness.simulator.world.world import SECOND, US
+from stormcellar.harness.core.world.world import SECOND, US
 
 pytestmark = pytest.mark.real
 

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.simulator.programs import inputs
 from stormcellar.harness.simulator.programs.data_cache import LIMIT_VARIABLE, DataCache
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 import stormcellar
+from stormcellar.harness.core.world.world import SECOND
 from stormcellar.harness.simulator.programs import fork_server
-from stormcellar.harness.simulator.world.world import SECOND
 from tests.support.programs.snippets import Machine
 
 pytestmark = pytest.mark.real

@@ -4,7 +4,7 @@ from socket import socketpair
 
 import pytest
 
-from stormcellar.harness.fuzz.single_run import run_seed
+from stormcellar.harness.search.fuzz.single_run import run_seed
 from stormcellar.harness.simulator.inside.kernel import Kernel
 from stormcellar.harness.simulator.inside.link import Link
 

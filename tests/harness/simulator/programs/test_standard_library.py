@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.cluster.base import ClusterError
+from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.simulator.programs import fork_server
 from tests.support.programs.snippets import output_of
 

@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar.harness.analysis.summary import RunSummary
-from stormcellar.harness.assembly import catalog
-from stormcellar.harness.assembly.plan_defaults import complete
+from stormcellar.harness.core.plan.plan import SETTINGS
+from stormcellar.harness.core.records.run_dir import RunDir, start_run_dir
+from stormcellar.harness.one_run.analysis.summary import RunSummary
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.run_plan import run_plan
-from stormcellar.harness.planning.plan import SETTINGS
-from stormcellar.harness.records.run_dir import RunDir, start_run_dir
 
 pytestmark = pytest.mark.real
 

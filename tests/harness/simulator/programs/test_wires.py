@@ -2,7 +2,7 @@
 
 import pytest
 
-from stormcellar.harness.simulator.world.world import SECOND
+from stormcellar.harness.core.world.world import SECOND
 from tests.support.programs.snippets import Machine
 
 pytestmark = pytest.mark.real

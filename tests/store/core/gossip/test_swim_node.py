@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
-from stormcellar.harness.simulator.world.network import NetworkOptions
-from stormcellar.harness.simulator.world.world import SECOND
+from stormcellar.harness.core.world.network import NetworkOptions
+from stormcellar.harness.core.world.world import SECOND
 from stormcellar.store.core.messages import Report, Status
 from stormcellar.store.core.options import Options
 

@@ -9,7 +9,7 @@ import pytest
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from stormcellar.harness.simulator.world.world import SECOND
+from stormcellar.harness.core.world.world import SECOND
 from stormcellar.store.core.data.record import merge
 from stormcellar.store.core.machine import FromPeer
 from stormcellar.store.core.messages import (

@@ -1,0 +1,200 @@
+"""The fault ledger: every injected fault of a run, and whether it took effect.
+
+The ledger is a view of the history's nemesis operations and nothing else, so a recorded history gives the
+same ledger again. Each injection is intended (its invocation), applied (its completion), observed (a probe or
+a counter showed its effect) and healed. A run is vacuous if a requested fault never took effect, as it shows
+nothing about that fault.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.verdict import Status, Verdict, worst
+from stormcellar.harness.core.interfaces.cluster import chosen
+from stormcellar.harness.core.interfaces.fault import RequestedFault, asked_by
+
+OF_STEPS: Final = ("step", "power-step")
+
+
+class FaultEntry(Struct, frozen=True):
+    """One injected fault. Times are seconds since the start of the run; None if it did not happen.
+
+    `observed` is None while nothing is known: the fault was not applied, or gave no evidence. `evidence`
+    describes the observations after the injection, then those after the healing. `error`: why it could not be
+    applied or healed. `asked`: the item of `--faults`, if several ask for this fault. `remedy`: how the user
+    can give it an effect, if known.
+    """
+
+    fault: str
+    f: str
+    value: Any
+    intended_s: float
+    applied_s: float | None = None
+    observed: bool | None = None
+    evidence: str = ""
+    healed_s: float | None = None
+    error: str | None = None
+    asked: str = ""
+    remedy: str = ""
+
+    @property
+    def from_s(self) -> float:
+        """When reports show it to begin. The fault of a step already does harm while it waits for that
+        step."""
+        return self.intended_s if self.applied_s is None or self.fault in OF_STEPS else self.applied_s
+
+    @property
+    def skipped(self) -> bool:
+        """The cluster did nothing, so the fault was over at once."""
+        return self.applied_s is not None and self.healed_s == self.applied_s and not self.observed
+
+
+def ledger(history: Iterable[Op], requested: Sequence[RequestedFault]) -> list[FaultEntry]:
+    """Every injection of the requested faults, in the order in which they were intended.
+
+    The healing of a fault heals all of its open injections, and its evidence that the fault was in force
+    counts as well. An injection that ended in an error may have had an effect, so it is healed too.
+    """
+    begins = {f: fault.name for fault in requested for f in fault.begins}
+    own = {(fault.name, f) for fault in requested for f in fault.ends}
+    others = {(fault.name, f) for fault in requested for f in fault.undone_by}
+    entries: list[FaultEntry] = []
+    for invoked, completed in _operations(history):
+        if invoked.f in begins:
+            entries.append(_injected(begins[invoked.f], invoked, completed))
+        elif completed is not None:
+            for position, entry in enumerate(entries):
+                if entry.healed_s is not None:
+                    continue
+                if (entry.fault, invoked.f) in own and _names_all(entry.value, completed.value):
+                    entries[position] = _healed(entry, completed)
+                elif (entry.fault, invoked.f) in others and completed.error is None:
+                    entries[position] = replace(entry, healed_s=_seconds(completed))
+    return entries
+
+
+def judge(entries: Sequence[FaultEntry], requested: Sequence[RequestedFault]) -> Verdict:
+    """Vacuous when a requested fault never took effect, which the summary then begins with; else valid."""
+    parts = tuple(
+        _judge_one(choice or fault.name, [e for e in entries if e.fault == fault.name and e.asked == choice])
+        for fault in requested
+        for choice in fault.choices or ("",)
+    )
+    first = sorted(parts, key=lambda part: part.status is Status.VALID)
+    summary = "; ".join(part.summary for part in first) or "no faults were asked for"
+    return Verdict("faults", worst(part.status for part in parts), summary, parts=parts)
+
+
+def _operations(history: Iterable[Op]) -> list[tuple[Op, Op | None]]:
+    """Invocations of the nemesis with their completions. Both are `info`, and never two overlap."""
+    pairs: list[tuple[Op, Op | None]] = []
+    waiting = False
+    for op in history:
+        if op.process != NEMESIS:
+            continue
+        if waiting and op.type != "invoke" and op.f == pairs[-1][0].f:
+            pairs[-1] = (pairs[-1][0], op)
+            waiting = False
+        else:
+            pairs.append((op, None))
+            waiting = True
+    return pairs
+
+
+def _injected(fault: str, invoked: Op, completed: Op | None) -> FaultEntry:
+    entry = FaultEntry(fault, invoked.f, invoked.value, _seconds(invoked), asked=asked_by(invoked.value))
+    if completed is None:
+        return replace(entry, error="the run ended before it was applied")
+    value = chosen(completed.value, invoked.value)
+    if completed.error is not None:
+        return replace(entry, value=value, error=str(completed.error))
+    observed, evidence = _evidence(completed)
+    return replace(
+        entry,
+        value=value,
+        applied_s=_seconds(completed),
+        observed=observed,
+        evidence=evidence,
+        remedy=_remedy(completed),
+        healed_s=_seconds(completed) if was_skipped(completed) else None,
+    )
+
+
+def _names_all(injected: Any, healed: Any) -> bool:
+    """Whether a healing names all nodes of an injection, if both name theirs."""
+    struck, repaired = (
+        value.get("nodes") if isinstance(value, dict) else None for value in (injected, healed)
+    )
+    return struck is None or repaired is None or set(struck) <= set(repaired)
+
+
+def _healed(entry: FaultEntry, completed: Op) -> FaultEntry:
+    if completed.error is not None:
+        return replace(entry, error=f"not healed: {completed.error}")
+    observed, evidence = _evidence(completed)
+    is_final = entry.observed is None or _remedy(completed)
+    return replace(
+        entry,
+        healed_s=_seconds(completed),
+        observed=observed if is_final else entry.observed or bool(observed),
+        evidence="; ".join(part for part in (entry.evidence, evidence) if part),
+        remedy=_remedy(completed) or entry.remedy,
+        error=None if entry.applied_s is not None else entry.error,
+    )
+
+
+def _evidence(completed: Op) -> tuple[bool | None, str]:
+    value = completed.value
+    if not isinstance(value, dict) or "bit" not in value:
+        return None, ""
+    return bool(value["bit"]), str(value.get("detail", ""))
+
+
+def _remedy(completed: Op) -> str:
+    return str(completed.value.get("remedy", "")) if isinstance(completed.value, dict) else ""
+
+
+def was_skipped(completed: Op) -> bool:
+    """The cluster did nothing, so there is nothing to undo."""
+    return isinstance(completed.value, dict) and completed.value.get("begun") is False
+
+
+def _seconds(op: Op) -> float:
+    return op.time / 1e9
+
+
+def _judge_one(name: str, entries: list[FaultEntry]) -> Verdict:
+    effective = sum(entry.observed is True for entry in entries)
+    failed = [entry for entry in entries if entry.applied_s is None]
+    unhealed = sum(entry.applied_s is not None and entry.healed_s is None for entry in entries)
+    if effective:
+        summary = f"{name} took effect {effective} of {len(entries)} times"
+        if failed:
+            summary += f", {len(failed)} failed (the last: {failed[-1].error})"
+    else:
+        summary = _without_effect(name, entries, failed)
+    if unhealed:
+        summary += f", {unhealed} left unhealed"
+    counts = {"injected": len(entries), "bit": effective, "failed": len(failed), "unhealed": unhealed}
+    return Verdict(name, Status.VALID if effective else Status.VACUOUS, summary, counts)
+
+
+def _without_effect(name: str, entries: list[FaultEntry], failed: list[FaultEntry]) -> str:
+    """The reason, and the remedy."""
+    if not entries:
+        return f"{name} was never injected: give the run more time (--time-limit)"
+    if len(failed) == len(entries):
+        return f"{name} was refused {len(failed)} times (the last: {failed[-1].error}): correct that first"
+    last = [entry for entry in entries if entry.applied_s is not None][-1]
+    remedy = last.remedy or (
+        "give the run more time (--time-limit), ask for fewer faults at once, "
+        "or see docs/reference/faults/README.md"
+    )
+    shown = last.evidence or "no evidence"
+    return f"{name} never took effect in {len(entries)} injections (the last: {shown}): {remedy}"

@@ -1,0 +1,150 @@
+"""What a workload can do to the steps of nodes outside of a script.
+
+A journey's serial orders need this: a job must not overlap a request or another job, and a duration only
+shows as generated if a statement waits as it did in the try. Like the gate, this module does no I/O.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+from typing import Final
+
+from stormcellar.harness.core.interleaving.gate import Clock
+from stormcellar.harness.statements.deadlines import delays_s
+from stormcellar.harness.statements.step import Step
+from stormcellar.harness.statements.traces.recorder import CLIENTS
+
+WAITED_NS: Final = 20_000_000
+"""A step that takes longer has waited for a hold or a lock."""
+REPEATED_MAX_NS: Final = 1_100_000_000
+"""This wait changes even a duration in whole seconds, and a longer one would only cause timeouts."""
+
+
+class Traffic:
+    """A cluster calls `holds` for each request of a node. The workload calls the other methods through its
+    `steer`, because it may live in another thread or process."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._workers: Collection[str] = ()
+        self._stores: Collection[str] = ()
+        self._latest: dict[str, dict[int, Step]] = {}
+        """For each node, the last step of each connection that is waiting or within a transaction."""
+        self._began_ns = self._rest_ns = self._held_until_ns = self._first_wait_ns = 0
+        self._held: list[Callable[[], None]] = []
+        self._of_workers: dict[str, Step] = {}
+        """The last step of each shape that a worker has sent since the try began."""
+        self._of_try: list[Step] = []
+        self._is_trying = self._holds_threads = False
+        self._request: Step | None = None
+        self._waits: dict[str, int] = {}
+        self._repeated: dict[str, int] = {}
+
+    def holds(self, steps: Sequence[Step], release: Callable[[], None]) -> bool:
+        """Takes the steps of one write. If it returns True, the write must wait until `release` is called."""
+        if not self._stores or not steps:
+            return False
+        if steps[0].sender == CLIENTS:
+            if steps[0].store is None:
+                self._request = steps[0]
+            return False
+        if steps[0].receiver in self._workers:  # so it serves requests, which must not wait
+            self._workers = [name for name in self._workers if name != steps[0].receiver]
+        if steps[0].sender in self._workers:
+            self._of_workers.update((step.shape, step) for step in steps)
+        if self._is_trying:
+            self._of_try += steps
+        is_beginning = self._note_step(steps[-1]) and steps[0].receiver in self._stores
+        if is_beginning and self._clock.now < self._held_until_ns and self._is_job(steps[0]):
+            self._held.append(release)
+            return True
+        if self._repeated and (wait_ns := max(self._repeated.pop(step.shape, 0) for step in steps)):
+            wait_ns, self._first_wait_ns = max(wait_ns, self._first_wait_ns), 0
+            self._clock.at(self._clock.now + wait_ns, release)
+            return True
+        return False
+
+    def watch(self, workers: Collection[str], stores: Collection[str]) -> None:
+        """Only the steps of these workers to these stores are ever held, so a worker can still take a job
+        from its queue."""
+        self._workers, self._stores, self._began_ns = workers, stores, self._clock.now
+
+    def longest_rest_s(self) -> float:
+        """The longest time for which a worker has neither sent nor awaited a step, as between two polls."""
+        return self._rest_ns / 1e9
+
+    def hold_workers(self, limit_s: float, also_threads: bool = False) -> None:
+        """A worker is never held within a transaction, because a request may need its locks. The limit is for
+        a request that waits for its own job. `also_threads` includes the background work of nodes that serve
+        requests."""
+        self._holds_threads = also_threads
+        self._held_until_ns = self._clock.now + round(limit_s * 1e9)
+        self._clock.at(self._held_until_ns, partial(self._expire, self._held_until_ns))
+
+    def release_worker(self, is_last_first: bool) -> bool:
+        """Lets one waiting connection continue, and holds no new ones. Returns whether another one waits."""
+        self._held_until_ns = 0
+        if self._held:
+            self._held.pop(-1 if is_last_first else 0)()
+        return bool(self._held)
+
+    def begin_try(self) -> None:
+        self._of_try, self._of_workers, self._is_trying = [], {}, True
+
+    def is_holding(self) -> bool:
+        """Whether a step of the try is being kept from its receiver."""
+        since_ns = self._clock.now - WAITED_NS
+        return any(step.arrived_ns is None and step.sent_ns < since_ns for step in self._of_try)
+
+    def end_try(self) -> bool:
+        """Returns whether the script has held any of its steps."""
+        self._is_trying, self._waits = False, {}
+        for step in self._of_try:
+            took_ns = min((step.answered_ns or step.sent_ns) - step.sent_ns, REPEATED_MAX_NS)
+            if step.operation is not None or step.interference:
+                self._waits[step.shape] = max(took_ns, self._waits.get(step.shape, 0))
+        return any(step.interference for step in self._of_try)
+
+    def named_delays_s(self, now_s: float) -> list[float]:
+        """The lengths of time in the workers' statements. `now_s` is the time on their clock."""
+        found: list[float] = []
+        for step in self._of_workers.values():
+            found += delays_s(step, now_s - (self._clock.now - step.sent_ns) / 1e9)
+        return found
+
+    def has_held_job(self) -> bool:
+        return any(step.interference and step.operation is None for step in self._of_try)
+
+    def repeat_waits(self, is_on: bool) -> None:
+        """Makes the next step of each shape wait as long as that shape took in the last try. The first one
+        waits as long as the slowest, because a request may also have waited for a lock inside its process."""
+        self._first_wait_ns = max([WAITED_NS, *self._waits.values()])
+        self._repeated = dict(self._waits) if is_on else {}
+
+    def longest_wait_s(self) -> float:
+        return max(self._waits.values(), default=0) / 1e9
+
+    def _is_job(self, step: Step) -> bool:
+        """A node that serves requests works on a job if it has no request, or if the step is not that
+        one's."""
+        if step.sender in self._workers:
+            return True
+        if not self._holds_threads or (request := self._request) is None:
+            return False
+        return request.answered_ns is not None or request.operation != step.operation
+
+    def _note_step(self, step: Step) -> bool:
+        """Returns whether the step begins something new on its connection."""
+        latest = self._latest.get(step.sender, {})
+        if step.sender in self._workers:
+            times = [other.answered_ns or step.sent_ns for other in latest.values()]
+            self._rest_ns = max(self._rest_ns, step.sent_ns - max(times, default=self._began_ns))
+        busy = {key: own for key, own in latest.items() if own.answered_ns is None or own.is_in_transaction}
+        self._latest[step.sender] = busy | {step.connection: step}
+        return step.connection not in busy and not step.is_chatter
+
+    def _expire(self, until_ns: int) -> None:
+        if until_ns == self._held_until_ns:
+            while self.release_worker(is_last_first=False):
+                pass

@@ -1,0 +1,585 @@
+"""The plan: everything that determines a run, written down before the run starts.
+
+On the cluster `sim` the same plan gives the same history, byte for byte. On the others the seed fixes the
+operations and the times of the faults, but not how the nodes interleave.
+
+Whether a workload, fault or cluster of that name exists is checked by `harness/one_run/assembly/catalog.py`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import re
+import shlex
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Annotated, Final
+
+import msgspec
+
+from stormcellar import levels
+from stormcellar.checkers.model_names import ALLOWED, demand_model
+from stormcellar.checkers.stats import MIN_OK
+from stormcellar.harness.core.interfaces.fault import MAX_SKEW_S, FaultSpec, OwnFault
+from stormcellar.harness.core.plan.settings import PlanError as PlanError
+from stormcellar.harness.core.plan.settings import Setting, demand, flag, number, settings_of, share, whole
+from stormcellar.version import versions as versions
+
+NODES_MAX: Final = 99
+DAY_S: Final = 86_400
+
+DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
+
+SERVICE: Final = "service"
+"""The cluster in the plans that the pytest plugin of earlier releases recorded."""
+
+SEARCHED: Final = ("sim", "maelstrom")
+"""The clusters on which a search makes random runs. All messages between their nodes pass through us."""
+SIMULATED: Final = frozenset({"sim"})
+"""The clusters that run in virtual time, and where a seed fixes the whole history."""
+
+SHARING_CLOCK: Final = ("local", "containers")
+"""The clusters whose nodes use this machine's clock, and which leave `clock` out of the default faults."""
+
+STORE_OFFERS: Final = ("quorums", "replicas", "status", "members")
+
+LEVELS: Final = f"{levels.ALLOWED}; for a --system, one or more of its own levels, separated by commas"
+LEVEL_HELP: Final = (
+    "the consistency level that clients ask for. The bundled store has linearizable, all, quorum, one and "
+    "r=R,w=W, where ,sloppy may follow all but the first; other systems have their own levels, and accept "
+    "several, separated by commas"
+)
+
+PROJECTS: Final = ("auto", "private", "running")
+"""The values of `--project`."""
+
+_NAME: Final = re.compile(r"[a-z][a-z0-9-]{0,62}")
+_SYSTEM: Final = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*", re.ASCII)
+_SET: Final = re.compile(r"[A-Za-z_]\w*=.*", re.ASCII | re.DOTALL)
+_NEXT_SETTING: Final = re.compile(r",(?=[A-Za-z_]\w*=)", re.ASCII)
+_NODE: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_FAULT: Final = re.compile(r"([a-z][a-z0-9-]*)(:[A-Za-z0-9][A-Za-z0-9.+@=%*?/_-]*)?")
+
+
+def node_names(count: int) -> tuple[str, ...]:
+    """n1, n2, ..."""
+    return tuple(f"n{number}" for number in range(1, count + 1))
+
+
+def parse_nodes(text: str) -> tuple[str, ...]:
+    """`--nodes`: the number of nodes, or their names with commas between."""
+    if re.fullmatch(r"-?\d+", text):
+        count = int(text)
+        demand(1 <= count <= NODES_MAX, "--nodes", text, f"1 to {NODES_MAX} nodes")
+        return node_names(count)
+    return tuple(text.split(","))
+
+
+def parse_names(text: str) -> tuple[str, ...]:
+    return tuple(text.split(","))
+
+
+def _nodes_text(nodes: tuple[str, ...]) -> str:
+    return str(len(nodes)) if nodes == node_names(len(nodes)) else ",".join(nodes)
+
+
+def parse_faults(text: str) -> tuple[str, ...]:
+    """`--faults`: NAME or NAME:CHOICE with commas between, or `none`."""
+    return () if text == "none" else tuple(text.split(","))
+
+
+def parse_set(text: str) -> tuple[str, ...]:
+    """`--set`: NAME=VALUE, or several with commas between. A value may contain commas, too."""
+    return () if text == "none" else tuple(_NEXT_SETTING.split(text))
+
+
+def _pairs(help: str) -> Setting:
+    return Setting(help, "NAME=VALUE", parse_set, lambda pairs: ",".join(pairs) or "none", repeated=True)
+
+
+def last_of_each(settings: Iterable[str]) -> tuple[str, ...]:
+    """The last setting (NAME=VALUE) of each name."""
+    return tuple({setting.partition("=")[0]: setting for setting in settings}.values())
+
+
+def parse_command(text: str) -> tuple[str, ...]:
+    """`--bin`: the path of a file, or a command line in a shell's notation."""
+    return (text,) if Path(text).is_file() else tuple(shlex.split(text))
+
+
+def compose_paths(text: str) -> tuple[Path, ...]:
+    """`--compose`: one path, or several with the separator of `COMPOSE_FILE` between them."""
+    return tuple(map(Path, [text] if os.path.exists(text) else text.split(os.pathsep)))
+
+
+class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A field with a `Setting` is an option of `harness run`, and described there.
+
+    `demo` is NAME/PART for a part of `harness demo NAME`, which defines the operations and faults itself.
+    `argv` and `versions` record how the run was made; nothing depends on them.
+
+    `objects` names the arguments that a program gave as Python objects
+    (`harness/one_run/assembly/definition.py`); `system` and `workload` may then be mere descriptions. If the
+    program was a test, `test` is its id in pytest, and `call` counts its runs from 1.
+
+    The others describe the system, so that the history can be analyzed without its class. `promises`: the
+    model that each of its levels promises, the default level first. `transactions`: the isolation model that
+    they promise. `operations`: the methods of its clients. `defaults`: its own defaults of options, as on the
+    command line. `may_lose`: the levels at which it may lose acknowledged changes. `every_node_serves`: see
+    `Database`. `own_faults`: the faults that it or the scenario declares.
+
+    `offers`: what only some systems have.
+
+    | | |
+    |---|---|
+    | `quorums` | levels that are numbers of replicas, as those of the bundled store, in place of `promises` |
+    | `replicas` | `replication` copies of each key, of which it is known when they should answer |
+    | `status` | nodes that report their clock and the members they see |
+    | `members` | members that the harness can change |
+    | `program` | nodes that run the program `bin` |
+    """
+
+    workload: Annotated[str, Setting("what the clients do", "NAME")] = "register"
+    level: Annotated[str, Setting(LEVEL_HELP, allowed=LEVELS)] = "linearizable"
+    expect: Annotated[
+        str,
+        Setting(
+            "the consistency model that the history must satisfy, such as linearizable, sequential, causal, "
+            "read-committed, snapshot-isolation or serializable",
+            "MODEL",
+            default="what the system promises",
+            allowed=ALLOWED,
+        ),
+    ] = ""
+    cluster: Annotated[str, Setting("where the nodes run", "NAME")] = "sim"
+    nodes_file: Annotated[
+        str,
+        Setting(
+            "the file that lists the hosts for --cluster ssh; see docs/how-to/hosts.md",
+            "FILE",
+            default="none",
+        ),
+    ] = ""
+    lab: Annotated[
+        str,
+        Setting(
+            "use this running lab for --cluster netns or vagrant", "NAME", default="start one for the run"
+        ),
+    ] = ""
+    compose: Annotated[
+        str,
+        Setting(
+            "test the containers of this Compose file or directory; can be repeated; "
+            "see docs/how-to/containers.md",
+            "FILE",
+            default="none",
+            separator=os.pathsep,
+        ),
+    ] = ""
+    profile: Annotated[
+        tuple[str, ...],
+        Setting(
+            "enable this Compose profile; can be repeated",
+            "NAME",
+            parse_names,
+            ",".join,
+            default="COMPOSE_PROFILES",
+            repeated=True,
+        ),
+    ] = ()
+    project: Annotated[
+        str,
+        Setting(
+            "which containers to test: private starts a copy of the project, running uses your own "
+            "containers, and auto uses yours if they are running",
+            "WHICH",
+            allowed="private (a copy that the run starts), running (yours), or auto (yours if they run)",
+        ),
+    ] = "auto"
+    share: Annotated[
+        tuple[str, ...],
+        Setting(
+            "let a private copy use this path, volume or network of yours; can be repeated",
+            "NAME",
+            lambda name: () if name == "none" else (name,),
+            ",".join,
+            default="none",
+            repeated=True,
+        ),
+    ] = ()
+    skip_override: Annotated[bool, Setting("ignore the compose.override.yaml beside the Compose file")] = (
+        False
+    )
+    heal_after_s: Annotated[
+        float,
+        number(
+            "hosts undo all faults if they lose contact with the harness for this long",
+            "seconds",
+            3600,
+            low=2,
+        ),
+    ] = 10.0
+    system: Annotated[
+        str,
+        Setting(
+            "the system to test: a name from `harness list systems`, or MODULE:CLASS for your own",
+            "NAME",
+            default="the bundled store",
+        ),
+    ] = "store"
+    set: Annotated[
+        tuple[str, ...],
+        _pairs("change a setting of the system; can be repeated"),
+    ] = ()
+    world: Annotated[
+        tuple[str, ...],
+        _pairs("change a condition of the simulation, such as latency=20; can be repeated"),
+    ] = ()
+    bin: Annotated[
+        tuple[str, ...],
+        Setting(
+            "the program that each node runs with --system maelstrom; put its arguments after --",
+            "FILE",
+            parse_command,
+            shlex.join,
+            default="none",
+        ),
+    ] = ()
+    nodes: Annotated[
+        tuple[str, ...],
+        Setting(
+            "the number of nodes, or their names, separated by commas",
+            "N|NAMES",
+            parse_nodes,
+            _nodes_text,
+            default="5, or all hosts of --nodes-file",
+        ),
+    ] = node_names(5)
+    services: Annotated[
+        tuple[str, ...],
+        Setting(
+            "the Compose services that make up each node, in the order of --nodes, such as "
+            "db-1+proxy-1,db-2+proxy-2",
+            "LIST",
+            parse_names,
+            ",".join,
+            default="the service with the node's name",
+        ),
+    ] = ()
+    clients: Annotated[
+        tuple[str, ...],
+        Setting(
+            "send requests only to these nodes, on the clusters sim, local and containers",
+            "NAMES",
+            parse_names,
+            ",".join,
+            default="all",
+        ),
+    ] = ()
+    replication: Annotated[
+        int,
+        whole(
+            "the number of replicas of each key",
+            1,
+            NODES_MAX,
+            "a whole number from 1 to the number of nodes",
+            default="3, or the number of nodes if that is less",
+        ),
+    ] = 3
+    faults: Annotated[
+        tuple[str, ...],
+        Setting(
+            "the faults to inject, separated by commas, or none. Each is a NAME from `harness list faults`, "
+            "or a variant such as kill:majority or packets:loss=0.3",
+            "LIST",
+            parse_faults,
+            lambda faults: ",".join(faults) or "none",
+            default="partition,kill,pause,clock; no clock on local or containers",
+        ),
+    ] = DEFAULT_FAULTS
+    time_limit_s: Annotated[float, number("how long clients and faults run", "seconds", DAY_S)] = 60.0
+    min_operations: Annotated[
+        int,
+        whole("let a run without faults continue past its time limit until it has this many", 0, 1_000_000),
+    ] = 0
+    concurrency: Annotated[int, whole("the number of concurrent clients", 1, 1000)] = 10
+    rate: Annotated[
+        float, number("operations per second, for all clients together", "operations per second", 1_000_000)
+    ] = 200.0
+    op_timeout_s: Annotated[
+        float,
+        dataclasses.replace(
+            number("how long a client waits for a response", "seconds", 3600, low=0.001),
+            default="1s; 10s for a service",
+        ),
+    ] = 1.0
+    fault_interval_s: Annotated[
+        float, number("the average time between two injections of each fault", "seconds", DAY_S)
+    ] = 10.0
+    max_skew_s: Annotated[
+        float,
+        dataclasses.replace(
+            number("the largest jump of a clock, for faults without an amount", "seconds", 365 * DAY_S, 0.01),
+            default="about 4m; 500ms for a service",
+        ),
+    ] = MAX_SKEW_S
+    repair: Annotated[
+        str,
+        Setting(
+            "which nodes to repair after the last fault: all, or majority, to check first that a majority "
+            "serves without the others",
+            "WHICH",
+            allowed="all, or majority, which must first serve without the others",
+        ),
+    ] = "all"
+    recovery_limit_s: Annotated[
+        float,
+        dataclasses.replace(
+            number(
+                "every kind of operation must work again this soon after the faults; 0 skips the check",
+                "seconds",
+                DAY_S,
+            ),
+            allowed=f"from 0 (not checked) to {DAY_S} seconds",
+            share=True,
+        ),
+    ] = 30.0
+    allow_errors: Annotated[
+        tuple[str, ...],
+        Setting(
+            "do not count these errors as violations, such as AssertionError in a log, 500 for HTTP, or all",
+            "KINDS",
+            parse_faults,
+            lambda kinds: ",".join(kinds) or "none",
+        ),
+    ] = ()
+    forbid_errors: Annotated[
+        tuple[str, ...],
+        Setting(
+            "also count these errors in the nodes' logs as violations, such as KeyError, or all",
+            "KINDS",
+            parse_faults,
+            lambda kinds: ",".join(kinds) or "none",
+        ),
+    ] = ()
+    accept: Annotated[
+        tuple[str, ...],
+        Setting(
+            "do not count a known violation whose reason contains this text; can be repeated",
+            "TEXT",
+            lambda text: () if text == "none" else (text,),
+            ",".join,
+            default="none",
+            repeated=True,
+        ),
+    ] = ()
+    analysis_limit_s: Annotated[
+        float, number("how long a checker may search before it gives up", "seconds", DAY_S)
+    ] = 60.0
+    min_ok: Annotated[
+        float, share("the verdict is vacuous unless this share of each kind of operation succeeds")
+    ] = MIN_OK
+    schedule: Annotated[
+        str,
+        Setting(
+            "play the operations and faults in this file, which has the format of history.jsonl",
+            "FILE",
+            default="random",
+        ),
+    ] = ""
+    stop_on_violation: Annotated[bool, Setting("stop the run at the first violation")] = False
+    traces: Annotated[bool, Setting("record what every node did for each operation")] = False
+    seed: Annotated[
+        int,
+        whole(
+            "the seed of all random choices",
+            0,
+            2**63 - 1,
+            "a whole number from 0 to 2^63-1",
+            default="a random one, which is printed",
+        ),
+    ] = 0
+    demo: str = ""
+    objects: tuple[str, ...] = ()
+    test: str = ""
+    call: int = 0
+    argv: tuple[str, ...] = ()
+    versions: dict[str, str] = {}
+    promises: dict[str, str] = {}
+    transactions: str = ""
+    operations: tuple[str, ...] = ()
+    defaults: dict[str, str] = {}
+    may_lose: tuple[str, ...] = ()
+    every_node_serves: bool = True
+    own_faults: tuple[OwnFault, ...] = ()
+    offers: tuple[str, ...] = STORE_OFFERS
+
+    @property
+    def fault_specs(self) -> tuple[FaultSpec, ...]:
+        """`faults`, parsed."""
+        return tuple([FaultSpec.parse(text) for text in self.faults])
+
+    @property
+    def is_test(self) -> bool:
+        """Whether a program defines parts of the run, so that the plan alone cannot repeat it."""
+        return bool(self.objects) or self.cluster == SERVICE
+
+    @property
+    def levels(self) -> tuple[str, ...]:
+        """Those of the run. Operations without one have the first."""
+        return (self.level,) if "quorums" in self.offers else tuple(self.level.split(","))
+
+    @property
+    def has_levels(self) -> bool:
+        return bool(self.promises) or "quorums" in self.offers
+
+    def validate(self) -> None:
+        """Raises `PlanError` for the first setting that is not allowed."""
+        allowed = "a name of lowercase letters, digits and hyphens"
+        demand(bool(_NAME.fullmatch(self.cluster)), "--cluster", repr(self.cluster), allowed)
+        fits = _NAME.fullmatch(self.workload) or _SYSTEM.fullmatch(self.workload)
+        demand(bool(fits), "--workload", repr(self.workload), f"{allowed}, or MODULE:CLASS")
+        _check_nodes(self.nodes)
+        count, copies = len(self.nodes), self.replication
+        allowed = f"a whole number from 1 to {count} (the number of nodes)"
+        demand(1 <= copies <= count, "--replication", str(copies), allowed)
+        for name, setting in SETTINGS.items():
+            setting.check(name, getattr(self, name))
+        demand(self.repair in ("all", "majority"), "--repair", repr(self.repair), "all or majority")
+        if self.min_operations and self.faults:
+            raise PlanError(
+                "--min-operations is only for runs with --faults none; raise --time-limit instead"
+            )
+        _check_expected(self.expect)
+        self._check_level()
+        _check_faults(self.faults)
+        check_host_options(self.cluster, self.nodes_file, self.lab)
+        self._check_containers()
+        if not self.is_test:
+            fits = _SYSTEM.fullmatch(self.system) or _NAME.fullmatch(self.system)
+            demand(bool(fits), "--system", repr(self.system), "a name in harness list, or MODULE:CLASS")
+        if bool(self.bin) != ("program" in self.offers):
+            raise PlanError("--system maelstrom and --bin FILE, the program of a node, must be used together")
+        for text in self.accept:
+            demand(
+                len(text.strip()) > 2,
+                "--accept",
+                repr(text),
+                "a part of a violation's reason, such as a rule",
+            )
+        for text in self.set:
+            demand(bool(_SET.fullmatch(text)), "--set", repr(text), "NAME=VALUE")
+
+    def _check_containers(self) -> None:
+        if bool(self.compose or "containers" in self.objects) != (self.cluster == "containers"):
+            raise PlanError("--cluster containers and --compose FILE must be used together")
+        demand(self.project in PROJECTS, "--project", repr(self.project), ", ".join(PROJECTS))
+        for name in ("profile", "project", "share", "skip_override"):
+            if not self.compose and getattr(self, name) != getattr(Plan(), name):
+                raise PlanError(f"{flag(name)} is only for --compose, and the cluster is {self.cluster}")
+        if self.clients and self.cluster not in ("containers", "local", "sim"):
+            raise PlanError(
+                f"--clients is only for --cluster containers, local or sim, and this is {self.cluster}"
+            )
+        unknown = [name for name in self.clients if name not in self.nodes]
+        demand(not unknown, "--clients", ",".join(unknown), f"some of {', '.join(self.nodes)}")
+        count = f"{len(self.services)} for {len(self.nodes)} nodes"
+        demand(len(self.services) in (0, len(self.nodes)), "--services", count, "one item for each node")
+
+    def _check_level(self) -> None:
+        if self.promises:
+            names = self.level.split(",")
+            allowed = f"{', '.join(self.promises)}, or several, separated by commas"
+            demand(set(names) <= self.promises.keys(), "--level", repr(self.level), allowed)
+            _check_unique("--level", names, "each level once")
+            return
+        try:
+            levels.parse_level(self.level, self.replication)
+        except levels.LevelError as error:
+            raise PlanError(f"--level: {error}") from None
+
+
+SETTINGS: Final = settings_of(Plan)
+
+
+def check_host_options(cluster: str, nodes_file: str, lab: str) -> None:
+    """Raises `PlanError` for a missing `--nodes-file`, or an option of another cluster."""
+    if cluster == "ssh" and not nodes_file:
+        raise PlanError("--cluster ssh needs --nodes-file FILE, which names its hosts")
+    if nodes_file and cluster != "ssh":
+        raise PlanError(f"--nodes-file {nodes_file} is only for --cluster ssh, and this is {cluster}")
+    if lab and cluster not in ("netns", "vagrant"):
+        raise PlanError(f"--lab {lab} is only for --cluster netns or vagrant, and this is {cluster}")
+
+
+def default_faults(cluster: str, node_count: int, faults: Sequence[str] = DEFAULT_FAULTS) -> tuple[str, ...]:
+    """No clock skew where all nodes share the machine's clock, and no partition of one node."""
+    excluded = {"clock" if cluster in SHARING_CLOCK else "", "partition" if node_count < 2 else ""}
+    return tuple([fault for fault in faults if FaultSpec.parse(fault).name not in excluded])
+
+
+def defaults_for(cluster: str, nodes: tuple[str, ...]) -> Plan:
+    """The defaults that depend on the cluster and the number of its nodes, in a plan without those two."""
+    count = len(nodes)
+    return Plan(faults=default_faults(cluster, count), replication=min(Plan().replication, count))
+
+
+def changed_settings(plan: Plan) -> list[str]:
+    """The names of the settings that differ from their defaults, without the seed."""
+    defaults = defaults_for(plan.cluster, plan.nodes)
+    return [
+        name
+        for name, setting in SETTINGS.items()
+        if name != "seed"
+        and setting.write(getattr(plan, name))
+        != plan.defaults.get(name, setting.write(getattr(defaults, name)))
+    ]
+
+
+def replay_command(plan: Plan) -> str:
+    """The shell command that repeats the run: every option that differs from its default, and the seed. For a
+    test of the pytest plugin, pytest's; for a part of a demo, the whole demo."""
+    if plan.is_test:
+        return shlex.join(plan.argv) or "the same call of run(), with this run's directory as plan"
+    words, names = ["harness", "run"], changed_settings(plan)
+    if plan.demo:
+        words = ["harness", "demo", plan.demo.partition("/")[0]]
+        names = [name for name in names if name in ("cluster", "nodes_file", "lab")]
+    for name in names:
+        value, write = getattr(plan, name), SETTINGS[name].write
+        if isinstance(value, bool):
+            words.append(flag(name) if value else flag(name).replace("--", "--no-", 1))
+        elif SETTINGS[name].repeated:
+            words += [word for item in value for word in (flag(name), item)]
+        else:
+            words += [flag(name), write(value)]
+    return shlex.join([*words, "--seed", str(plan.seed)])
+
+
+def _check_expected(model: str) -> None:
+    try:
+        if model:
+            demand_model(model)
+    except ValueError as error:
+        raise PlanError(f"--expect: {error}") from None
+
+
+def _check_nodes(nodes: tuple[str, ...]) -> None:
+    demand(1 <= len(nodes) <= NODES_MAX, "--nodes", f"{len(nodes)} nodes", f"1 to {NODES_MAX} nodes")
+    for name in nodes:
+        allowed = "names of letters, digits, dots, hyphens and underscores, at most 63 long"
+        demand(bool(_NODE.fullmatch(name)), "--nodes", repr(name), allowed)
+    _check_unique("--nodes", nodes, "each name once")
+
+
+def _check_faults(faults: tuple[str, ...]) -> None:
+    for spec in faults:
+        allowed = "NAME or NAME:CHOICE, separated by commas, or none"
+        demand(bool(_FAULT.fullmatch(spec)), "--faults", repr(spec), allowed)
+    _check_unique("--faults", faults, "each fault once, or with different choices")
+
+
+def _check_unique(option: str, names: Sequence[str], allowed: str) -> None:
+    twice = next((name for place, name in enumerate(names) if name in names[:place]), None)
+    demand(twice is None, option, f"{twice!r} twice", allowed)

@@ -1,0 +1,107 @@
+"""Finds supervised programs that exit at every start, by the lines that
+`harness/definitions/service/supervisor.py` writes into their logs.
+
+A worker may exit because of a fault, so its exits during the run prove nothing. But all faults are undone at
+the end, so a worker that has exited is then watched until it either stays up or has exited a few more times.
+A program that only ever fails ends the run at once, unless a fault may be the reason.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Timed
+
+EXITS_MAX: Final = 4
+STABLE_S: Final = 3.0
+"""A program runs again if it has not exited for this time, plus as long as it ran before. This includes the
+supervisor's delay of a second."""
+LIFETIME_MAX_S: Final = 10.0
+POLL_S: Final = 0.25
+WATCHED_BYTES_MAX: Final = 500_000
+"""A program that has written this much is at work, and its log is too long to read again and again."""
+LINES: Final = 5
+OF_THE_CODE: Final = ("ModuleNotFoundError", "ImportError", "SyntaxError", "IndentationError")
+"""The errors that no fault explains."""
+_EXIT: Final = re.compile(r"stormcellar: the program exited with status (-?\d+) after ([\d.]+) s, .*\n")
+_ERROR: Final = re.compile(r"^\S*(?:Error|Exception)\b.*", re.MULTILINE)
+
+
+class Exit(NamedTuple):
+    """`output` is what the program had written since the exit before."""
+
+    status: int
+    after_s: float
+    output: str
+
+    @property
+    def error(self) -> str:
+        """The exception with which the program has failed soon after its start, if it has."""
+        errors = _ERROR.findall(self.output)
+        return errors[-1] if errors and self.status and self.after_s <= LIFETIME_MAX_S else ""
+
+    def describe(self, node: str) -> str:
+        """The frames of a traceback are left to the log."""
+        lines = [line.strip() for line in self.output.splitlines() if line.strip(" ^~")][-LINES:]
+        if self.error and lines[-1] == self.error.strip():
+            lines = lines[-1:]
+        said = f"its log ends with: {' / '.join(lines)}" if lines else "it writes nothing"
+        return (
+            f"the supervised node {node} exits at every start, with status {self.status} after "
+            f"{self.after_s:.1f} s; {said}"
+        )
+
+
+def exits_in(log: Path) -> list[Exit]:
+    parts = []
+    with suppress(OSError):
+        parts = _EXIT.split(log.read_text(errors="replace"))
+    return [Exit(int(parts[at + 1]), float(parts[at + 2]), parts[at]) for at in range(0, len(parts) - 1, 3)]
+
+
+class StartWatch:
+    """Watches the `logs` of supervised nodes during a run with this `history`. Exits before now do not count,
+    because a program may need another node or the set-up. Neither do the errors that are `allowed`."""
+
+    def __init__(self, logs: Mapping[str, Path], history: Sequence[Op], allowed: Sequence[str] = ()) -> None:
+        self._logs = dict(logs)
+        self._history = history
+        self._allowed = allowed
+        self._before = {node: len(exits_in(log)) for node, log in logs.items()}
+
+    def check(self) -> None:
+        """Raises `ClusterError` if a program has failed several times, and always with the same error."""
+        for node, log in list(self._logs.items()):
+            exits = exits_in(log)[self._before[node] :]
+            errors = {exit.error for exit in exits}
+            if len(exits) < EXITS_MAX:
+                if log.exists() and log.stat().st_size > WATCHED_BYTES_MAX:
+                    del self._logs[node]
+                continue
+            del self._logs[node]
+            is_allowed = any(text in exits[-1].output for text in self._allowed)
+            has_fault = any(op.process == NEMESIS for op in self._history)
+            is_excused = is_allowed or (has_fault and not exits[-1].error.startswith(OF_THE_CODE))
+            if len(errors) == 1 and all(errors) and not is_excused:
+                raise ClusterError(exits[-1].describe(node))
+
+
+async def crash_loop(log: Path, clock: Timed, first_s: float) -> Exit | None:
+    """Returns the last exit if the program does not stay up. If it has never exited, it is only watched for
+    `first_s`."""
+    exits = exits_in(log)
+    at_first = seen = len(exits)
+    since_s = clock.now_s()
+    while clock.now_s() - since_s < (STABLE_S + min(exits[-1].after_s, LIFETIME_MAX_S) if exits else first_s):
+        await clock.sleep(POLL_S)
+        exits = exits_in(log)
+        if len(exits) >= at_first + EXITS_MAX:
+            return exits[-1]
+        if len(exits) > seen:
+            seen, since_s = len(exits), clock.now_s()
+    return None

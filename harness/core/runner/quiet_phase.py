@@ -1,0 +1,190 @@
+"""The quiet phase at the end of a run, which shows whether the system works again.
+
+All faults are undone by then. Clients continue their operations until each kind that a node has served before
+is served there again, or at any node if the database does not promise that every node serves.
+
+The phase comes after the final reads, because its writes could hide lost data. For the
+same reason its events are kept apart from the history, in `quiet.jsonl`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import NEMESIS, QUIET, Op
+from stormcellar.checkers.op_errors import ANSWERS, is_bad_request
+from stormcellar.harness.core.generators import sequence
+from stormcellar.harness.core.generators.context import Context, Thread
+from stormcellar.harness.core.generators.generator import Answer, Generator, Pending, Steady, Wrapper
+from stormcellar.harness.core.generators.soonest import earlier
+from stormcellar.harness.core.interfaces.fault import Effect, RequestedFault
+from stormcellar.harness.core.interfaces.fault_ledger import ledger
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.backlog import was_abandoned
+from stormcellar.harness.core.runner.followers import is_for_cluster, is_of_follower
+
+ANY: Final = "any operation"
+"""What a node owes if it has not served anything yet."""
+CLUSTER: Final = "any node"
+"""Stands for the node if the cluster as a whole owes an operation."""
+PATIENCE: Final = 300
+PATIENCE_NS: Final = 5_000_000_000
+"""The number of operations, and the time, after which the phase stops waiting for a kind that is not sent."""
+PAUSE_MAX_NS: Final = 1_000_000_000
+
+Owed = tuple[str, str]
+"""A kind of operation, and a node."""
+_UNSERVED: Final = re.compile(r"connect|is down|unavailable|time.?out|timed out", re.IGNORECASE)
+
+
+def has_own_clients(plan: Plan) -> bool:
+    """Whether the user has written the clients."""
+    return bool(plan.objects) or ":" in plan.system
+
+
+def served_by(plan: Plan, workload: Workload) -> Callable[[Op], bool]:
+    """Returns a function that tells whether a completion is the answer of a working system.
+
+    A conflict is such an answer, and so is a refusal such as "sold out" from a user's own client. The clients
+    that we bundle also refuse when the database has no leader, so only their conflicts count. A follower's
+    "not the leader" does not show that its cluster works."""
+    is_own = has_own_clients(plan)
+
+    def is_served(op: Op) -> bool:
+        error = str(op.error)
+        if op.type == "ok" or is_bad_request(error) or (op.type == "fail" and ANSWERS.match(error)):
+            return True
+        if is_for_cluster(plan) and is_of_follower(op):
+            return False
+        is_refusal = is_own and op.type == "fail" and not workload.is_read_only(op)
+        return is_refusal and not (_UNSERVED.search(error) or error.startswith(f"{op.node}: "))
+
+    return is_served
+
+
+def owed_after(
+    history: Sequence[Op],
+    is_served: Callable[[Op], bool],
+    requested: Sequence[RequestedFault],
+    of_cluster: bool = False,
+) -> frozenset[Owed]:
+    """What must be served again. A node whose files were damaged owes nothing, because it may refuse to
+    run."""
+    damaging = {f for fault in requested for f, effect in fault.effects.items() if effect is Effect.DAMAGED}
+    entries = [entry for entry in ledger(history, requested) if entry.f in damaging]
+    excused = {node for entry in entries for node in (entry.value or {}).get("nodes", ())}
+    completions = [op for op in history if op.process != NEMESIS and op.type != "invoke" and not op.final]
+    served = {(op.f, op.node) for op in completions if op.node and is_served(op)}
+    if of_cluster:
+        return frozenset((f, CLUSTER) for f, node in served if node not in excused)
+    silent = {op.node for op in completions if op.node} - {node for _, node in served} if served else set()
+    return frozenset(pair for pair in served | {(ANY, node) for node in silent} if pair[1] not in excused)
+
+
+def owed_by(op: Op, owed: Collection[Owed]) -> set[Owed]:
+    """The items of `owed` that this operation would settle."""
+    return {pair for pair in ((op.f, op.node or ""), (ANY, op.node or ""), (op.f, CLUSTER)) if pair in owed}
+
+
+class Bookmark:
+    """Remembers the state in which a generator was left, so that it can continue later with new values."""
+
+    def __init__(self, generator: Generator) -> None:
+        self.generator = generator
+        self.seen = -1
+        """The index of the last event that it has seen."""
+
+    def follow(self) -> Generator:
+        """Returns the generator, in a form that keeps this bookmark up to date."""
+        return _Following(self.generator, self)
+
+    def resume(self, history: Sequence[Op]) -> Generator:
+        """Returns the generator as it was left, once it has seen the completions of its last operations."""
+        first: dict[int | str, Op] = {}
+        for op in history[self.seen + 1 :] if self.seen >= 0 else ():
+            first.setdefault(op.process, op)
+        missed = [op for op in first.values() if op.type != "invoke" and op.process != NEMESIS]
+        return _Resumed(self.generator, missed)
+
+
+class _Following(Wrapper, frozen=True):
+    bookmark: Bookmark
+
+    def emit(self, ctx: Context, op: Op, rest: Generator | None) -> Answer:
+        return op, self.around(rest or sequence())
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        self.bookmark.generator, self.bookmark.seen = self.child.update(ctx, event), event.index
+        return self.around(self.bookmark.generator)
+
+
+class _Resumed(Steady, frozen=True):
+    child: Generator
+    missed: Iterable[Op]
+
+    def op(self, ctx: Context) -> Answer:
+        child = self.child
+        for event in self.missed:  # its thread may have a new process by now
+            processes = {**ctx.processes, int(event.process) % len(ctx.threads): event.process}
+            child = child.update(ctx._replace(processes=processes), event)
+        answer = child.op(ctx)
+        return Pending(answer.until, answer.generator or child) if isinstance(answer, Pending) else answer
+
+
+class UntilServed(Wrapper, frozen=True):
+    """Sends the child's operations until nothing is `owed`, or until what is owed has failed once more after
+    `limit_ns`. A client that settles nothing pauses for longer and longer, so that waiting costs little.
+    After a timeout it pauses at least until a slow node can have served one request of every client."""
+
+    owed: frozenset[Owed]
+    is_served: Callable[[Op], bool]
+    limit_ns: int
+    timeout_ns: int = 0
+    """The longest that an operation may take, and so keep its client from trying again after the limit."""
+    usual_ns: Mapping[str, int] = {}
+    """The time for one request, by kind of operation."""
+    start_ns: int | None = None
+    """The time of the first operation."""
+    tried: frozenset[Owed] = frozenset()
+    """What is owed although it has been sent, without what has been sent after the limit, too."""
+    count: int = 0
+    late: int = 0
+    """The number of operations after the limit."""
+    due: Mapping[Thread, int] = {}
+
+    def op(self, ctx: Context) -> Answer:
+        waited_ns = 0 if self.start_ns is None else ctx.time - self.start_ns
+        has_waited = self.count >= PATIENCE or waited_ns >= PATIENCE_NS or self.late > 0
+        is_over = self.late >= PATIENCE or waited_ns >= self.limit_ns + max(PATIENCE_NS, 2 * self.timeout_ns)
+        if not self.owed or (has_waited and not self.tried) or is_over:
+            return None
+        free = tuple([thread for thread in ctx.free if self.due.get(thread, 0) <= ctx.time])
+        until = min(
+            [self.due[thread] for thread in ctx.free if thread not in free], default=ctx.time + PAUSE_MAX_NS
+        )
+        answer = super().op(ctx._replace(free=free)) if free else Pending()
+        return (
+            Pending(earlier(answer.until, until), answer.generator) if isinstance(answer, Pending) else answer
+        )
+
+    def emit(self, ctx: Context, op: Op, rest: Generator | None) -> Answer:
+        return replace(op, final=QUIET), self.around(rest or sequence())
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        start_ns = event.time if self.start_ns is None else self.start_ns
+        this = replace(self, child=self.child.update(ctx, event), start_ns=start_ns)
+        waited_ns, pairs = event.time - start_ns, owed_by(event, self.owed)
+        is_late = waited_ns >= self.limit_ns
+        if event.type == "invoke":
+            tried = self.tried - pairs if is_late else self.tried | pairs
+            return replace(this, tried=tried, count=self.count + 1, late=self.late + is_late)
+        if pairs and self.is_served(event):
+            return replace(this, owed=self.owed - pairs, tried=self.tried - pairs)
+        queue_ns = len(ctx.threads) * self.usual_ns.get(event.f, 0) if was_abandoned(event) else 0
+        pause_ns = max(0, min(max(min(waited_ns // 20, PAUSE_MAX_NS), queue_ns), self.limit_ns - waited_ns))
+        return replace(this, due={**self.due, ctx.thread_of(event.process) or 0: event.time + pause_ns})

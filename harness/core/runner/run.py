@@ -1,0 +1,537 @@
+"""Carries out a plan: from its generators to a recorded history, on a cluster that is stopped at the end.
+
+After ctrl-C, a node that does not start or a full disk, all faults are undone, the nodes are stopped, and the
+history until then is kept for `harness/one_run/analysis/analyze.py`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import time
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final, NamedTuple, Protocol, runtime_checkable
+
+import trio
+from msgspec.structs import replace
+
+from stormcellar import marks
+from stormcellar.checkers.history import NEMESIS, QUIET, Op
+from stormcellar.checkers.notes import DataElsewhere, RunNote
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.interfaces import progress
+from stormcellar.harness.core.interfaces.cluster import (
+    Cluster,
+    ClusterError,
+    CountsQueries,
+    GuardsServers,
+    Measured,
+    Noting,
+    Restarted,
+    Settling,
+    ShowsStacks,
+    Starting,
+    Timed,
+    client_nodes,
+)
+from stormcellar.harness.core.interfaces.fault import RequestedFault
+from stormcellar.harness.core.interfaces.store_rules import Replicas
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.interleaving.gate import Gate
+from stormcellar.harness.core.interleaving.turns import Turn, left_script
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan
+from stormcellar.harness.core.records.run_dir import RunDir, append_lines
+from stormcellar.harness.core.runner.backlog import DRAIN_MAX_NS
+from stormcellar.harness.core.runner.client_threads import ClientThreads
+from stormcellar.harness.core.runner.crash_loops import STABLE_S, StartWatch, crash_loop, exits_in
+from stormcellar.harness.core.runner.deaths import NotesExits
+from stormcellar.harness.core.runner.followers import is_for_cluster
+from stormcellar.harness.core.runner.interpreter import interpret
+from stormcellar.harness.core.runner.interpreter_sim import simulate
+from stormcellar.harness.core.runner.node_logs import note_sizes
+from stormcellar.harness.core.runner.node_status import StatusRecorder
+from stormcellar.harness.core.runner.observer import RUNNING, SILENT, Observer
+from stormcellar.harness.core.runner.processors import (
+    ProcessorMonitor,
+    Shortage,
+    blame_load,
+    own_usage,
+)
+from stormcellar.harness.core.runner.quiet_phase import (
+    has_own_clients,
+    owed_after,
+    owed_by,
+    served_by,
+)
+from stormcellar.harness.core.runner.recorder import Recorder, RecorderError
+from stormcellar.harness.core.runner.schedule import Faults, early_end, replayed, schedule
+from stormcellar.harness.core.runner.scheduler import Scheduler
+from stormcellar.harness.core.runner.signals import StopRequest, abandonment
+from stormcellar.harness.core.runner.stalls import Stall, StallDetector
+from stormcellar.harness.core.runner.virtual import HasClients, HoldsUp, VirtualCluster
+from stormcellar.harness.core.world.step_faults import StepFaults
+from stormcellar.harness.statements.recording import Recording, RecordsSteps
+from stormcellar.harness.statements.traces.recorder import (
+    SIMULATED_EPOCH_NS,
+    Traceable,
+    TraceRecorder,
+    traced_run,
+)
+
+FAULT_TIMEOUT_S: Final = 90.0
+"""The timeout of a nemesis operation on a real cluster."""
+
+GRACE_S: Final = 180.0
+"""The time after its time limit in which a real run must undo its faults and finish its operations."""
+
+STOP_POLL_S: Final = 0.1
+EXIT_S: Final = 0.5
+
+
+@runtime_checkable
+class HasLoop(Protocol):
+    """A real cluster whose trio loop outlives the run, as its nodes do."""
+
+    def complete(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Runs `work` in that loop, and waits for it."""
+
+
+@runtime_checkable
+class SetsUpClients(Protocol):
+    """A real cluster that must know what its clients do."""
+
+    async def clients(self, workload: Workload) -> ClientThreads:
+        """Returns them once the workload's set-up has run. Raises `ClusterError`."""
+
+
+class Pieces(NamedTuple):
+    """The objects that a plan names. `recorded`: operations and faults to play in place of drawn ones.
+    `supervised`: the nodes whose programs are restarted when they exit. `awaits_work`: whether the workload
+    has an `eventually` rule. `turns`: the script for `recorded`."""
+
+    workload: Workload
+    nemesis: Faults
+    cluster: Cluster
+    recorded: Sequence[Op] | None = None
+    supervised: Sequence[str] = ()
+    awaits_work: bool = False
+    turns: Sequence[Turn] = ()
+    fault_schedule: Sequence[Op] = ()
+    """Faults to play in place of random ones, beside random operations."""
+    placement: Replicas | None = None
+    """Where the keys are, if the system offers `replicas`."""
+
+    @property
+    def requested(self) -> tuple[RequestedFault, ...]:
+        return self.nemesis.requested
+
+
+@dataclass(slots=True)
+class RecordedRun:
+    """The history of a run, and the SHA-256 of its file.
+
+    `interrupted_s` is the time at which the run was told to stop early. `failures` say why it could not start
+    or go on, `notes` what else a reader should know, a sentence each. `stalls` are those of the harness.
+    `stayed_down`: by node, why it did not run again after a fault had ended it. `shortages` of processor
+    time."""
+
+    history: list[Op] = field(default_factory=list)
+    digest: str = ""
+    interrupted_s: float | None = None
+    failures: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    stalls: list[Stall] = field(default_factory=list)
+    stayed_down: dict[str, str] = field(default_factory=dict)
+    shortages: list[Shortage] = field(default_factory=list)
+    quiet: list[Op] = field(default_factory=list)
+    """The events of the quiet phase."""
+    recording: Recording = field(default_factory=Recording)
+    gate: Gate = field(default_factory=Gate, compare=False)
+    """It knows which turns of the script took place."""
+    typed_notes: list[RunNote] = field(default_factory=list)
+
+
+def execute(
+    plan: Plan,
+    pieces: Pieces,
+    run_dir: RunDir,
+    observer: Observer = SILENT,
+    stop: StopRequest | None = None,
+) -> RecordedRun:
+    """Raises `RecorderError` only if the history's file cannot be created. After an unexpected exception the
+    events until then are in the file."""
+    stop = stop or StopRequest()
+    recorder = Recorder(run_dir.history)
+    recorded = RecordedRun(recorder.history, gate=Gate(pieces.turns))
+    stream = pieces.workload.stream() if plan.stop_on_violation else None
+
+    holding = pieces.cluster if isinstance(pieces.cluster, HoldsUp) else None
+
+    def on_event(op: Op) -> None:
+        if holding is not None and not op.final:
+            pieces.workload.held_up_s = min(holding.held_up_s(), op.time / 1e9)
+        if op.final == QUIET:
+            if traces is not None:
+                traces.end(op.time)
+            recorded.quiet.append(op)
+            append_lines(run_dir.quiet, op)
+            return
+        if op.process == NEMESIS:
+            note_sizes(run_dir, op.time / 1e9)
+        recorder.record(op)
+        observer.on_op(op)
+        if stream is not None and stream.feed(op) is not None:
+            stop.requested = True
+
+    if pieces.recorded is None:
+        of_programs = isinstance(pieces.cluster, HasClients)
+        generator = schedule(
+            plan,
+            pieces.workload,
+            pieces.nemesis,
+            recorder.history,
+            of_programs,
+            pieces.placement,
+            pieces.fault_schedule,
+        )
+    else:
+        gate = recorded.gate if pieces.turns else None
+        generator = replayed(plan, pieces.recorded, pieces.workload, pieces.nemesis, recorder.history, gate)
+    scheduler = Scheduler(generator, plan.concurrency, on_event, client_nodes(pieces.cluster))
+    traces = _traces(plan, pieces.cluster, run_dir) if plan.traces else None
+    run = _Run(plan, pieces, run_dir, observer, stop, recorder, scheduler, recorded, traces)
+    before = traced_run.set(traces.run if traces else "")
+    try:
+        with marks.failures_in(run_dir.nodes / "clients.log"):
+            _carry_out(run, pieces.cluster)
+    except* (ClusterError, RecorderError) as errors:
+        recorded.failures.append(str(_first(errors)))
+        for node in () if recorder.history else pieces.supervised:  # this may be why it did not start
+            if len(exits := exits_in(run_dir.nodes / f"{node}.log")) > 1:
+                recorded.failures.append(exits[-1].describe(node))
+    finally:
+        traced_run.reset(before)
+        if traces is not None:
+            recorded.notes += traces.close(recorder.history, run_dir.nodes)
+        try:
+            recorder.close()
+        except RecorderError as error:
+            if str(error) not in recorded.failures:
+                recorded.failures.append(str(error))
+    recorded.digest = recorder.digest
+    return recorded
+
+
+def _carry_out(run: _Run, cluster: Cluster) -> None:
+    if isinstance(cluster, VirtualCluster):
+        run.simulated(cluster)
+    elif isinstance(cluster, HasLoop):
+        cluster.complete(run.real)
+    else:
+        trio.run(run.real)
+    abandonment.check()
+
+
+def _traces(plan: Plan, cluster: Cluster, run_dir: RunDir) -> TraceRecorder:
+    """Raises `RecorderError`."""
+    options = repr(replace(plan, argv=(), versions={}))
+    try:
+        traces = TraceRecorder(run_dir.traces, options if plan.cluster in SIMULATED else None)
+    except OSError as error:
+        raise RecorderError(f"the traces {run_dir.traces} cannot be written: {error.strerror}") from error
+    if isinstance(cluster, Traceable):
+        cluster.trace(traces)
+    return traces
+
+
+@dataclass(slots=True)
+class _Run:
+    plan: Plan
+    pieces: Pieces
+    run_dir: RunDir
+    observer: Observer
+    stop: StopRequest
+    recorder: Recorder
+    scheduler: Scheduler
+    recorded: RecordedRun
+    traces: TraceRecorder | None = None
+
+    def simulated(self, cluster: VirtualCluster) -> None:
+        world, own_clients = cluster.world, None
+        was_up = False
+
+        def on_progress(now: int) -> None:
+            if self.traces is not None:
+                self.traces.begin(SIMULATED_EPOCH_NS, world.now - now)
+            abandonment.check()
+            progress.tick()
+            starts.check()
+            self.recorder.tick()
+            samples.read(cluster, now / 1e9)
+            self.observer.tick(now / 1e9, cluster.states())
+
+        try:
+            world.complete(cluster.setup(self.run_dir.path))
+            was_up = True
+            if isinstance(cluster, HasClients):
+                with self._noting_other_data():
+                    own_clients = world.complete(cluster.performer(self.pieces.workload))
+        except ClusterError:
+            if was_up:  # a node that has exited may be why the set-up failed
+                self._conclude(cluster)
+            world.complete(cluster.teardown())
+            raise
+        except KeyboardInterrupt:
+            world.complete(cluster.teardown())
+            raise
+        self._begin_node_steps()
+        start, starts = world.now, self._watch_starts()
+        samples = StatusRecorder(self.run_dir.status_samples, self.plan.time_limit_s)
+        self.observer.phase(RUNNING)
+        try:
+            simulate(
+                self.scheduler,
+                cluster,
+                self.pieces.workload,
+                partial(self.pieces.nemesis.invoke, cluster=cluster),
+                op_timeout_s=self.plan.op_timeout_s,
+                should_stop=lambda: (
+                    bool(cluster.unexpected_deaths()) or self._is_stopped((world.now - start) / 1e9)
+                ),
+                early_end=self._early_end,
+                on_progress=on_progress,
+                own_clients=own_clients,
+                gate=self.recorded.gate if self.pieces.turns else None,
+            )
+            self.recorded.gate.end()
+            world.complete(self._look_inside(cluster))
+            world.complete(self._check_service(cluster, 0.0))
+        finally:
+            if isinstance(cluster, RecordsSteps):
+                self._keep_steps(cluster.recording(start))
+            self._conclude(cluster)
+            world.complete(cluster.teardown())
+
+    async def real(self) -> None:
+        self.observer.phase("starting nodes")
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(_until_abandoned, nursery.cancel_scope)
+                if (clients := await self._set_up()) is not None:
+                    self.observer.phase(RUNNING)
+                    await self._interpreted(clients)
+                nursery.cancel_scope.cancel()
+            self.observer.phase("stopping nodes")
+        finally:
+            with trio.CancelScope(shield=True):
+                await self.pieces.cluster.teardown()
+
+    async def _set_up(self) -> ClientThreads | None:
+        """Returns None if a stop was requested meanwhile, since hosts may take minutes to start."""
+        clients = None
+        processors = ProcessorMonitor()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._watch_start, processors, nursery.cancel_scope)
+            try:
+                await self.pieces.cluster.setup(self.run_dir.path)
+                with self._noting_other_data():
+                    clients = await self._clients()
+                self._check_refusals()
+            except ClusterError as error:
+                self._check_refusals()
+                if isinstance(self.pieces.cluster, Noting):
+                    self.recorded.notes += self.pieces.cluster.notes()
+                raise blame_load(error, processors.found) from None
+            nursery.cancel_scope.cancel()
+        return clients
+
+    def _check_refusals(self) -> None:
+        """A refused connection is the reason for whatever else has failed. Raises `ClusterError`."""
+        if isinstance(self.pieces.cluster, GuardsServers) and (refusals := self.pieces.cluster.refusals()):
+            raise ClusterError(refusals[0]) from None
+
+    @contextmanager
+    def _noting_other_data(self) -> Iterator[None]:
+        """Surrounds the set-up of the workload."""
+        cluster = self.pieces.cluster
+        if not (self.pieces.workload.compares_contents and isinstance(cluster, CountsQueries)):
+            yield
+            return
+        found = cluster.watch_other_data()
+        yield
+        self.recorded.typed_notes += map(DataElsewhere, found())
+
+    async def _clients(self) -> ClientThreads:
+        if isinstance(self.pieces.cluster, SetsUpClients):
+            return await self.pieces.cluster.clients(self.pieces.workload)
+        clients = ClientThreads(self.pieces.cluster, self.pieces.workload)
+        await clients.set_up()
+        return clients
+
+    async def _watch_start(self, processors: ProcessorMonitor, scope: trio.CancelScope) -> None:
+        """Shows the progress, measures shortages, and cancels the start when a stop is requested."""
+        cluster = self.pieces.cluster
+        steps = cluster.steps if isinstance(cluster, Starting) else dict[str, str]
+        while not self._is_stopped(0.0):
+            self.observer.starting(steps())
+            self._measure(processors, trio.current_time())
+            await trio.sleep(STOP_POLL_S)
+        scope.cancel()
+
+    def _measure(self, processors: ProcessorMonitor, now_s: float) -> None:
+        if processors.is_due(now_s):
+            cluster = self.pieces.cluster
+            of_hosts = cluster.processors() if isinstance(cluster, Measured) else {}
+            processors.tick(now_s, own_usage() | of_hosts)
+
+    async def _interpreted(self, clients: ClientThreads) -> None:
+        cluster = self.pieces.cluster
+        self._begin_node_steps()
+        start, starts = trio.current_time(), self._watch_starts()
+        if self.traces is not None:
+            self.traces.begin(now := time.time_ns(), now)
+        stalls = StallDetector(self.run_dir.stalls)
+        self.recorded.stalls = stalls.spans
+        processors = ProcessorMonitor(self.run_dir.shortages)
+        self.recorded.shortages = processors.found
+
+        def elapsed_s() -> float:
+            return trio.current_time() - start
+
+        def should_stop() -> bool:
+            return bool(cluster.unexpected_deaths()) or self._is_stopped(elapsed_s())
+
+        def tick() -> None:
+            starts.check()
+            stalls.tick(elapsed_s())
+            self._measure(processors, elapsed_s())
+            self.recorder.tick()
+            self.observer.tick(elapsed_s(), cluster.states())
+
+        try:
+            async with trio.open_nursery() as beside:
+                if "status" in self.plan.offers:
+                    samples = StatusRecorder(self.run_dir.status_samples, self.plan.time_limit_s)
+                    beside.start_soon(samples.poll, cluster, elapsed_s)
+                await interpret(
+                    self.scheduler,
+                    cluster,
+                    self.pieces.workload,
+                    partial(self.pieces.nemesis.invoke, cluster=cluster),
+                    op_timeout_s=self.plan.op_timeout_s,
+                    nemesis_timeout_s=FAULT_TIMEOUT_S,
+                    hard_deadline_s=self.plan.time_limit_s
+                    + GRACE_S
+                    + self.pieces.workload.final_s
+                    + self.plan.recovery_limit_s
+                    + (2 * DRAIN_MAX_NS / 1e9 if has_own_clients(self.plan) else 0),
+                    should_stop=should_stop,
+                    early_end=self._early_end,
+                    tick=tick,
+                    clients=clients,
+                    gate=self.recorded.gate if self.pieces.turns else None,
+                    start_s=start,
+                )
+                beside.cancel_scope.cancel()
+            self.recorded.gate.end()
+            await self._await_exit(cluster)
+            await self._look_inside(cluster)
+            # A script's workers have had their time to start, because the cluster waits for them.
+            await self._check_service(cluster, 0.0 if self.pieces.turns else STABLE_S - elapsed_s())
+            if isinstance(cluster, Settling) and not cluster.unexpected_deaths():
+                await cluster.settle()
+        finally:
+            if isinstance(cluster, RecordsSteps):
+                self._keep_steps(cluster.recording(round(start * 1e9)))
+            self._conclude(cluster)
+
+    async def _await_exit(self, cluster: Cluster) -> None:
+        """A process closes its connections a moment before its exit can be seen. So if the last operation got
+        no response, it may just have crashed its server."""
+        history = self.recorded.history
+        last = next((op for op in reversed(history) if op.process != NEMESIS), None)
+        if last is not None and last.type != "ok" and isinstance(cluster, NotesExits):
+            with trio.move_on_after(EXIT_S):
+                while not cluster.unexpected_deaths():  # noqa: ASYNC110 -- clusters have no event for it
+                    await trio.sleep(EXIT_S / 50)
+
+    def _watch_starts(self) -> StartWatch:
+        logs = {node: self.run_dir.nodes / f"{node}.log" for node in self.pieces.supervised}
+        return StartWatch(logs, self.recorded.history, self.plan.allow_errors)
+
+    async def _look_inside(self, cluster: Cluster) -> None:
+        """Notes where the logs end, since errors during the shutdown are no findings. If the system has not
+        recovered, its nodes then write into their logs where they are waiting."""
+        history, quiet = self.recorded.history, self.recorded.quiet
+        note_sizes(
+            self.run_dir, max([op.time for op in (*history[-1:], *quiet[-1:])], default=0) / 1e9, is_end=True
+        )
+        if quiet and isinstance(cluster, ShowsStacks):
+            is_served = served_by(self.plan, self.pieces.workload)
+            owed = owed_after(history, is_served, self.pieces.requested, is_for_cluster(self.plan))
+            tried = {pair for op in quiet for pair in owed_by(op, owed)}
+            if tried - {pair for op in quiet if is_served(op) for pair in owed_by(op, owed)}:
+                await cluster.show_stacks()
+
+    async def _check_service(self, cluster: Cluster, booting_s: float) -> None:
+        """Finds the parts of a service that took no part in the run. A program that has not exited yet may
+        still be starting for `booting_s`."""
+        if self.stop.requested or cluster.unexpected_deaths():
+            return
+        if isinstance(cluster, CountsQueries) and (unused := await cluster.unused_servers()):
+            append_lines(self.run_dir.unused, *unused)
+        for node in self.pieces.supervised:
+            assert isinstance(cluster, Timed)
+            if last := await crash_loop(self.run_dir.nodes / f"{node}.log", cluster, booting_s):
+                # A job that is meant to finish, such as `rq worker --burst`, if a rule awaits its work.
+                is_job = last.status == 0 and self.pieces.awaits_work
+                (self.recorded.notes if is_job else self.recorded.failures).append(last.describe(node))
+
+    def _begin_node_steps(self) -> None:
+        if isinstance(cluster := self.pieces.cluster, StepFaults):
+            cluster.failpoints.begin()
+
+    def _keep_steps(self, recording: Recording) -> None:
+        end_ns = self.pieces.workload.steps_end_ns(self.recorded.history)
+        steps = [it for it in recording.steps if end_ns is None or it.sent_ns < recording.start_ns + end_ns]
+        self.recorded.recording = dataclasses.replace(recording, steps=steps)
+
+    def _conclude(self, cluster: Cluster) -> None:
+        """Records what the cluster knows at the end."""
+        self.recorded.failures += cluster.unexpected_deaths()
+        if isinstance(cluster, NotesExits):
+            self.recorded.typed_notes += cluster.exits()
+        self.recorded.typed_notes += left_script(self.recorded.gate.missed())
+        if isinstance(cluster, Noting):
+            self.recorded.notes += cluster.notes()
+        if isinstance(cluster, Restarted):
+            self.recorded.stayed_down = cluster.stayed_down()
+
+    def _early_end(self) -> Generator:
+        """With final operations only if the user stops the run, not after a violation or a node's death."""
+        self.recorded.gate.end()
+        final = self.stop.requested and not self.plan.stop_on_violation
+        return early_end(self.pieces.workload, self.pieces.nemesis, self.recorded.history, final)
+
+    def _is_stopped(self, elapsed_s: float) -> bool:
+        if self.stop.requested and self.recorded.interrupted_s is None:
+            self.recorded.interrupted_s = elapsed_s
+            self.observer.phase("stopping: undoing faults, and finishing what is under way")
+        return self.stop.requested
+
+
+async def _until_abandoned(scope: trio.CancelScope) -> None:
+    while not abandonment.is_requested:
+        progress.tick()
+        await trio.sleep(STOP_POLL_S)
+    scope.cancel()
+
+
+def _first(group: BaseExceptionGroup[Exception]) -> BaseException:
+    """The first exception in nested groups."""
+    first: BaseException = group
+    while isinstance(first, BaseExceptionGroup):
+        first = first.exceptions[0]
+    return first

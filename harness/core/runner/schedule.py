@@ -1,0 +1,228 @@
+"""The generator of a whole run: clients and faults side by side, then the undoing of all faults, then the
+final operations of the clients, and last the quiet phase (`quiet_phase.py`). Before each of the last two, a
+slow service may work off its backlog (`backlog.py`). `harness/core/runner/majority.py` describes a run that
+ends with a majority."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Final, Protocol, runtime_checkable
+
+from stormcellar.checkers.history import Op
+from stormcellar.harness.core.generators import (
+    any_of,
+    clients,
+    clients_of,
+    continued,
+    nemesis,
+    phases,
+    rush,
+    sequence,
+    sleep,
+    stagger,
+    time_limit,
+)
+from stormcellar.harness.core.generators.burst import burst
+from stormcellar.harness.core.generators.final import Later
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.recorded import Recorded
+from stormcellar.harness.core.generators.seeded import fork
+from stormcellar.harness.core.generators.timing import at_least
+from stormcellar.harness.core.generators.transform import AtLevels
+from stormcellar.harness.core.generators.warm_up import WarmUp
+from stormcellar.harness.core.interfaces.cluster import Cluster
+from stormcellar.harness.core.interfaces.fault import RequestedFault
+from stormcellar.harness.core.interfaces.store_rules import Replicas
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.interleaving.cued import Cued
+from stormcellar.harness.core.interleaving.gate import Gate
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan
+from stormcellar.harness.core.runner.backlog import DRAIN_MAX_NS, largest_backlog, timed, usual_latencies
+from stormcellar.harness.core.runner.followers import SparingFollowers, is_for_cluster
+from stormcellar.harness.core.runner.majority import ANSWER_S, SERVE_S, nodes_away, owed_without
+from stormcellar.harness.core.runner.quiet_phase import (
+    Bookmark,
+    UntilServed,
+    has_own_clients,
+    owed_after,
+    served_by,
+)
+
+RUSH_S: Final = 0.02
+"""The time before each fault in which clients send as fast as they can
+(`harness/core/generators/rush.py`)."""
+
+BURST_PER_CLIENT: Final = 2
+"""Simulated programs get this many operations of each client instead (`harness/core/generators/burst.py`)."""
+
+WARM_UP_NS: Final = 3_000_000_000
+"""The longest that faults wait for the first success of a test's real service."""
+
+AFTER_FAULTS_S: Final = 1.0
+
+QUIET_GRACE_S: Final = 10
+"""Ends a quiet phase whose generator waits for something that never comes."""
+
+FINAL_S: Final = 5
+"""The time limit of the final operations after an interrupted run."""
+
+
+class Faults(Protocol):
+    """All faults of a run together: their schedule, their undoing, and how each operation is carried out."""
+
+    @property
+    def requested(self) -> tuple[RequestedFault, ...]: ...
+
+    def generator(self, interval_s: float, seed: int) -> Generator: ...
+
+    def healing(self) -> Generator: ...
+
+    async def invoke(self, op: Op, cluster: Cluster) -> Op: ...
+
+
+@runtime_checkable
+class Retrying(Protocol):
+    """Faults without an end, which are injected again if they had no effect within the time limit."""
+
+    def repair_others(self, away: Sequence[str], seed: int) -> Generator:
+        """Undoes all faults, but on the nodes that are `away`."""
+        ...
+
+    def again(self, seed: int, tries: int, events: Sequence[Op], first_s: float = ...) -> Generator | None:
+        """The faults to follow when the time limit is reached (`tries` is 0), when those are completed (1),
+        and so on, given all nemesis operations until then; None when no more are needed. `first_s` is the
+        longest interval for the first of them."""
+        ...
+
+
+def schedule(
+    plan: Plan,
+    workload: Workload,
+    faults: Faults,
+    history: Sequence[Op],
+    in_bursts: bool = False,
+    placement: Replicas | None = None,
+    fault_schedule: Sequence[Op] = (),
+) -> Generator:
+    """`history` is the list to which the run's events are added. `in_bursts` limits the rush before each
+    fault to a few operations. `fault_schedule` replaces the random faults."""
+    rate_seed, workload_seed, fault_seed = (fork(plan.seed, name) for name in ("rate", "workload", "nemesis"))
+    bookmark = Bookmark(_operations(plan, workload, workload_seed))
+    requests = clients(stagger(1 / plan.rate, bookmark.follow(), rate_seed))
+    begin_storm = partial(_storm, plan, faults=faults, seed=fault_seed, in_bursts=in_bursts)
+    if fault_schedule:
+        begin_storm = partial(_beside, plan, fault_schedule)
+    warms_up = plan.objects and plan.faults and plan.cluster not in SIMULATED and not fault_schedule
+    storm = WarmUp(requests, begin_storm, WARM_UP_NS) if warms_up else begin_storm(requests)
+    final = _final(plan, workload, history)
+    end = nemesis(faults.healing()), _drained(plan, workload, history, final)
+    quiet = _quiet(plan, workload, faults, history, bookmark)
+    if not (away := nodes_away(plan)):
+        return phases(storm, *end, quiet)
+    is_owed = owed_without(away, plan, workload, faults.requested, placement, copies=True)
+    questions = Later(
+        lambda: workload.final_generator([op for op in history if op.type == "invoke" and is_owed(op)])
+    )
+    others = set(plan.nodes).difference(away)
+    return phases(storm, clients_of(others, time_limit(ANSWER_S, questions)), *end, quiet)
+
+
+def replayed(
+    plan: Plan,
+    operations: Sequence[Op],
+    workload: Workload,
+    faults: Faults,
+    history: Sequence[Op],
+    gate: Gate | None = None,
+) -> Generator:
+    """A run that plays recorded operations and faults, and then undoes the faults. `gate` has its script."""
+    played, final = operations, sequence()
+    if not workload.repeats_final:
+        played = [op for op in operations if not op.final]
+        final = _final(plan, workload, history)
+    bookmark = Bookmark(_operations(plan, workload, fork(plan.seed, "quiet")))
+    quiet = _quiet(plan, workload, faults, history, bookmark)
+    return phases(
+        Recorded(played) if gate is None else Cued(played, gate),
+        nemesis(faults.healing()),
+        _drained(plan, workload, history, final),
+        quiet,
+    )
+
+
+def _final(plan: Plan, workload: Workload, history: Sequence[Op]) -> Generator:
+    operations = Later(lambda: workload.final_generator(history))
+    return clients(SparingFollowers(operations, workload) if is_for_cluster(plan) else operations)
+
+
+def _operations(plan: Plan, workload: Workload, seed: int) -> Generator:
+    operations = workload.generator(seed)
+    if len(levels := plan.level.split(",")) > 1 and plan.promises:
+        return AtLevels(operations, tuple(levels), fork(plan.seed, "level"))
+    return operations
+
+
+def _quiet(
+    plan: Plan, workload: Workload, faults: Faults, history: Sequence[Op], bookmark: Bookmark
+) -> Generator:
+    """A demo has none, because it only measures what its own schedule asks for."""
+
+    def begin() -> Generator:
+        is_served = served_by(plan, workload)
+        operations = stagger(1 / plan.rate, bookmark.resume(history), fork(plan.seed, "quiet rate"))
+        owed = owed_after(history, is_served, faults.requested, is_for_cluster(plan))
+        usual_ns = dict(usual_latencies(timed(history))) if has_own_clients(plan) else {}
+        limit_ns, timeout_ns = round(plan.recovery_limit_s * 1e9), round(plan.op_timeout_s * 1e9)
+        waiting = UntilServed(operations, owed, is_served, limit_ns, timeout_ns, usual_ns)
+        return time_limit(plan.recovery_limit_s + max(QUIET_GRACE_S, 2 * plan.op_timeout_s), waiting)
+
+    if not plan.recovery_limit_s or plan.demo:
+        return sequence()
+    return _drained(plan, workload, history, clients(Later(begin)))
+
+
+def _drained(plan: Plan, workload: Workload, history: Sequence[Op], then: Generator) -> Generator:
+    """Begins `then` once a slow service has had the time for the requests that its clients gave up on."""
+
+    def pause() -> Generator | None:
+        backlog = largest_backlog(history, served_by(plan, workload))
+        return backlog and sleep(min(backlog.drain_ns, DRAIN_MAX_NS) / 1e9)
+
+    return sequence(Later(pause), then) if has_own_clients(plan) else then
+
+
+def early_end(workload: Workload, faults: Faults, history: Sequence[Op], final: bool) -> Generator:
+    """The rest of a run that is stopped: all faults are undone, then come a few `final` operations."""
+    healing = nemesis(faults.healing())
+    if not final:
+        return healing
+    operations = Later(lambda: workload.final_generator(history))
+    return phases(healing, clients(time_limit(FINAL_S, operations)))
+
+
+def _beside(plan: Plan, faults: Sequence[Op], requests: Generator) -> Generator:
+    """Clients until the time limit, and at least until a moment after the last of these faults."""
+    length_s = max(plan.time_limit_s, max(op.time for op in faults) / 1e9 + AFTER_FAULTS_S)
+    return any_of(time_limit(length_s, requests), nemesis(Recorded(faults)))
+
+
+def _storm(plan: Plan, requests: Generator, faults: Faults, seed: int, in_bursts: bool) -> Generator:
+    """Clients and faults until the time limit, and until each fault had its chance. An interval longer than
+    half the time limit is shortened to that, as otherwise a fault might not occur at all."""
+    injections = faults.generator(min(plan.fault_interval_s, plan.time_limit_s / 2), seed)
+    if plan.min_operations:
+        return at_least(plan.min_operations, plan.time_limit_s, requests)
+    if not (plan.faults and isinstance(faults, Retrying)):
+        return time_limit(plan.time_limit_s, rush(RUSH_S, requests, nemesis(injections)))
+    again = partial(faults.again, seed)
+    if in_bursts:  # a short run of a search must stay short
+        again = partial(again, first_s=plan.time_limit_s)
+    planned = continued(time_limit(plan.time_limit_s, injections), again)
+    if away := nodes_away(plan):
+        planned = sequence(planned, faults.repair_others(away, seed), sleep(SERVE_S))
+    if in_bursts:
+        healings = frozenset[str]().union(*(fault.ends for fault in faults.requested))
+        size = BURST_PER_CLIENT * plan.concurrency
+        return burst(size, 2 * RUSH_S, healings, requests, nemesis(planned), until_over=True)
+    return rush(RUSH_S, requests, nemesis(planned), until_over=True)

@@ -1,1 +1,0 @@
-"""SQLite, which runs inside the application. `drivers/sqlite.py` reports its statements."""

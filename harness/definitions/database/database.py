@@ -1,0 +1,219 @@
+"""The classes of a database under test, for `harness run --system` and `chaos_cluster`. See
+docs/how-to/systems.md.
+
+The same `Database` runs on the clusters `local`, `netns`, `vagrant` and `ssh`; if its nodes are Python
+programs, on `sim`, too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from functools import cached_property
+from pathlib import Path
+from secrets import token_hex
+from typing import Any, ClassVar, NamedTuple
+
+from stormcellar.harness.definitions.database.clients import Client
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.database.traits import Traits
+from stormcellar.harness.definitions.fakes.description import Fake, RunningFake
+from stormcellar.harness.statements.datastores.base import State
+
+Option = str | int | float | bool
+
+
+class Example(NamedTuple):
+    """Two runs that differ in one setting: the first must be found invalid, the second valid.
+
+    All are options of `harness run` by name, as in a plan file: `{"level": "serializable"}`,
+    `{"set": "wait=1"}`. `run` has those of both runs. `about` says in two or three sentences what goes wrong,
+    and why the other setting prevents it."""
+
+    invalid: Mapping[str, Option]
+    valid: Mapping[str, Option]
+    run: Mapping[str, Option]
+    about: str
+
+
+class WrongSetting(Exception):
+    """Raise this in `healthy` if waiting cannot help, as after a rejected password. A run on containers then
+    fails at once with the message, which should name the remedy."""
+
+
+class NotReady(Exception):
+    """Raised in `healthy` to say why the node does not serve yet."""
+
+
+class Database:
+    """Describes how to start and use a database. Subclass it, set `client`, and define `commands`; in
+    containers you do not even need `commands`. Everything else has a default.
+
+    The arguments of your constructor are the database's settings, so `--set min_replicas=1` passes
+    `min_replicas=1`."""
+
+    name: ClassVar[str] = ""
+    """The name in reports. It defaults to the name of the class in lowercase."""
+    client: type[Client]
+    port: int = 0
+    """The port for clients."""
+    peer_ports: Sequence[int] = ()
+    """The ports at which nodes connect to each other."""
+
+    packages: Sequence[str] = ()
+    """The Debian packages that contain the database's programs."""
+    programs: Sequence[str] = ()
+    """The programs that a node needs, as names or absolute paths."""
+    versions: Mapping[str, str] = {}
+    """The oldest usable version of each program, such as `{"nats-server": "2.10"}`. The harness finds the
+    installed version with `--version`."""
+    libraries: Sequence[str] = ()
+    """The Python packages that the client imports, as for pip."""
+    user: str = "root"
+    """The user that runs the programs, where the harness can choose one."""
+
+    levels: Mapping[str, str] = {"linearizable": "linearizable"}
+    """The consistency levels of its operations, the default first, with the model that each promises."""
+    may_lose: Collection[str] = ()
+    """The levels at which the database may lose acknowledged changes, as a cache does. Losses at these levels
+    are counted, but are not violations."""
+    every_node_serves: bool = False
+    """Whether clients can use any node, so that each one must serve again after the faults. Otherwise one
+    node is enough, because followers may refuse."""
+    transactions: str = "strict-serializable"
+    """The isolation model that `txn` promises at the first level: one of `MODELS` in
+    `checkers/transactions/models.py`."""
+    run: Mapping[str, Option] = {}
+    """The database's own defaults for the options of `harness run`, such as `{"nodes": 3, "faults":
+    "partition,kill"}`."""
+    examples: Mapping[str, Example] = {}
+
+    traits: Traits = Traits()
+    """Optional abilities that only a few systems have."""
+
+    shared: tuple[Path, ...] = ()
+    """The absolute paths of the files and directories that simulated processes may really use. The simulator
+    keeps them away from everything else of yours."""
+
+    health_needs_all: bool = False
+    """Whether `healthy` may depend on every other node, as a service's does on its database. It is then not
+    awaited while a fault has one of them down or paused, because that would keep the fault from ending."""
+
+    queried: Collection[str] = ()
+    """The nodes to which other nodes are expected to send queries. See `queries`."""
+
+    embedded: Collection[str] = ()
+    """The nodes that stand for a database inside the other nodes' programs. No fault strikes them."""
+
+    outside: Collection[str] = ()
+    """The databases beside the `queried` ones that its programs may use, as for a `Service`."""
+
+    guards_orms: bool = False
+    """Whether the project's SQL database is part of the run, so that clients must not use another one."""
+
+    fakes: Mapping[str, Fake] = {}
+    """The stand-ins for outside services, by name. Only a `Service` has any."""
+    running_fakes: Mapping[str, RunningFake] = {}
+    """The same during a run, with the addresses that the cluster has chosen."""
+
+    preparation: str = ""
+    """Names the data that `prepare` makes. Simulated runs with the same name copy the data of the first one,
+    instead of preparing them again."""
+
+    @cached_property
+    def secret(self) -> str:
+        """A random password of 32 hexadecimal digits, which is new for each run. Put it into `files`, which
+        only `user` can read. Do not put it on a command line, because everybody on the host can see that."""
+        return token_hex(16)
+
+    def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
+        """The configuration files of a node: their contents by path below `node.home`."""
+        return {}
+
+    def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str | Sequence[str]]:
+        """Returns the command lines of a node's programs, each under a short name, in the order in which they
+        start. The programs must stay in the foreground."""
+        raise NotImplementedError("commands are missing, without which it runs only in containers")
+
+    def environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
+        """Returns the environment variables for the node's programs."""
+        return {}
+
+    def client_environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
+        """Returns the environment variables for the process of simulated clients, with which the project's
+        settings lead to the run's databases. `node` is the first node."""
+        return {}
+
+    def scenario_values(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
+        """Returns what the methods of a scenario can ask for by the names of their parameters. `node` is the
+        one that the client uses. By default these are the nodes, under their `parameter_name`."""
+        return {parameter_name(other.name): other for other in nodes}
+
+    def prepare(self, node: Node, nodes: Sequence[Node]) -> Sequence[str | Sequence[str]]:
+        """Returns the commands that create a node's initial data, such as `initdb`. They run once, before the
+        node first starts."""
+        return ()
+
+    def prepared_after(self, node: Node, nodes: Sequence[Node]) -> Collection[str]:
+        """The names of the nodes that must run before `prepare` is carried out for this one, such as the
+        database for a migration. Only for the clusters `local` and `sim`."""
+        return ()
+
+    def listens(self, node: Node) -> bool:
+        """Whether the node accepts connections. A worker without a port counts as ready once it runs."""
+        return True
+
+    def has_started(self, node: Node) -> bool:
+        """Whether a node that accepts connections has also finished its recovery. Unlike `healthy`, it is
+        asked about nodes without clients, too."""
+        return True
+
+    def queries(self, node: Node, log: Path) -> int | None:
+        """For a node in `queried`: a count that grows when a program other than the harness queries it, and
+        that may begin again at 0 after a restart. None or an OSError means that it is unknown."""
+        return None
+
+    def states(self, nodes: Sequence[Node]) -> Mapping[str, State[Any]]:
+        """The nodes whose contents can be read and restored while they run, by name."""
+        return {}
+
+    def disposable(self, node: Node) -> Sequence[str]:
+        """The directories of a node that are too large to keep in the run directory. The clusters `local` and
+        `sim` remove them at the end, also if the harness is killed."""
+        return ()
+
+    def form_cluster(self, nodes: Sequence[Node]) -> Awaitable[None] | None:
+        """Joins the running nodes into a cluster, if their configuration does not do that. It is called
+        before `once`, but not for containers, where the Compose file is responsible for it."""
+        return None
+
+    def read_container(self, environment: Mapping[str, str], command: Sequence[str]) -> None:
+        """Called only for containers, before any request, with the environment and the command line of the
+        first node that clients use. Take settings such as the user and the password from them."""
+        return
+
+    def watch_other_data(self, nodes: Sequence[Node]) -> Callable[[], list[str]]:
+        """Returns a function that names the databases beside its `states` which have been in use since."""
+        return list
+
+    def once(self, nodes: Sequence[Node]) -> Awaitable[None] | None:
+        """Called once on the running cluster before the first operation, for example to create a table."""
+        return None
+
+    def healthy(self, node: Node) -> bool:
+        """Returns whether the node serves requests; an exception counts as False. By default, a node is
+        healthy once it accepts connections. The harness calls this repeatedly after each start. Like
+        `primaries` and `time`, it runs where the clients run."""
+        return True
+
+    def primaries(self, nodes: Sequence[Node]) -> Iterable[str]:
+        """Returns the names of the current leaders, for faults such as `kill:primary`."""
+        return ()
+
+    def time(self, node: Node) -> float | None:
+        """Returns the node's own wall clock in seconds since 1970, if the database can report it."""
+        return None
+
+
+def parameter_name(name: str) -> str:
+    """The parameter with which a scenario asks for a node or a placeholder: `file_store` for `file-store`."""
+    return name.replace("-", "_").replace(".", "_")

@@ -1,0 +1,224 @@
+"""Finds the class of a system by its name, and creates it with its settings.
+
+The class of a `Database` can be found although libraries are missing that its file imports, as the class says
+how to install them. All errors are a `PlanError` of one sentence.
+"""
+
+from __future__ import annotations
+
+import ast
+import importlib
+import inspect
+import pkgutil
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from types import ModuleType
+from typing import Any, Final, Literal, NamedTuple, get_args, get_origin, get_type_hints
+
+import msgspec
+
+import stormcellar.systems as gallery
+from stormcellar.harness.core.plan.settings import PlanError
+from stormcellar.harness.core.plan.user_class import add_current_directory
+from stormcellar.harness.core.runner.client_exceptions import place
+from stormcellar.harness.definitions.database.clients import Client
+from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.requirements import check_libraries
+
+_KINDS: Final = {bool: "true or false", int: "a whole number", float: "a number"}
+
+
+class SystemClass(NamedTuple):
+    """`absent`: the modules that its file imports, and that are not installed."""
+
+    kind: Callable[..., Any]
+    absent: tuple[str, ...]
+
+
+class _AbsentModule(ModuleType):
+    """Stands for a module that is not installed. Each of its attributes is an exception class, which can be
+    caught and subclassed."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name)
+        self.__path__ = []  # so that it may have submodules
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("__"):
+            raise AttributeError(name)
+        return type(name, (Exception,), {})
+
+
+def names() -> tuple[str, ...]:
+    """The systems of the gallery."""
+    return tuple(sorted(module.name for module in pkgutil.iter_modules(gallery.__path__)))
+
+
+class Outline(NamedTuple):
+    """The first line of a gallery file, and the names of its examples."""
+
+    summary: str
+    examples: tuple[str, ...]
+
+
+def outline(name: str) -> Outline:
+    """Read from the source, as the libraries of all databases together take seconds to import."""
+    file = next(path for folder in gallery.__path__ if (path := Path(folder, f"{name}.py")).exists())
+    tree = ast.parse(file.read_bytes())
+    assigned = [node for node in ast.walk(tree) if isinstance(node, (ast.Assign, ast.AnnAssign))]
+    examples = [
+        str(ast.literal_eval(key))
+        for node in assigned
+        if ast.unparse(node).startswith(("examples =", "examples:")) and isinstance(node.value, ast.Dict)
+        for key in node.value.keys
+        if key is not None
+    ]
+    return Outline((ast.get_docstring(tree) or "").partition("\n")[0].rstrip("."), tuple(examples))
+
+
+def find(name: str) -> SystemClass:
+    """The class for MODULE:CLASS, with modules of the current directory, or for a name of the gallery."""
+    module_name, _, class_name = name.partition(":")
+    if not class_name and name not in names():
+        allowed = f"{', '.join(names())}, or MODULE:CLASS for your own (docs/how-to/systems.md)"
+        raise PlanError(f"--system is {name!r}; allowed: {allowed}")
+    try:
+        if not class_name:
+            module, absent = _import(f"{gallery.__name__}.{name}")
+            return SystemClass(_only_database(module, name), absent)
+        add_current_directory()
+        module, absent = _import(module_name)
+        kind = getattr(module, class_name)
+        _check_attributes(kind)
+        return SystemClass(kind, absent)
+    except (Exception, SystemExit) as error:
+        raise error if isinstance(error, PlanError) else cannot_create(name, error) from None
+
+
+def _check_attributes(kind: Any) -> None:
+    for name in ("packages", "programs", "libraries", "peer_ports"):
+        if isinstance(value := getattr(kind, name, ()), (str, int)):
+            raise PlanError(f"--system: its {name} is {value!r}; allowed: a list, as in [{value!r}]")
+    ports = {"port": (kind.port,), "peer_ports": kind.peer_ports} if issubclass(kind, Database) else {}
+    for name, numbers in ports.items():
+        if any(isinstance(number, str) for number in numbers):
+            raise PlanError(f"--system: its {name} is {getattr(kind, name)!r}; allowed: whole numbers")
+
+
+def create(name: str, settings: Sequence[str] = ()) -> Any:
+    """The `Database` or `System` with these settings, each NAME=VALUE."""
+    kind, absent = find(name)
+    check_libraries(name, kind, absent)
+    return create_from(name, kind, settings)
+
+
+def create_from(name: str, kind: Callable[..., Any], settings: Sequence[str]) -> Any:
+    """An instance of the class with these settings. `name` is for messages."""
+    try:
+        return kind(**_arguments(name, kind, settings))
+    except (Exception, SystemExit) as error:
+        raise error if isinstance(error, PlanError) else cannot_create(name, error) from None
+
+
+def facts(system: object) -> dict[str, Any]:
+    """The fields of a plan that describe the system to the analysis. The sessions of a `System` have the
+    levels of the bundled store. Raises `PlanError`."""
+    if not isinstance(system, Database):
+        return {"offers": ("quorums",)}
+    client = getattr(system, "client", Client)  # a service may have client functions instead
+    methods = [name for name in dir(client) if not name.startswith("_") and not hasattr(Client, name)]
+    own = tuple([name for name in methods if inspect.isroutine(getattr(client, name))])
+    operations = tuple(system.traits.operations) or own
+    isolation = {"transactions": system.transactions} if "txn" in own or operations != own else {}
+    levels, may_lose = dict(system.levels), tuple(system.may_lose)
+    if not levels.keys() >= set(may_lose):
+        allowed = f"some of {', '.join(levels)}"
+        raise PlanError(f"--system: its may_lose is {system.may_lose!r}; allowed: {allowed}")
+    described = {"promises": levels, "operations": operations, "may_lose": may_lose, **isolation}
+    return described | {"offers": tuple(system.traits.offers), "every_node_serves": system.every_node_serves}
+
+
+def default_options(system: Any) -> dict[str, Any]:
+    """The system's own defaults of options of `harness run`, also for its class."""
+    if not issubclass(system if isinstance(system, type) else type(system), Database):
+        return {"cluster": "netns"}
+    level = next(iter(system.levels), None)
+    return {"cluster": "local", **({} if level is None else {"level": level}), **system.run}
+
+
+def settings_of(kind: Callable[..., Any]) -> dict[str, Any]:
+    """The settings of a class with their defaults; `inspect.Parameter.empty` if one must be given."""
+    named = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
+    parameters = inspect.signature(kind).parameters.values()
+    return {parameter.name: parameter.default for parameter in parameters if parameter.kind in named}
+
+
+def cannot_create(name: str, error: BaseException) -> PlanError:
+    return PlanError(f"--system: {name} cannot be created: {describe(error)}")
+
+
+def describe(error: BaseException) -> str:
+    """The exception with its message, and its place if that is in a user's file."""
+    return f"{' '.join(f'{type(error).__name__}: {error}'.split())}{place(error) or ''}"
+
+
+def _import(name: str) -> tuple[ModuleType, tuple[str, ...]]:
+    """The module, and the names of missing modules that it imports."""
+    absent: dict[str, ModuleType] = {}
+    try:
+        while True:
+            try:
+                return importlib.import_module(name), tuple(absent)
+            except ModuleNotFoundError as error:
+                missing = error.name or name
+                if missing in absent or f"{name}.".startswith(f"{missing}."):
+                    raise
+                absent[missing] = sys.modules[missing] = _AbsentModule(missing)
+    finally:
+        for missing in absent:
+            del sys.modules[missing]
+        if absent:
+            sys.modules.pop(name, None)  # it is read again when they are installed
+
+
+def _only_database(module: ModuleType, name: str) -> type[Database]:
+    """The public `Database` of a module; of several the one that is called like it."""
+    kinds = [
+        kind
+        for kind in vars(module).values()
+        if isinstance(kind, type) and issubclass(kind, Database) and kind.__module__ == module.__name__
+    ]
+    kinds = [kind for kind in kinds if not kind.__name__.startswith("_")]
+    called = [kind for kind in kinds if kind.__name__.lower() == name.replace("_", "")]
+    if len(called or kinds) != 1:
+        choices = " or ".join([f"{module.__name__}:{kind.__name__}" for kind in kinds]) or "another module"
+        raise PlanError(f"--system {name} has {len(kinds)} databases; choose {choices}")
+    return (called or kinds)[0]
+
+
+def _arguments(name: str, kind: Callable[..., Any], settings: Sequence[str]) -> dict[str, Any]:
+    """The settings as arguments of the constructor, of the annotated type or that of the default."""
+    defaults = settings_of(kind)
+    try:
+        hints = get_type_hints(kind.__init__)
+    except Exception:  # a name that exists only for type checkers
+        hints = {}
+    found = {}
+    for setting in settings:
+        option, _, value = setting.partition("=")
+        if option not in defaults:
+            allowed = f"{name} has {', '.join(defaults)}" if defaults else f"{name} has no settings"
+            raise PlanError(f"--set: there is no setting {option!r}; {allowed}")
+        hint = hints.get(option, type(defaults[option]))
+        try:
+            found[option] = msgspec.convert(value, hint, strict=False)
+        except msgspec.ValidationError:
+            raise PlanError(f"--set: {option} is {value!r}; allowed: {_allowed(hint)}") from None
+    return found
+
+
+def _allowed(hint: Any) -> str:
+    if get_origin(hint) is Literal:
+        return " or ".join(map(str, get_args(hint)))
+    return _KINDS.get(hint, str(hint))

@@ -1,0 +1,137 @@
+"""Faults that a `Database` or a `Scenario` declares as methods: the decorator, and the calls."""
+
+from __future__ import annotations
+
+import inspect
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import partial, update_wrapper
+from typing import Any, Final, TypeVar, overload
+
+import trio
+
+from stormcellar.harness.core.interfaces.calls import Refused
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, listed
+from stormcellar.harness.core.interfaces.fault import OwnFault
+from stormcellar.harness.definitions.database.node import Node
+
+Method = TypeVar("Method", bound=Callable[..., Any])
+
+CALL_S: Final = 20.0
+UNDO_TRIES: Final = 3
+UNDO_PAUSE_S: Final = 2.0
+"""An undo often comes right after other faults have ended, when the system has no leader yet."""
+_ATTRIBUTE: Final = "_stormcellar_fault"
+
+
+@overload
+def fault(method: Method, /) -> Method: ...
+@overload
+def fault(*, undo: str = "", only_if_asked: bool = False) -> Callable[[Method], Method]: ...
+def fault(method: Any = None, /, *, undo: str = "", only_if_asked: bool = False) -> Any:
+    """Marks a method of a `Database` or a `Scenario` as a fault, such as a compaction or a change of members.
+    Its name in `faults` is the method's, with hyphens for underscores.
+
+    The method runs where the clients run, and may be plain or `async`. It can ask for the `node` that is
+    struck, for all `nodes`, and for nodes and placeholders by their names. The fault has taken effect if the
+    method returns, and a text that it returns goes into the fault ledger. Raise `Refused` or return False if
+    it did nothing.
+
+    `undo` names the method that ends the fault, which gets the same `node`. With `only_if_asked`, runs and
+    searches leave the fault out unless `faults` names it."""
+    if not isinstance(undo, str):
+        raise TypeError(f"undo is {undo!r}; give the name of a method as a text")
+
+    def mark(method: Method) -> Method:
+        if not inspect.isfunction(method):
+            raise TypeError(f"@fault marks a method, not {method!r}; give options by keyword")
+        setattr(method, _ATTRIBUTE, (undo, only_if_asked))
+        return method
+
+    return mark if method is None else mark(method)
+
+
+def declared_faults(kind: type, of_scenario: bool = False) -> tuple[OwnFault, ...]:
+    """A method that overrides a fault is one too, and `name = None` removes it. Raises ValueError."""
+    marks = dict(mark for base in reversed(kind.__mro__) for mark in _marks(base))
+    faults = [OwnFault(name, *mark, of_scenario) for name, mark in marks.items() if getattr(kind, name)]
+    for own in faults:
+        for name in own.methods:
+            method = getattr(kind, name, None)
+            if not callable(method):
+                raise ValueError(f"{kind.__name__} has no method {name!r} for the fault {own.name}")
+            if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
+                raise ValueError(
+                    f"{kind.__name__}.{name} contains yield, so calling it would not run its body"
+                )
+    return tuple(faults)
+
+
+def _marks(kind: type) -> Iterator[tuple[str, tuple[str, bool]]]:
+    for name, member in vars(kind).items():
+        function = member.__func__ if isinstance(member, staticmethod | classmethod) else member
+        if inspect.isfunction(function) and hasattr(function, _ATTRIBUTE):
+            yield name, getattr(function, _ATTRIBUTE)
+
+
+class OwnFaultCalls:
+    """Calls the methods during one run, and remembers what has to be undone. `call` runs a function where the
+    clients are, and `values` returns what a method can ask for."""
+
+    def __init__(
+        self,
+        call: Callable[[float, Callable[[], Any]], Awaitable[Any]],
+        values: Callable[[Node], Mapping[str, Any]],
+    ) -> None:
+        self._call = call
+        self._values = values
+        self._struck = defaultdict[OwnFault, list[str]](list)
+
+    async def inject(self, own: OwnFault, owner: object, nodes: Sequence[Node]) -> Evidence:
+        """Raises `ClusterError`. The fault may then have had an effect, so it is undone like any other."""
+        took_effect, details, struck = False, [], self._struck[own]
+        for node in nodes:
+            if node.name in struck:
+                details.append(f"{node.name}: it has not been undone since the last time")
+                continue
+            if own.undo:
+                struck.append(node.name)
+            is_done, detail = await self._attempt(getattr(owner, own.method), node)
+            if own.undo and not is_done:
+                struck.remove(node.name)
+            took_effect |= is_done
+            details.append(f"{node.name}: {detail}")
+        return Evidence(took_effect, "; ".join(details), begun=took_effect or bool(struck))
+
+    async def undo(self, own: OwnFault, owner: object, node_named: Callable[[str], Node]) -> Evidence:
+        """Raises `ClusterError`, and leaves the nodes at which it has failed for the next call."""
+        struck, problem = self._struck[own], ""
+        detail = f"undone at {listed(struck)}" if struck else ""
+        for attempt in range(UNDO_TRIES):
+            if attempt and struck:
+                await trio.sleep(UNDO_PAUSE_S)
+            for name in struck.copy():
+                try:
+                    is_done, why = await self._attempt(getattr(owner, own.undo), node_named(name))
+                except ClusterError as error:
+                    is_done, why = False, str(error)
+                if is_done:
+                    struck.remove(name)
+                else:
+                    problem = why
+        if struck:
+            raise ClusterError(f"{own.undo} failed at {listed(struck)}: {problem}")
+        return Evidence(False, detail)
+
+    async def _attempt(self, method: Callable[..., Any], node: Node) -> tuple[bool, str]:
+        values = self._values(node)
+        asked = {name: values[name] for name in inspect.signature(method).parameters if name in values}
+        try:
+            result = await self._call(CALL_S, update_wrapper(partial(method, **asked), method))
+        except ClusterError as error:
+            if isinstance(error.__cause__, Refused):
+                return False, f"refused: {error.__cause__}"
+            raise
+        if result is False:
+            return False, "it returned False"
+        return True, result if isinstance(result, str) else "done"

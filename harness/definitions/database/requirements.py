@@ -1,0 +1,113 @@
+"""The programs and Python packages that a `Database` needs, and the commands that install them."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+from importlib import metadata
+from pathlib import Path
+from typing import Any, Final
+
+from stormcellar.harness.core.plan.settings import PlanError
+from stormcellar.harness.hosts.agent.command import PATH
+from stormcellar.install_command import install_command
+
+_DISTRIBUTION: Final = re.compile(r"[A-Za-z0-9._-]+")
+_VERSION: Final = re.compile(r"\d+(?:\.\d+)+")
+VERSION_S: Final = 10.0
+
+
+def missing_libraries(kind: Any, absent: Sequence[str] = ()) -> tuple[str, ...]:
+    """The packages of `Database.libraries` that are not installed; if the class names none of them, the
+    modules that its file could not import."""
+    missing = tuple([name for name in getattr(kind, "libraries", ()) if not _is_installed(name)])
+    return missing or tuple(dict.fromkeys([name.partition(".")[0] for name in absent]))
+
+
+def missing_programs(kind: Any) -> tuple[str, ...]:
+    """The programs that this machine lacks, or has in too old a version; for a class that names none, the
+    Debian packages."""
+    outputs = {name: _version_text(name) for name in versions(kind)}
+    return _absent_programs(kind) or old_programs(kind, outputs)
+
+
+def versions(kind: Any) -> Mapping[str, str]:
+    """The oldest version of each program that works, where the class states one."""
+    return getattr(kind, "versions", {})
+
+
+def old_programs(kind: Any, outputs: Mapping[str, str]) -> tuple[str, ...]:
+    """The needed version of each program that is older, with the present one. `outputs`: of `--version`; one
+    without a number counts as new enough."""
+    found = {name: _VERSION.search(output) for name, output in outputs.items()}
+    return tuple(
+        f"{name} {oldest} (there is {there[0]})"
+        for name, oldest in versions(kind).items()
+        if (there := found[name]) and _numbers(there[0]) < _numbers(oldest)
+    )
+
+
+def _numbers(version: str) -> tuple[int, ...]:
+    return tuple(map(int, version.split(".")))
+
+
+def _version_text(program: str) -> str:
+    path = shutil.which(program) or shutil.which(program, path=PATH) or program
+    try:
+        done = subprocess.run([path, "--version"], capture_output=True, text=True, timeout=VERSION_S)
+    except (OSError, subprocess.TimeoutExpired):
+        return ""
+    return done.stdout + done.stderr
+
+
+def _absent_programs(kind: Any) -> tuple[str, ...]:
+    if kind.programs:
+        # A package of Python may bring a program, too.
+        path = f"{Path(sys.executable).parent}:{PATH}"
+        found = {name: shutil.which(name) or shutil.which(name, path=path) for name in kind.programs}
+        return tuple([name for name, there in found.items() if there is None])
+    if not kind.packages or shutil.which("dpkg-query") is None:
+        return ()
+    return tuple([name for name in kind.packages if not _is_debian_package_installed(name)])
+
+
+def check_libraries(name: str, kind: Any, absent: Sequence[str]) -> None:
+    """Raises `PlanError` if the harness's environment lacks a package."""
+    if missing := missing_libraries(kind, absent):
+        install = f"{pip_install(missing)}, or: harness doctor --system {name} --install"
+        raise PlanError(f"--system {name} needs the Python packages {', '.join(missing)}: {install}")
+
+
+def check_programs(name: str, kind: Any) -> None:
+    """Raises `PlanError` if this machine lacks a program."""
+    if missing := missing_programs(kind):
+        install = f"{apt_install(kind)}, or: harness doctor --system {name} --install"
+        raise PlanError(f"--system {name} needs {', '.join(missing)}: {install}")
+
+
+def pip_install(libraries: Sequence[str]) -> str:
+    return install_command(libraries)
+
+
+def apt_install(kind: Any) -> str:
+    """The command that installs its programs; an advice if no Debian package has them."""
+    if not kind.packages:
+        return "install it, and add it to PATH"
+    newer = ", or a newer release than Debian's, first in PATH" if versions(kind) else ""
+    return f"apt-get install {' '.join(kind.packages)}{newer}"
+
+
+def _is_installed(requirement: str) -> bool:
+    name = _DISTRIBUTION.match(requirement)
+    try:
+        return bool(metadata.version(name[0] if name else requirement))
+    except metadata.PackageNotFoundError:
+        return False
+
+
+def _is_debian_package_installed(name: str) -> bool:
+    asked = ("dpkg-query", "--show", "--showformat=${db:Status-Abbrev}", name)
+    return subprocess.run(asked, capture_output=True, text=True).stdout.startswith("ii")

@@ -1,0 +1,307 @@
+"""Calls those methods of a `Database` that ask its running nodes, in a thread where the clients are."""
+
+from __future__ import annotations
+
+import shlex
+import socket
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from functools import partial
+from os import PathLike
+from pathlib import Path
+from typing import Any, Final, TypeVar, cast, get_type_hints
+
+import msgspec
+import trio
+
+from stormcellar.dialing import Dial
+from stormcellar.dialing import dial as dial_directly
+from stormcellar.harness.core.interfaces.calls import Caller
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, Session, TooSlow, listed
+from stormcellar.harness.core.interfaces.fault import OwnFault
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.runner.client_exceptions import recorded
+from stormcellar.harness.definitions.database.cancellation import Cancellations
+from stormcellar.harness.definitions.database.client_session import ClientSession, ClientThread
+from stormcellar.harness.definitions.database.database import Database, NotReady, WrongSetting
+from stormcellar.harness.definitions.database.event_loops import EventLoops
+from stormcellar.harness.definitions.database.function_session import FunctionSession
+from stormcellar.harness.definitions.database.late_calls import LateCalls
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.database.own_faults import OwnFaultCalls
+from stormcellar.harness.definitions.database.traits import OpensSessions
+
+CONNECT_S: Final = 10.0
+DIAL_S: Final = 1.0
+HEALTHY_S: Final = 3.0
+PREPARE_S: Final = 120.0
+"""For each command that makes a node's first data, and for `Database.once`."""
+PREPARE_TRIES: Final = 4
+
+T = TypeVar("T")
+
+
+class RunningDatabase:
+    """All methods but `connect` raise `ClusterError`. Each thread calls `enter` first. `dial` opens the
+    connections of clients in the harness' own loop."""
+
+    def __init__(
+        self,
+        database: Database,
+        nodes: Sequence[Node],
+        enter: Callable[[], None] | None = None,
+        dial: Dial = dial_directly,
+    ) -> None:
+        self.database = database
+        self.nodes = tuple(nodes)
+        self._is_watched = False
+        self.cancellations = Cancellations()
+        self._own_network = enter
+        self._enter = enter or (lambda: None)
+        self._loops = EventLoops()
+        self._dial = dial
+        self._own_faults = OwnFaultCalls(self._call, self._fault_values)
+        self._late = defaultdict[str, LateCalls](LateCalls)
+        self._lacks: dict[str, str] = {}
+        """By node: why it does not serve; empty if it does."""
+        self._errors: dict[str, BaseException | None] = {}
+        """By node: what `healthy` raised when it was last called."""
+
+    def describe(self, method: Callable[[Node, Sequence[Node]], T], node: Node) -> T:
+        """Calls a method such as `commands`, and checks the type of its result. Raises `ClusterError`."""
+        try:
+            result = method(node, self.nodes)
+        except Exception as error:  # user code
+            raise self._failure(method, error) from None
+        declared: Any = getattr(Database, method.__name__)
+        try:
+            plain = msgspec.to_builtins(result, builtin_types=(bytes,), enc_hook=_plain)
+            return cast(T, msgspec.convert(plain, get_type_hints(declared)["return"]))
+        except (msgspec.ValidationError, TypeError) as error:
+            allowed = declared.__annotations__["return"]
+            raise ClusterError(
+                f"{name_of(self.database)}: {method.__name__}: {error}; allowed: {allowed}"
+            ) from None
+
+    def write_files(self, node: Node) -> list[Path]:
+        """Makes the directories and files of a node on this machine, and returns them. Raises `ClusterError`
+        and OSError."""
+        home = Path(node.home)
+        made = [home, Path(node.data)]
+        for directory in made:
+            directory.mkdir(mode=0o750, parents=True, exist_ok=True)
+        for path, text in self.describe(self.database.files, node).items():
+            file = home / path
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text, encoding="utf-8")
+            file.chmod(0o600)
+            made += [file, *[parent for parent in file.parents if home in parent.parents]]
+        return made
+
+    def disposable(self) -> list[str]:
+        return [directory for node in self.nodes for directory in self.database.disposable(node)]
+
+    def starting_order(self, names: Collection[str]) -> list[tuple[str, ...]]:
+        """Splits these nodes into those that others need, such as a database, and the rest."""
+        needed = {name for node in self.nodes for name in self.database.prepared_after(node, self.nodes)}
+        groups = [tuple(name for name in names if (name in needed) == is_first) for is_first in (True, False)]
+        return [group for group in groups if group]
+
+    async def prepare_all(
+        self,
+        prepare: Callable[[Node], Awaitable[object]],
+        start: Callable[[tuple[str, ...]], Awaitable[object]],
+        sleep: Callable[[float], Awaitable[object]],
+    ) -> None:
+        """Prepares each node, after starting those that it needs. A server may accept connections a little
+        before it serves, so a step that needs one is tried a few times."""
+        needs = {node: tuple(self.database.prepared_after(node, self.nodes)) for node in self.nodes}
+        for node in sorted(needs, key=lambda node: bool(needs[node])):
+            if needs[node]:
+                await start(needs[node])
+            for left in reversed(range(PREPARE_TRIES if needs[node] else 1)):
+                try:
+                    await prepare(node)
+                    break
+                except ClusterError:
+                    if not left:
+                        raise
+                    await sleep(1.0)
+
+    @property
+    def role_names(self) -> tuple[str, ...]:
+        if (rules := self.database.traits.rules) is not None:
+            return rules.role_names
+        return ("primary", "replica") if type(self.database).primaries is not Database.primaries else ()
+
+    async def connect(self, node: Node) -> Caller | Session:
+        """Raises `NotSent`."""
+        if (functions := self.database.traits.functions) is not None:
+            return FunctionSession(
+                node,
+                functions,
+                late=self._late[node.name],
+                loops=self._loops,
+                enter=self._own_network,
+                cancellations=self.cancellations,
+                values=partial(self.database.scenario_values, node, self.nodes),
+            )
+        if isinstance(self.database, OpensSessions):
+            return await self.database.session(node, self._dial)
+        client = self.database.client(self.database, node, self.nodes)
+        return await ClientSession.open(client, self._enter, CONNECT_S, self._late[node.name])
+
+    def watch_other_data(self) -> Callable[[], list[str]]:
+        """Only looks the first time, because the later runs of a kept cluster have no set-up."""
+        was_watched, self._is_watched = self._is_watched, True
+        return list if was_watched else self.database.watch_other_data(self.nodes)
+
+    async def once(self, is_configured: bool = False) -> None:
+        """`is_configured`: the nodes are a cluster already."""
+        if not is_configured:
+            await self._call(PREPARE_S, self.database.form_cluster, self.nodes)
+        await self._call(PREPARE_S, self.database.once, self.nodes)
+
+    async def serves(self, node: Node, has_clients: bool = True) -> bool:
+        """A node without clients only has to have started."""
+
+        def healthy() -> str:
+            if not _accepts(node):
+                return f"does not accept connections at {node.host}:{node.port}"
+            if not self.database.has_started(node):
+                return "is still starting"
+            try:
+                return "healthy: False" if has_clients and self.database.healthy(node) is False else ""
+            except NotReady as reason:
+                return str(reason)
+
+        try:
+            self._lacks[node.name], self._errors[node.name] = await self._call(HEALTHY_S, healthy), None
+        except ClusterError as error:
+            self._lacks[node.name], self._errors[node.name] = str(error), error.__cause__
+        return not self._lacks[node.name]
+
+    def check_settings(self, node: str) -> None:
+        """Raises `ClusterError` if `healthy` has found that waiting for this node cannot help."""
+        if isinstance(error := self._errors.get(node), WrongSetting):
+            raise ClusterError(f"{name_of(self.database)}: {node}: {error}")
+
+    def late(self, nodes: Sequence[str], limit_s: float) -> ClusterError:
+        """The error for nodes that have not started in time. It is `TooSlow` unless one of them answered
+        with an error."""
+        errors = [self._errors.get(name) for name in nodes]
+        kind = TooSlow if all(error is None or _is_silence(error) for error in errors) else ClusterError
+        return kind(f"nodes do not serve after {limit_s:g} s: {self.not_serving(nodes)}")
+
+    def not_serving(self, nodes: Iterable[str]) -> str:
+        """Lists them, each with the reason found when it was last asked."""
+        return listed([f"{name} ({self._lacks.get(name) or 'no answer'})" for name in nodes])
+
+    async def time(self, node: Node) -> float | None:
+        seconds: float | None = await self._call(HEALTHY_S, self.database.time, node)
+        return seconds
+
+    async def roles(self, running: Collection[str]) -> Mapping[str, tuple[str, ...]]:
+        """Asks only nodes that accept connections, since clients may be cut off from the others."""
+        if (rules := self.database.traits.rules) is not None:
+            by_name = {node.name: node for node in self.nodes}
+
+            async def connect(name: str) -> Any:
+                return await self.connect(by_name[name])
+
+            return await rules.roles(connect, tuple(running), tuple(by_name))
+
+        def primaries() -> str | tuple[str, ...]:
+            nodes = [node for node in self.nodes if node.name in running and _accepts(node)]
+            found = self.database.primaries(nodes) if nodes else ()
+            return found if isinstance(found, str) else tuple(found)
+
+        first = await self._call(HEALTHY_S + DIAL_S * len(running), primaries)
+        if isinstance(first, str) or any(isinstance(each, Node) for each in first):
+            kind = "text" if isinstance(first, str) else "nodes"
+            raise ClusterError(f"{name_of(self.database)}: primaries: {kind}; allowed: a list of names")
+        return {
+            "primary": tuple(node.name for node in self.nodes if node.name in first),
+            "replica": tuple(node.name for node in self.nodes if node.name not in first),
+        }
+
+    async def own_fault(
+        self,
+        own: OwnFault,
+        nodes: Sequence[str] | None,
+        workload: Workload | None,
+        node_named: Callable[[str], Node] | None = None,
+    ) -> Evidence:
+        """See `OwnFaults`. `node_named` is for a cluster that has further nodes."""
+        node_named = node_named or {node.name: node for node in self.nodes}.__getitem__
+        owner = workload.scenario() if workload and own.of_scenario else self.database
+        if nodes is None:
+            return await self._own_faults.undo(own, owner, node_named)
+        return await self._own_faults.inject(own, owner, [*map(node_named, nodes)])
+
+    def _fault_values(self, node: Node) -> Mapping[str, Any]:
+        return {**self.database.scenario_values(node, self.nodes), "node": node, "nodes": self.nodes}
+
+    async def _call(self, limit_s: float, function: Callable[..., Any], *arguments: Any) -> Any:
+        thread = ClientThread(self._enter)
+        try:
+            return await thread.run(limit_s, function, *arguments)
+        except trio.TooSlowError:
+            text = f"{name_of(self.database)}: {function.__name__}: still running after {limit_s:g} s"
+            ports = ", ".join(map(str, dict.fromkeys((self.database.port, *self.database.peer_ports))))
+            hint = f"; in runs with partitions nodes reach each other only at port {ports}"
+            raise TooSlow(text + hint * (function == self.database.form_cluster)) from None
+        except Exception as error:
+            raise self._failure(function, error) from error
+        finally:
+            thread.end()
+
+    def _failure(self, function: Callable[..., Any], error: Exception) -> ClusterError:
+        if isinstance(error, WrongSetting):
+            return ClusterError(f"{name_of(self.database)}: {error}")
+        kind = TooSlow if _is_silence(error) else ClusterError
+        return kind(f"{name_of(self.database)}: {function.__name__}: {recorded(error)}")
+
+
+def name_of(database: Database) -> str:
+    return database.name or type(database).__name__.lower()
+
+
+def command_as(user: str, command: str | Sequence[str], *options: str) -> tuple[str, ...]:
+    """The words of a command that root runs as this user, with further options of setpriv(1)."""
+    words = shlex.split(command) if isinstance(command, str) else command
+    become = ("setpriv", "--reuid", user, "--regid", user, "--init-groups", *options)
+    return (*(become if user != "root" else ()), *words)
+
+
+def _is_silence(error: BaseException) -> bool:
+    """Whether a node did not answer. Client libraries have exceptions of their own for timeouts."""
+    cause = getattr(error, "reason", error)  # urllib wraps it
+    return isinstance(cause, ConnectionError) or any(
+        "Timeout" in kind.__name__ for kind in type(cause).__mro__
+    )
+
+
+def _plain(value: Any) -> Any:
+    if isinstance(value, (str, PathLike)):
+        return str(value)
+    return dict(value) if isinstance(value, Mapping) else list(value)
+
+
+def _accepts(node: Node) -> bool:
+    try:
+        socket.create_connection((node.host, node.port), DIAL_S).close()
+    except OSError:
+        return False
+    return True
+
+
+def command_lines(database: Database, names: Sequence[str]) -> list[str | Sequence[str]]:
+    """The commands of nodes with these names, before the nodes have their real addresses and directories.
+    Empty if the description needs those, or is wrong, which the run itself then reports."""
+    nodes = [Node(name, "127.0.0.1", database.port, f"/{name}", "127.0.0.1") for name in names]
+    describe = RunningDatabase(database, nodes).describe
+    try:
+        return [command for node in nodes for command in describe(database.commands, node).values()]
+    except ClusterError:
+        return []

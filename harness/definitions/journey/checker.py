@@ -1,0 +1,160 @@
+"""The checker of a journey's run. It takes the facts from the history, and asks the judge."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import Op, pair
+from stormcellar.checkers.notes import LesserDifference, NotJudged
+from stormcellar.checkers.operations import operation_details
+from stormcellar.checkers.serial.facts import Facts
+from stormcellar.checkers.serial.findings import Finding, Harm, Judged, Needs, Undecided
+from stormcellar.checkers.serial.judge import judge
+from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.definitions.journey.survey import Survey
+
+NAME: Final = "journey"
+PROBE: Final = "overlap-probe"
+OWN: Final = ("survey", "restore", "request", "jobs", PROBE, "settle", "recover", "compare")
+"""The operations of a journey. Any others are rules."""
+OLD_ENDING: Final = " and more"
+OLD_COLUMNS_MAX: Final = 3
+"""Release 0.1 named at most this many columns of a finding."""
+_QUERY: Final = re.compile(r"\?\w+=\S*")
+
+
+@dataclass(frozen=True)
+class LikeOneAtATime:
+    """A `Checker`. Invalid: the try equals no serial order; a lesser difference only counts if it is
+    `strict`. Vacuous: the journey changes nothing. Unknown: the comparison could not be made."""
+
+    strict: bool
+
+    name = NAME
+
+    def check(self, history: list[Op]) -> Verdict:
+        operations = pair(history)
+        for each in operations:
+            if each.f in OWN and each.f != "request" and each.outcome != "ok":
+                return Verdict(NAME, Status.UNKNOWN, f"the databases could not be compared: {each.error}")
+        if (survey := survey_in(history)) is not None and (gap := _gap(survey)):
+            return Verdict(NAME, Status.VACUOUS, gap, explains_others=True)
+        if not any(each.f == "compare" for each in operations):
+            return Verdict(NAME, Status.VACUOUS, "the run was stopped before its outcome was compared")
+        if isinstance(answer := answer_in(history), Undecided):
+            note = NotJudged(answer.reason, answer.ignore)
+            return Verdict(NAME, Status.UNKNOWN, answer.reason, notes=(note,))
+        if violation := next(self.violations(history), None):
+            return violation
+        notes = tuple([LesserDifference(found.name, found.sentence) for found in answer.findings])
+        return Verdict(NAME, Status.VALID, "the requests did what they do one at a time", notes=notes)
+
+    def violations(self, history: list[Op]) -> Iterator[Verdict]:
+        """Implements `Itemizing`."""
+        requests = [
+            operation_details(each) | {"value": None, "text": f"request {each.key}"}
+            for each in pair(history)
+            if each.f == "request"
+        ]
+        for found in findings_in(history):
+            if found.kind != "other" or self.strict:
+                details = {
+                    "finding": msgspec.to_builtins(found),
+                    "explanation": [found.sentence, *found.lines],
+                    "operations": requests,
+                }
+                yield Verdict(NAME, Status.INVALID, found.sentence, details, kinds=(found.name,))
+
+    def had_name(self, text: str, violation: Verdict) -> bool:
+        """Implements `Renaming`."""
+        return is_old_name(
+            text.removeprefix(f"{NAME}: "), msgspec.convert(violation.details["finding"], Finding)
+        )
+
+
+def is_old_name(name: str, found: Finding) -> bool:
+    """An old name that was cut short also stands for further columns, but only for those of the tables that
+    it names. Otherwise a known race in some statistics would accept the loss of money. An old route had no
+    query."""
+    if not found.columns:
+        return name.lower() == _QUERY.sub("", found.name).lower()
+    family, _, what = name.lower().rpartition(": ")
+    named = what.removesuffix(OLD_ENDING).split(", ")
+    was_cut = what.endswith(OLD_ENDING) or found.family in ("retry", "lost")
+    is_same_family = family in ("", found.family) or family in found.sentence
+    if not (was_cut and is_same_family and len(named) == OLD_COLUMNS_MAX):
+        return False
+    columns = {column.lower() for column in found.columns}
+    return set(named) <= columns and set(map(_table_of, columns)) <= set(map(_table_of, named))
+
+
+def _table_of(column: str) -> str:
+    return column.partition(" row in ")[2] or column.rpartition(".")[0]
+
+
+def survey_in(history: Sequence[Op]) -> Survey | None:
+    result = _result(history, "survey")
+    return None if result is None else msgspec.convert(result, Survey)
+
+
+def routes_in(history: Sequence[Op]) -> frozenset[str]:
+    """Those of the requests that were judged."""
+    if not (facts := (_result(history, "compare") or {}).get("facts")):
+        return frozenset()
+    return frozenset(facts["requests"][span["position"]]["route"] for span in facts["spans"])
+
+
+def findings_in(history: Sequence[Op]) -> Sequence[Finding]:
+    answer = answer_in(history)
+    return answer.findings if isinstance(answer, Judged) else ()
+
+
+def answer_in(history: Sequence[Op]) -> Judged | Undecided:
+    result = _result(history, "compare") or {}
+    if result.get("finding"):
+        return _of_format_3(result["finding"])
+    return _judged(msgspec.json.encode(result["facts"])) if result.get("facts") else Judged()
+
+
+@lru_cache(maxsize=4)
+def _judged(facts: bytes) -> Judged | Undecided:
+    answer = judge(msgspec.json.decode(facts, type=Facts))
+    if isinstance(answer, Needs):
+        return Undecided("this release needs serial orders that the run has not played, so replay the run")
+    return answer
+
+
+def _of_format_3(stored: dict[str, Any]) -> Judged | Undecided:
+    """Such a run has the judge's conclusion instead of the facts."""
+    if stored["kind"] == "unjudged":
+        return Undecided(stored["sentence"])
+    harm = {"data": Harm.LOST_CHANGE, "error": Harm.SINGLE_ERROR, "other": Harm.LESSER}[stored["kind"]]
+    found = msgspec.convert(stored, Finding)
+    return Judged((replace(found, family=found.name.partition(":")[0], harm=harm),))
+
+
+def _result(history: Sequence[Op], f: str) -> Any:
+    return next((op.value["result"] for op in history if op.f == f and op.type == "ok" and op.value), None)
+
+
+def _gap(survey: Survey) -> str:
+    """Why no try of the journey could show anything; empty if one could."""
+    requests = survey.requests
+    if not requests:
+        return "the journey sent no request outside of its set-up; use node.url, or $BASE_URL in a script"
+    if all(request.status >= 400 for request in requests):
+        first = f"beginning with {requests[0].status} for {requests[0].title}"
+        return f"every request of the journey failed, {first}"
+    if not any(request.writes for request in requests):
+        return (
+            "the journey changed nothing in the databases that are compared; check that the application uses "
+            "the run's database, and not a file or a database of its own"
+        )
+    return ""

@@ -1,0 +1,91 @@
+"""Records a journey: each request, with the contents of the databases before it.
+
+A request can then be sent again at any time, because its ids, tokens and cookies fit those contents.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from http import HTTPStatus
+from itertools import takewhile
+from typing import Final, NamedTuple
+
+from stormcellar.harness.definitions.journey.messages import Request, Response, listed
+from stormcellar.harness.definitions.journey.stage import FIRST_LOOK_S, Contents, Stage
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
+REQUESTS_MAX: Final = 100
+BRIEF_S: Final = 0.3
+BRIEF_WAITS: Final = 4
+READS: Final = ("GET", "HEAD", "OPTIONS")
+_STATIC: Final = re.compile(r"(image|font|audio|video)/|text/css|\w+/(x-)?(javascript|wasm|font)")
+
+
+class Stop(NamedTuple):
+    """A request of the journey, with its status, the contents before it, and the tables that it had changed
+    when it was answered."""
+
+    request: Request
+    status: int
+    before: Contents
+    tables: frozenset[str] = frozenset()
+
+
+def is_idle_read(stop: Stop, response: Response, earlier: Sequence[Stop]) -> bool:
+    """Whether a request has only fetched a static file, or repeats a read since the last change."""
+    if not _only_reads(stop):
+        return False
+    if response.status == HTTPStatus.NOT_MODIFIED or any(
+        map(_STATIC.match, listed(response.headers, "content-type"))
+    ):
+        return True
+    return any(other.request == stop.request for other in takewhile(_only_reads, reversed(earlier)))
+
+
+def _only_reads(stop: Stop) -> bool:
+    return stop.request.method in READS and not stop.tables
+
+
+class Recorder:
+    """A proxy gives each request of the journey to `forward`."""
+
+    def __init__(self, stage: Stage, skips_idle_reads: bool = False) -> None:
+        self._skips_idle_reads = skips_idle_reads
+        self.stops: list[Stop] = []
+        self._stage = stage
+        self._is_setting_up = False
+
+    @contextmanager
+    def setting_up(self) -> Iterator[None]:
+        """The requests within the block are not recorded."""
+        self._is_setting_up = True
+        try:
+            yield
+        finally:
+            self._is_setting_up = False
+
+    def forward(self, request: Request) -> Response:
+        """Waits only briefly for the jobs of earlier requests, because the client has a timeout."""
+        stage = self._stage
+        if self._is_setting_up:
+            return stage.transport.send(request)
+        stage.settle(BRIEF_S if stage.workers or stage.is_simulated else FIRST_LOOK_S, BRIEF_WAITS)
+        before = stage.read()
+        with stage.jobs_deferred():
+            response = stage.transport.send(request)
+        tables = frozenset(change.table for change in stage.changes(before))
+        stage.run_jobs()
+        stop = Stop(request, response.status, before, tables)
+        if self._skips_idle_reads and is_idle_read(stop, response, self.stops):
+            return response
+        if len(self.stops) >= REQUESTS_MAX:
+            raise ValueError(
+                f"a journey can have {REQUESTS_MAX} requests; split it, or send the first ones "
+                "within `with set_up:`"
+            )
+        self.stops.append(stop)
+        return response

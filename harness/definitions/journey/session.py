@@ -1,0 +1,173 @@
+"""One try of a journey: it sends the requests when the script says so, and then collects the facts."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from functools import partial
+from itertools import count
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.facts import Crash, Experiment, Facts, Outcome, Reply, Span
+from stormcellar.checkers.serial.judge import completed, has_serial_data
+from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.definitions.journey.experiments import Experiments, Left
+from stormcellar.harness.definitions.journey.stage import Contents, Stage, reply_of
+from stormcellar.harness.definitions.journey.survey import Recording
+from stormcellar.harness.definitions.journey.transports import Transport
+
+HOLDS_S: Final = 2.0
+"""After a crash, the result must still be right this much later, because a restarted worker may repeat a
+job."""
+RECLAIM_MAX_S: Final = 930.0
+"""In the simulator, a queue may take this long to give a crashed worker's job out again."""
+JITTER_S: Final = {True: 0.04, False: 0.4}
+"""How much the time of a request varies, in the simulator and on real processes."""
+
+
+class Setting(NamedTuple):
+    """What all tries of a journey share. Jobs get up to `horizon_s` before their work counts as missing. The
+    last three are as in `Facts`."""
+
+    stage: Stage
+    recording: Recording
+    experiments: Experiments
+    horizon_s: float = 0.0
+    ignored: tuple[str, ...] = ()
+    mails: tuple[str, ...] = ()
+    calls: tuple[str, ...] = ()
+
+
+class Session:
+    """The constructor restores the contents before the request at the position `base`. It and the methods
+    raise `NotRestorable`."""
+
+    def __init__(self, setting: Setting, base: int) -> None:
+        self._setting, self._stage, self._base = setting, setting.stage, base
+        self._before = setting.recording.before(base)
+        self._replies: dict[Span, Reply] = {}
+        self._events = count()
+        self._when_broken: Sequence[Change] = ()
+        self._crash: Crash | None = None
+        self._was_held = False
+        self._known = setting.recording.known
+        self._waited_s = self._changed_s = 0.0
+        self._stage.restore(self._before)
+        self._stage.steer(Traffic.begin_try)
+        self._began_s = time.time()
+
+    def send(self, position: int, transport: Transport) -> int:
+        """Returns the status, or raises OSError. Several threads may call it at once."""
+        began, began_s, response = next(self._events), time.monotonic(), None
+        try:
+            response = transport.send(self._setting.recording.stops[position].request)
+            return response.status
+        finally:
+            reply, ended = reply_of(response, began_s), next(self._events)
+            in_hold = reply.is_error and bool(self._stage.steer(Traffic.is_holding))
+            self._replies[Span(position, began, ended, in_hold)] = reply
+            if response is None:
+                self._when_broken = self._stage.changes(self._before)
+
+    def settle(self, has_crashed: bool = False) -> None:
+        """Waits for the jobs. If some of their work seems to be missing then, a job may still be on its way,
+        such as one that is retried, so the wait continues up to the horizon. After a crash, a worker may
+        repair any table."""
+        self._was_held = bool(self._stage.steer(Traffic.end_try))
+        if self._stage.steer(Traffic.has_held_job) and not any(known.has_job for known in self._known):
+            # The job is so quick that the survey has taken it for a part of its request.
+            self._known = tuple([replace(known, has_job=not known.is_read) for known in self._known])
+        if has_crashed:
+            acknowledged = self._stage.changes(self._setting.recording.before(0), self._before)
+            self._crash = Crash(tuple(self._when_broken), tuple(acknowledged))
+        self._stage.release_jobs()
+        self._stage.settle()
+        if has_crashed:
+            self._wait_for_recovery()
+        elif self._is_judged and self._setting.recording.of_jobs:
+            self._wait_until_explained(self._setting.horizon_s)
+
+    def facts(self) -> Facts | None:
+        """Plays the experiments that the judge needs, which changes the contents. Returns None if the
+        requests were only observed: one at a time, without a hold or a crash."""
+        experiments = self._setting.experiments
+        left = Left(self._stage.read(), self._began_s, self._changed_s)
+        if not self._is_judged:
+            self._prepare(left)
+            return None
+        facts = self._so_far(left.contents)
+        facts = replace(facts, got=replace(facts.got, reads=experiments.send_reads()))
+        return completed(facts, partial(experiments.play, left=left))
+
+    @property
+    def _is_judged(self) -> bool:
+        has_overlap = any(span.overlaps(other) for span in self._replies for other in self._replies)
+        return has_overlap or self._was_held or self._crash is not None
+
+    def _prepare(self, left: Left) -> None:
+        """Plays the orders that the tries after an observation will need, so that they can stop waiting
+        early."""
+        if not (self._setting.horizon_s and (self._setting.recording.of_jobs or self._stage.workers)):
+            return
+        order = tuple([span.position for span in self._replies])
+        for length in range(max(0, len(order) - 2), len(order) + 1):
+            plain = Experiment(self._base, order[:length])
+            self._setting.experiments.play(plain, left)
+            if length:
+                self._setting.experiments.play(replace(plain, manner="shifted"), left)
+
+    def _wait_for_recovery(self) -> None:
+        """A job may still be pending after the horizon, because its queue waits for a lease to expire. The
+        workers' statements usually name that time."""
+        stage, horizon_s = self._stage, self._setting.horizon_s
+        holds_s = HOLDS_S + stage.pause_s if stage.workers else 0.0
+        if self._wait_until_explained(horizon_s, holds_s) or not stage.workers:
+            return
+        if stage.is_simulated and not any(reply.is_error for reply in self._replies.values()):
+            named_s = stage.steer(Traffic.named_delays_s, time.time())
+            lease_s = max([delay_s for delay_s in named_s if delay_s <= RECLAIM_MAX_S], default=0.0)
+            self._wait_until_explained(horizon_s + lease_s, holds_s)
+        assert self._crash is not None
+        self._crash = replace(self._crash, waited_s=self._waited_s)
+
+    def _wait_until_explained(self, horizon_s: float, holds_s: float = 0.0) -> bool:
+        """Returns False if no serial order explains the data by the horizon."""
+        known = tuple(self._setting.experiments.kept.items())
+        pause_s, has_held, is_explained = 0.05, False, False
+        changes: Sequence[Change] | None = None
+        of_jobs = None if self._crash else self._setting.recording.of_jobs
+        while self._waited_s < horizon_s:
+            facts = self._so_far(self._stage.read_compared())
+            if facts.got.changes != changes:
+                if changes is not None:
+                    self._changed_s = self._waited_s
+                changes = facts.got.changes
+                is_explained = has_serial_data(replace(facts, serial=known), of_jobs)
+            if is_explained and (has_held or not holds_s):
+                return True
+            has_held, pause_s = is_explained, min(2 * pause_s, max(HOLDS_S, horizon_s / 10))
+            step_s = holds_s if is_explained else pause_s
+            self._stage.sleep(step_s)
+            self._waited_s += step_s
+        return False
+
+    def _so_far(self, contents: Contents) -> Facts:
+        setting = self._setting
+        spans = sorted(self._replies, key=lambda span: span.began)
+        replies = tuple([self._replies[span] for span in spans])
+        got = Outcome(replies, tuple(self._stage.changes(self._before, contents)), self._began_s, time.time())
+        return Facts(
+            self._known,
+            self._base,
+            tuple(spans),
+            got,
+            crash=self._crash,
+            habits=setting.recording.habits,
+            ignored=setting.ignored,
+            mails=setting.mails,
+            calls=setting.calls,
+            jitter_s=JITTER_S[self._stage.is_simulated],
+        )

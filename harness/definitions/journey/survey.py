@@ -1,0 +1,205 @@
+"""Sends each recorded request once more by itself, to learn what it changes and how long its jobs take."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+
+from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.facts import READS, Habits, Known, Reply
+from stormcellar.checkers.serial.model import has_written
+from stormcellar.checkers.serial.times import NUMBER
+from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.definitions.journey.messages import NO_PAGE
+from stormcellar.harness.definitions.journey.recording import Stop
+from stormcellar.harness.definitions.journey.stage import FIRST_LOOK_S, Contents, Stage
+
+WATCH_S: Final = {(True, True): 2.5, (True, False): 1.2, (False, True): 0.3, (False, False): FIRST_LOOK_S}
+"""The least time for which a request's jobs are awaited, by whether the service has workers and whether it is
+simulated."""
+AT_ONCE_S: Final = 0.1
+SHORT_REST_S: Final = 1.0
+
+
+class RequestSummary(msgspec.Struct, frozen=True):
+    """`repeats` says whether the request had the same status when it was sent again after a restore. It
+    `works` if it succeeds, and changes more than a request for a missing page does. `tables` are those that
+    it changes before its jobs."""
+
+    title: str
+    status: int
+    writes: bool
+    repeats: bool
+    route: str = ""
+    works: bool = False
+    is_page: bool = False
+    has_job: bool = False
+    tables: tuple[str, ...] = ()
+
+    @property
+    def is_read(self) -> bool:
+        return self.title.partition(" ")[0] in READS
+
+    @property
+    def may_be_refused(self) -> bool:
+        """A form is usually refused with the status 200 or a redirect, and then changes nothing."""
+        return 400 <= self.status < 500 or not (self.is_read or self.works or self.status >= 500)
+
+
+class Survey(msgspec.Struct, frozen=True):
+    """What the search needs to know of a recording. Jobs need `pause_s`, and workers have rested for up to
+    `rest_s` between two polls. `bookkeeping` has the tables that even a request for a missing page writes,
+    and `falling` the numbers that the journey has lowered without reaching 0."""
+
+    requests: list[RequestSummary]
+    pause_s: float
+    has_workers: bool
+    bookkeeping: list[str]
+    falling: list[str]
+    rest_s: float = 0.0
+
+
+class Recording(NamedTuple):
+    """A journey that is ready for tries. No job is pending in the contents of its `stops`, or at its
+    `end`."""
+
+    stops: Sequence[Stop]
+    end: Contents
+    known: tuple[Known, ...]
+    habits: Habits
+    survey: Survey
+    of_jobs: frozenset[str] = frozenset()
+    """The tables that jobs write."""
+
+    def before(self, position: int) -> Contents:
+        return self.stops[position].before if position < len(self.stops) else self.end
+
+
+class _Alone(NamedTuple):
+    """A request by itself. `job_s` is the time until its jobs had made their last change, or 0."""
+
+    reply: Reply
+    own: list[Change]
+    with_jobs: list[Change]
+    job_s: float
+
+
+def surveyed(stage: Stage, stops: Sequence[Stop], horizon_s: float) -> Recording:
+    """Begins right after the journey, whose jobs get `horizon_s`. It sets the stage's `pause_s` and
+    `when_idle`, and leaves the contents of the journey's end."""
+    least_s = WATCH_S[bool(stage.workers), stage.is_simulated]
+    slowest_s = _drain(stage, max(horizon_s, least_s))
+    end, rest_s = stage.read(), stage.steer(Traffic.longest_rest_s) or 0.0
+    plays = [_alone(stage, stop, max(least_s, 1.5 * slowest_s) + rest_s) for stop in stops]
+    job_s = max([FIRST_LOOK_S, slowest_s, *(play.job_s for play in plays)])
+    waits_for_polls = job_s > AT_ONCE_S or rest_s < SHORT_REST_S
+    stage.pause_s = job_s + min(job_s, 1.0) + (rest_s if waits_for_polls else 0.0)
+    if any(play.job_s for play in plays):
+        stops = [_without_pending_jobs(stage, stop) for stop in stops]
+    of_any = _of_missing_page(stage, stops[0]) if stops else []
+    stage.restore(end)
+    refused = [play for play in plays if 400 <= play.reply.status < 500]
+    habits = Habits(
+        tuple(of_any), tuple([change for play in refused for change in play.own]), tuple(stage.when_idle)
+    )
+    summaries = [_summary(stop, play, of_any) for stop, play in zip(stops, plays, strict=True)]
+    has_jobs = any(summary.has_job for summary in summaries)
+    known = [
+        Known(summary.title, summary.route, tuple(sorted(stop.tables)), has_jobs and _may_queue(summary))
+        for stop, summary in zip(stops, summaries, strict=True)
+    ]
+    falling = _falling([change for play in plays for change in play.with_jobs])
+    bookkeeping = sorted({change.table for change in of_any})
+    survey = Survey(summaries, stage.pause_s, bool(stage.workers), bookkeeping, falling, rest_s)
+    of_jobs: set[str] = set()
+    for play in plays:
+        of_jobs.update(change.table for change in play.with_jobs if change not in play.own)
+    return Recording(stops, end, tuple(known), habits, survey, frozenset(of_jobs))
+
+
+def _may_queue(request: RequestSummary) -> bool:
+    """A request that was refused in the journey may succeed in another order."""
+    return request.has_job or not (request.is_read or request.works)
+
+
+def _drain(stage: Stage, horizon_s: float) -> float:
+    """Lets everything that is pending happen, and returns the longest time that one job has needed. What
+    still changes in a second horizon is no job of the journey."""
+    seen = stage.watch(horizon_s)
+    if seen and seen[-1][0] > max(horizon_s / 3, AT_ONCE_S):
+        later = [change for _, changes in stage.watch(horizon_s) for change in changes]
+        stage.when_idle = list({change.place: change for change in later}.values())
+    times = [at_s for at_s, changes in seen if stage.work_among(changes)]
+    return max([later_s - at_s for at_s, later_s in zip([0.0, *times], times, strict=False)], default=0.0)
+
+
+def _alone(stage: Stage, stop: Stop, watch_s: float) -> _Alone:
+    with stage.jobs_deferred():
+        stage.restore(stop.before)
+        reply = stage.send(stop.request)
+    answered = stage.read()
+    stage.run_jobs()
+    has_begun = bool(stage.work_among(stage.changes(answered)))
+    times = [at_s for at_s, changes in stage.watch(watch_s) if stage.work_among(changes)]
+    if times and times[-1] > max(watch_s / 2, AT_ONCE_S):
+        stage.settle(watch_s)
+    job_s = max(times, default=FIRST_LOOK_S if has_begun else 0.0)
+    return _Alone(reply, stage.changes(stop.before, answered), stage.changes(stop.before), job_s)
+
+
+def _without_pending_jobs(stage: Stage, stop: Stop) -> Stop:
+    """The journey did not wait for slow jobs, and one that is still pending would run at any time in a
+    try."""
+    with stage.jobs_deferred():
+        stage.restore(stop.before)
+    stage.run_jobs()
+    if not stage.work_among(stage.changes(stop.before)):
+        return stop
+    return stop._replace(before=stage.read(), tables=frozenset())
+
+
+def _of_missing_page(stage: Stage, stop: Stop) -> list[Change]:
+    stage.restore(stop.before)
+    reply = stage.send(stop.request._replace(method="GET", target=NO_PAGE, body=b""))
+    stage.settle()
+    return stage.work_among(stage.changes(stop.before)) if 400 <= reply.status < 500 else []
+
+
+def _summary(stop: Stop, play: _Alone, of_any: Sequence[Change]) -> RequestSummary:
+    does_more = not _written(play.with_jobs) <= _written(of_any) or len(play.with_jobs) > len(of_any)
+    repeats = play.reply.status == stop.status
+    return RequestSummary(
+        stop.request.title,
+        stop.status,
+        writes=bool(play.with_jobs or stop.tables),
+        repeats=repeats,
+        route=stop.request.shape,
+        works=stop.status < 400 and (does_more or bool(stop.tables - {change.table for change in of_any})),
+        is_page=play.reply.body.lstrip().startswith("<"),
+        has_job=play.job_s > 0,
+        tables=tuple(sorted({change.table for change in play.own})),
+    )
+
+
+def _written(changes: Sequence[Change]) -> set[tuple[str, str]]:
+    found: set[tuple[str, str]] = set()
+    for change in changes:
+        found.update(
+            (change.table, name) for name in change.values or change.before if has_written(change, name)
+        )
+    return found
+
+
+def _falling(changes: Sequence[Change]) -> list[str]:
+    """A stock or a balance that never runs out hides what the application does at its limit."""
+    lowest: dict[str, float] = {}
+    for change in changes:
+        for column, value in change.values.items():
+            now, before = value or "", change.before.get(column) or ""
+            is_amount = NUMBER.fullmatch(now) and NUMBER.fullmatch(before) and not column.endswith("id")
+            if is_amount and float(now) < float(before):
+                name = f"{change.table}.{column}"
+                lowest[name] = min(lowest.get(name, float(now)), float(now))
+    return [f"{name} only fell to {value:g}" for name, value in lowest.items() if value > 0]

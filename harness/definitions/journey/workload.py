@@ -1,0 +1,252 @@
+"""A journey as a workload.
+
+Its set-up records the requests of the user's function. A try then consists of these operations:
+
+- `restore` puts back the contents before one request.
+- `request` sends one request. Its key is the request's number, with a letter if the try sends it twice.
+- `jobs` lets the jobs run that an earlier request has deferred.
+- `overlap-probe` asks for a missing page, to see whether the application responds during a hold. Such a try
+  is not compared.
+- `settle`, or `recover` after a crash, waits for all jobs.
+- `compare` plays the serial orders, and returns the facts, from which the checker judges.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass, field
+from difflib import get_close_matches
+from functools import partial
+from typing import Any, Final, Protocol
+
+import msgspec
+
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.verdict import Checker
+from stormcellar.harness.core.generators import once, phases
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.interfaces.workload import OnClient, Target, Workload
+from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.definitions.database.database import parameter_name
+from stormcellar.harness.definitions.database.function_session import service_values
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.journey.checker import OWN, PROBE, LikeOneAtATime
+from stormcellar.harness.definitions.journey.declaration import OWN_PARAMETERS, Journey
+from stormcellar.harness.definitions.journey.experiments import NEXT_SECOND_S, Experiments
+from stormcellar.harness.definitions.journey.messages import NO_PAGE, Request
+from stormcellar.harness.definitions.journey.proxy import Proxy
+from stormcellar.harness.definitions.journey.recording import Recorder
+from stormcellar.harness.definitions.journey.session import Session, Setting
+from stormcellar.harness.definitions.journey.stage import Stage
+from stormcellar.harness.definitions.journey.survey import WATCH_S, surveyed
+from stormcellar.harness.definitions.journey.transports import SocketTransport
+from stormcellar.harness.definitions.scenario.set_up import UnusableStep, run_function
+from stormcellar.harness.definitions.scenario.workload import ScenarioWorkload
+from stormcellar.harness.statements.datastores.base import HasPartitions, State
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
+SURVEY: Final = Op(process=0, f="survey", key="0")
+DEFERS: Final = "defers"
+"""With this in its value, a request's jobs wait for the operation `jobs`."""
+HORIZON_S: Final = {(True, True): 60.0, (True, False): 5.0, (False, True): 5.0, (False, False): 0.5}
+"""The longest time for which a job is awaited, by whether the service has workers and whether it is
+simulated."""
+SURVEY_S: Final = 36_000.0
+
+
+class HasState(Protocol):
+    def state(self, node: Node) -> State[Any] | None: ...
+
+
+@dataclass(frozen=True)
+class Parts:
+    """What a journey must know of its service. `compared` names the servers whose contents count, and `mails`
+    and `calls` the two kinds of fakes. `workers` are the nodes that no client reaches, and `programs` all
+    nodes that are no servers."""
+
+    servers: Mapping[str, HasState] = field(default_factory=dict)
+    compared: tuple[str, ...] = ()
+    mails: tuple[str, ...] = ()
+    calls: tuple[str, ...] = ()
+    workers: tuple[str, ...] = ()
+    programs: tuple[str, ...] = ()
+
+
+class JourneyWorkload(Workload):
+    """Without a schedule, a run only records the journey. The planner makes the schedules. All state lives in
+    the process of the clients, so everything that the checker needs is written into the history."""
+
+    functions: Mapping[str, Callable[..., Any]] | None = {}
+    repeats_final = False
+    final_s = 3_600.0
+    compares_contents = True
+    bookkeeping = tuple([name for name in OWN if name != "request"])
+
+    def __init__(self, journey: Journey, parts: Parts, concurrency: int, nodes: Sequence[str]) -> None:
+        """Raises ValueError."""
+        self.name, self.journey, self.parts = journey.name, journey, parts
+        rules = journey.options.rules
+        self._rules = ScenarioWorkload(rules, concurrency, nodes, only_rules=True) if rules else None
+        self._stage: Stage | None = None
+        self._session: Session | None = None
+        self._has_probed = False
+
+    def check_names(self, of_service: Collection[str]) -> None:
+        if self._rules:
+            self._rules.check_names(of_service)
+        for name in self.journey.of_service:
+            if name not in of_service:
+                offered = ", ".join((*OWN_PARAMETERS, *of_service))
+                raise ValueError(f"{self.name} asks for {name!r}; it can ask for {offered}")
+
+    # The recording -----------------------------------------------------------------------------------
+
+    async def set_up(self, on_client: OnClient) -> None:
+        if self._rules:
+            await self._rules.set_up(on_client)
+        run = partial(run_function, f"the journey {self.name}", on_client=partial(on_client, 0))
+        await run(self._prepare)
+        await run(self._walk)
+        self.set_up_s = SURVEY_S
+        await run(self._survey)
+
+    def _prepare(self, node: Node) -> None:
+        parts, values = self.parts, service_values.get()()
+        found = {name: server.state(values[parameter_name(name)]) for name, server in parts.servers.items()}
+        states = {name: state for name, state in found.items() if state is not None}
+        states |= {name: values[parameter_name(name)] for name in (*parts.mails, *parts.calls)}
+        compared = (*parts.compared, *parts.mails, *parts.calls)
+        stage = Stage(SocketTransport(node), states, compared, node.is_simulated, parts.workers, self.steer)
+        self._stage = stage
+        _check_ignored(self.journey.options.ignore, stage)
+        self._recorder = Recorder(stage, self.journey.options.skips_idle_reads)
+        self._proxy = Proxy(node, self._recorder.forward)
+        self.steer(Traffic.watch, parts.workers, parts.compared)
+        if parts.workers:  # nothing shows when a worker is ready
+            stage.sleep(WATCH_S[True, node.is_simulated])
+
+    def _walk(self, node: Node) -> Any:
+        function = self.journey.function
+        values = {**service_values.get()(), "node": self._proxy.node, "set_up": self._recorder.setting_up()}
+        asked = [name for name in inspect.signature(function).parameters if name in OWN_PARAMETERS]
+        return function(**{name: values[name] for name in (*asked, *self.journey.of_service)})
+
+    def _survey(self, node: Node) -> None:
+        """Ends with a pause, so that a try's timestamps differ from those of the recording."""
+        self._proxy.close()
+        for error in self._proxy.errors:
+            raise error
+        stage, options, parts = self._stage, self.journey.options, self.parts
+        assert stage is not None
+        horizon_s = self.horizon_s(node.is_simulated)
+        recording = surveyed(stage, self._recorder.stops, horizon_s)
+        experiments = Experiments(stage, recording)
+        horizon_s = max(horizon_s, 2 * stage.pause_s)
+        self._setting = Setting(
+            stage, recording, experiments, horizon_s, options.ignore, parts.mails, parts.calls
+        )
+        stage.pass_time(max(0.0, NEXT_SECOND_S - horizon_s))
+
+    def horizon_s(self, is_simulated: bool) -> float:
+        return self.journey.options.settle_s or HORIZON_S[bool(self.parts.workers), is_simulated]
+
+    def save(self) -> None:
+        if self._rules:
+            self._rules.save()
+
+    def restore(self) -> None:
+        self._session = None
+        if self._rules:
+            self._rules.restore()
+
+    def close(self) -> None:
+        if self._stage is not None:
+            self._stage.close()
+
+    # A try -------------------------------------------------------------------------------------------
+
+    def generator(self, seed: int) -> Generator:
+        return once(SURVEY)
+
+    def final_generator(self, history: Sequence[Op]) -> Generator:
+        """The comparison comes last, because it changes the databases."""
+        has_crashed = any(op.process == NEMESIS for op in history)
+        wait = Op(f="recover" if has_crashed else "settle", key="0w", final=True)
+        rules = [self._rules.final_generator([])] if self._rules else []
+        return phases(wait, *rules, Op(f="compare", key="0c", final=True))
+
+    async def perform(self, op: Op, node: Target) -> Any:
+        if self._rules and op.key is None:
+            return await self._rules.perform(op, node)
+        result = await node.run(partial(self._perform, op))
+        return None if result is None else {"result": result}
+
+    def _perform(self, op: Op, node: Node) -> Any:
+        stage, session = self._setting.stage, self._session
+        if op.f == "survey":
+            return msgspec.to_builtins(self._setting.recording.survey)
+        if op.f == "restore":
+            self._session, self._has_probed = Session(self._setting, self._position(op)), False
+        elif session is None:  # the run only records the journey, or shrinking has removed the restore
+            return None
+        elif op.f == "request":
+            with stage.jobs_deferred() if DEFERS in (op.value or ()) else nullcontext():
+                return session.send(self._position(op), SocketTransport(node))
+        elif op.f == "jobs":
+            stage.release_jobs()
+        elif op.f == PROBE:
+            self._has_probed = True
+            stage.send(Request("GET", NO_PAGE, (), b""), is_traced=True)
+        elif op.f == "compare":
+            return (
+                None if self._has_probed else {"facts": msgspec.to_builtins(session.facts(), str_keys=True)}
+            )
+        else:
+            session.settle(has_crashed=op.f == "recover")
+        return None
+
+    def _position(self, op: Op) -> int:
+        """A restore may also name the journey's end."""
+        last = len(self._setting.recording.stops)
+        if not 1 <= number_of(op) <= (last + 1 if op.f == "restore" else last):
+            raise LookupError(f"the journey no longer has a request {number_of(op)}")
+        return number_of(op) - 1
+
+    def completed(self, op: Op) -> Op:
+        return self._rules.completed(op) if self._rules and op.key is None else op
+
+    def steps_end_ns(self, history: Sequence[Op]) -> int | None:
+        return next((op.time for op in history if op.f == "compare"), None)
+
+    def is_read_only(self, op: Op) -> bool:
+        return op.f not in OWN
+
+    def reads_everything(self, op: Op) -> bool:
+        return op.f == "compare" or self.is_read_only(op)
+
+    def checkers(self) -> list[Checker]:
+        return [LikeOneAtATime(self.journey.options.strict), *(self._rules.checkers() if self._rules else ())]
+
+
+def number_of(op: Op) -> int:
+    """The number of the request that an operation names. Requests count from 1."""
+    return int((op.key or "").rstrip("abcdefgh"))
+
+
+def _check_ignored(ignore: Sequence[str], stage: Stage) -> None:
+    known: set[str] = set()
+    for state in stage.states.values():
+        if isinstance(state, HasPartitions):
+            state.keep_apart(ignore)
+        for table, columns in state.columns().items():
+            known |= {table, *(f"{table}.{column}" for column in columns)}
+    for name in ignore:
+        if name not in known and name.partition(":")[0].partition(".")[0] not in stage.compared:
+            similar = "".join(f"; did you mean {other!r}?" for other in get_close_matches(name, known, 1))
+            raise UnusableStep(
+                f"ignore has {name!r}, which is neither a table nor a column as table.column{similar}"
+            )

@@ -1,0 +1,301 @@
+"""Starts a node's daemons, and kills, stops or pauses them by signals (SIGKILL, SIGTERM, SIGSTOP).
+
+A daemon starts as a `sh` that waits for a line on its input, and then executes the daemon. In between, the
+undo log records the process; if the agent dies before it sends the line, the `sh` ends by itself. A signal
+goes to the daemon's whole process tree (`proc.process_tree`), and the answers report what /proc shows
+afterwards.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import secrets
+import signal
+import socket
+import subprocess
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from stormcellar.harness.hosts.agent.command import PATH, find
+from stormcellar.harness.hosts.agent.context import OPERATIONS, UNDOERS, Context, HostError, Value
+from stormcellar.harness.hosts.agent.deadline import wait_until
+from stormcellar.harness.hosts.agent.linux import proc
+
+KIND = "daemon"
+EFFECT_LIMIT_S = 1.0
+"""For a signal to take effect, within one operation."""
+KILL_LIMIT_S = 8.0
+"""A process that waits for a disk ends only after the wait."""
+RETRY_CHECKS = 20
+"""A child that was stopped between vfork and exec keeps its parent in state D. After so many checks all
+processes are continued for a moment, and stopped again."""
+LISTEN_LIMIT_S = 0.2
+POLL_S = 0.002
+TAIL_BYTES = 8000
+TAIL_LINES = 3
+LINE_CHARS_MAX = 300
+REASON = re.compile(
+    r"panic: |fatal error: |Exception in thread |PHP (Fatal|Parse) error: |\S+:\d+:in .* \([A-Z][\w:]+\)$"
+)
+"""The line that explains the end of a Go, Java, PHP or Ruby program, which a long stack trace follows."""
+NODE_VERSION = re.compile(r"Node\.js v\d")
+"""The last line that Node prints after an uncaught error."""
+
+
+@dataclass
+class Running:
+    """A daemon that the agent started and has not ended yet. `n` is its entry in the undo log; its own output
+    begins at byte `log_start` of `log`."""
+
+    child: subprocess.Popen[bytes]
+    identity: proc.Identity
+    tag: str
+    n: int
+    log: Path
+    log_start: int
+
+    def process_tree(self) -> list[proc.ProcessInfo]:
+        self.child.poll()  # reaps it
+        return proc.process_tree(self.identity, self.tag)
+
+    def look(self) -> Value:
+        """`state` is "running", "stopped" or "ended", judged by the first process alone, since this is called
+        often; `status` is as in `subprocess`."""
+        status = self.child.poll()
+        if status is not None:
+            return {"state": "ended", "status": status, "said": self.last_output()}
+        stopped = proc.inspect_process(self.child.pid).state in proc.STOPPED
+        return {"state": "stopped" if stopped else "running", "status": None, "pid": self.child.pid}
+
+    def last_output(self) -> str:
+        return last_output(self.log, self.log_start)
+
+
+def last_output(path: Path, start: int) -> str:
+    """The last lines of a program's output from byte `start` on, or the reason that it gives for its end."""
+    try:
+        with path.open("rb") as log:
+            log.seek(max(start, log.seek(0, os.SEEK_END) - TAIL_BYTES))
+            lines = log.read().decode(errors="replace").splitlines()
+    except OSError as error:
+        return f"cannot read its log {path}: {error.strerror}"
+    if uncaught := uncaught_in_node(lines):
+        return uncaught[:LINE_CHARS_MAX]
+    lines = [line.strip()[:LINE_CHARS_MAX] for line in lines if line.strip()]
+    reasons = [line for line in lines if REASON.match(line)]
+    return " / ".join(reasons[-1:] or lines[-TAIL_LINES:]) or "no output"
+
+
+def uncaught_in_node(lines: list[str]) -> str:
+    """The error that has ended Node, or nothing. Node prints the line of code with a caret below it, then the
+    error with its stack and its fields, and last its own version."""
+    if not any(map(NODE_VERSION.match, lines)):
+        return ""
+    carets = [number for number, line in enumerate(lines) if set(line.strip()) == {"^"}]
+    after = lines[carets[-1] + 1 :] if carets else []
+    return next((line.strip() for line in after if line.strip()), "")
+
+
+@OPERATIONS.add("start")
+def start(context: Context, args: Value) -> Value:
+    """Starts those `daemons` (`name`, `argv`, `env`, `log`) of `node` in `directory` that do not run yet.
+    Returns the names of the `started` ones and the state of all `daemons`."""
+    daemons = _of(context, args["node"])
+    started = []
+    for wanted in args["daemons"]:
+        there = daemons.get(wanted["name"])
+        if there is not None and there.child.poll() is None:
+            continue
+        if there is not None:
+            proc.kill_all(there.process_tree, KILL_LIMIT_S, POLL_S)  # children that outlived it
+            context.undo.done(there.n)
+        daemons[wanted["name"]] = _start(context, args["node"], args["directory"], wanted)
+        started.append(wanted["name"])
+    return {"started": started, "daemons": _look(daemons)}
+
+
+@OPERATIONS.add("kill")
+def kill(context: Context, args: Value) -> Value:
+    """Ends all processes of `node` with SIGKILL. `struck` daemons ran until now, those in `ended` have no
+    process left; `status` is each one's exit status. `gone`: daemons that had ended before, as `look` reports
+    them."""
+    daemons = _of(context, args["node"])
+    gone = _ended(daemons)
+    struck = [name for name in daemons if name not in gone]
+    proc.kill_all(
+        lambda: [p for daemon in daemons.values() for p in daemon.process_tree()], KILL_LIMIT_S, POLL_S
+    )
+    ended = [name for name, daemon in daemons.items() if not daemon.process_tree()]
+    status = {name: daemons[name].child.poll() for name in struck}
+    for name in ended:
+        context.undo.done(daemons.pop(name).n)
+    return {
+        "struck": struck,
+        "ended": [name for name in struck if name in ended],
+        "status": status,
+        "gone": gone,
+    }
+
+
+@OPERATIONS.add("stop")
+def stop(context: Context, args: Value) -> Value:
+    """Sends SIGTERM to the daemons of `node`, the last started first, and waits a moment; paused ones are
+    continued, as they could not end otherwise. Returns the state of all `daemons`; `struck` and `gone` as in
+    `kill`."""
+    daemons = _of(context, args["node"])
+    gone = _ended(daemons)
+    struck = [name for name in daemons if name not in gone]
+    for name in reversed(struck):
+        tree = daemons[name].process_tree()
+        proc.signal_all(tree, signal.SIGTERM)
+        proc.signal_all(tree, signal.SIGCONT)
+    _wait(lambda: all(daemons[name].child.poll() is not None for name in struck))
+    return {"struck": struck, "daemons": _look(daemons), "gone": gone}
+
+
+@OPERATIONS.add("end")
+def end(context: Context, args: Value) -> Value:
+    """Ends all processes of `node`: with SIGTERM, then with SIGKILL."""
+    stop(context, args)
+    return kill(context, args)
+
+
+@OPERATIONS.add("pause")
+def pause(context: Context, args: Value) -> Value:
+    """Stops all processes of `node` with SIGSTOP. `frozen` daemons are stopped by the evidence of /proc,
+    `going` ones are not."""
+    result: Value = {"frozen": [], "going": []}
+    for name, daemon in _of(context, args["node"]).items():
+        if daemon.child.poll() is None:
+            result["frozen" if _stop_tree(daemon) else "going"].append(name)
+    return result
+
+
+@OPERATIONS.add("resume")
+def resume(context: Context, args: Value) -> Value:
+    """Continues all processes of `node`. `going` and `frozen` as in `pause`, for daemons that had a stopped
+    process."""
+    result: Value = {"going": [], "frozen": []}
+    for name, daemon in _of(context, args["node"]).items():
+        if daemon.child.poll() is None:
+            had_stopped = any(process.state in proc.STOPPED for process in daemon.process_tree())
+            is_going = _continue_tree(daemon)  # in any case: a parent in state D does not show as stopped
+            if had_stopped:
+                result["going" if is_going else "frozen"].append(name)
+    return result
+
+
+@OPERATIONS.add("look")
+def look(context: Context, args: Value) -> Value:
+    """The state of every daemon by node and name, and the busy and whole time of the host's `processors`.
+    With `listens` (address, port): whether that port accepts connections, and the last output (`said`) of
+    each daemon."""
+    known: dict[str, dict[str, Running]] = context.state[KIND]
+    answer: Value = {
+        "nodes": {node: _look(daemons) for node, daemons in known.items()},
+        "processors": proc.processor_ticks(),
+    }
+    if "listens" in args:
+        address, port = args["listens"]
+        answer["listens"] = _listens(address, port)
+        for node, daemons in known.items():
+            for name, daemon in daemons.items():
+                answer["nodes"][node][name]["said"] = daemon.last_output()
+    return answer
+
+
+@UNDOERS.add(KIND)
+def undo(args: Value) -> str:
+    identity = proc.Identity(args["pid"], args["start"], args["boot"])
+    name = f"{args['name']} of {args['node']}"
+    if not proc.process_tree(identity, args["tag"]):
+        return f"{name} was not running"
+    if not proc.kill_all(lambda: proc.process_tree(identity, args["tag"]), KILL_LIMIT_S, POLL_S):
+        raise HostError(f"{name} (process {identity.pid}) is still running after SIGKILL")
+    return f"{name} was killed"
+
+
+def process_trees(context: Context, node: str) -> dict[str, list[proc.ProcessInfo]]:
+    """The running processes of a node by daemon, without daemons that have none."""
+    found = {name: daemon.process_tree() for name, daemon in _of(context, node).items()}
+    return {name: tree for name, tree in found.items() if tree}
+
+
+def _start(context: Context, node: str, directory: str, daemon: Value) -> Running:
+    tag = secrets.token_hex(8)
+    env = {"PATH": PATH, **daemon["env"], proc.TAG: tag}
+    words = [find("env"), "-i", *(f"{name}={value}" for name, value in env.items()), *daemon["argv"]]
+    path = Path(daemon["log"])
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open("ab") as log:
+        log_start = log.seek(0, os.SEEK_END)
+        child = subprocess.Popen(
+            [find("sh"), "-c", 'read -r _ && exec "$@" </dev/null', "sh", *words],
+            stdin=subprocess.PIPE,
+            stdout=log,
+            stderr=log,
+            cwd=directory,
+            env={"PATH": PATH, "LC_ALL": "C"},
+            start_new_session=True,
+        )
+    assert child.stdin is not None
+    try:
+        identity = proc.identify(child.pid)
+        entry = {"node": node, "name": daemon["name"], "tag": tag, **identity._asdict()}
+        n = context.undo.add(KIND, entry)
+        child.stdin.write(b"go\n")
+        return Running(child, identity, tag, n, path, log_start)
+    finally:
+        child.stdin.close()
+
+
+def _of(context: Context, node: str) -> dict[str, Running]:
+    known: dict[str, dict[str, Running]] = context.state[KIND]
+    return known.setdefault(node, {})
+
+
+def _look(daemons: dict[str, Running]) -> dict[str, Any]:
+    return {name: daemon.look() for name, daemon in daemons.items()}
+
+
+def _ended(daemons: dict[str, Running]) -> dict[str, Any]:
+    return {name: seen for name, seen in _look(daemons).items() if seen["state"] == "ended"}
+
+
+def _stop_tree(daemon: Running) -> bool:
+    checks = 0
+
+    def all_stopped() -> bool:
+        nonlocal checks
+        checks += 1
+        tree = daemon.process_tree()
+        if tree and all(process.state in proc.STOPPED for process in tree):
+            return True
+        proc.signal_all(tree, signal.SIGSTOP if checks % RETRY_CHECKS else signal.SIGCONT)
+        return False
+
+    return _wait(all_stopped)
+
+
+def _continue_tree(daemon: Running) -> bool:
+    def none_stopped() -> bool:
+        tree = daemon.process_tree()
+        proc.signal_all(tree, signal.SIGCONT)
+        return bool(tree) and all(process.state not in proc.STOPPED for process in tree)
+
+    return _wait(none_stopped)
+
+
+def _wait(condition: Callable[[], bool]) -> bool:
+    return wait_until(condition, EFFECT_LIMIT_S, POLL_S)
+
+
+def _listens(address: str, port: int) -> bool:
+    try:
+        socket.create_connection((address, port), LISTEN_LIMIT_S).close()
+    except OSError:
+        return False
+    return True

@@ -1,0 +1,147 @@
+"""Makes a node's disk slow: strace delays each call with which a daemon waits for its disk (fault injection
+by ptrace).
+
+strace attaches to running daemons, needs nothing of the kernel or the disk, and reports the duration of each
+call. When it ends, for whatever reason, the kernel detaches it. Cost: without a delay, a traced store of
+three nodes has 10 % less throughput. Not delayed: calls that only fill the page cache (`write`), files opened
+with O_DIRECT or O_SYNC, io_uring.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import secrets
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+from stormcellar.harness.hosts.agent import command
+from stormcellar.harness.hosts.agent.context import OPERATIONS, UNDOERS, Context, HostError, Value
+from stormcellar.harness.hosts.agent.deadline import wait_until
+from stormcellar.harness.hosts.agent.faults import disk_full
+from stormcellar.harness.hosts.agent.faults.daemons import process_trees
+from stormcellar.harness.hosts.agent.linux.proc import TAG, Identity, boot_id, process_tree, signal_all
+
+KIND = "tracer"
+CALLS = "?fsync,?fdatasync,?sync_file_range,?sync_file_range2,?msync,?syncfs,?sync"
+ATTACH_LIMIT_S = 3.0
+END_LIMIT_S = 0.3
+"""For a tracer to detach by itself, before it is killed."""
+POLL_S = 0.002
+_TOOK_S = re.compile(r"<(\d+\.\d+)>$")
+
+
+@OPERATIONS.add("disk-slow")
+def slow(context: Context, args: Value) -> Value:
+    """Delays each sync of the daemons of `node` by `delay_ms`, except for processes that are traced already.
+    `traced`: the processes that the tracer has attached to, by the evidence of /proc. `before_ms`: the
+    duration of a synced write of our own, beside the directory `beside`; -1 if it fails."""
+    node, tracers = args["node"], context.state[KIND]
+    own, began = context.state[disk_full.KIND].get(node), time.monotonic()
+    refused = disk_full.refusal(Path(args["beside"]).parent if own is None else own.mount)
+    before_ms = -1.0 if refused else round((time.monotonic() - began) * 1000, 1)
+    traced: list[int] = []
+    for last in (False, False, True):  # a process that is ending, or executing another program, refuses
+        pids = [process.pid for tree in process_trees(context, node).values() for process in tree]
+        free = [pid for pid in pids if _tracer(pid) == 0]
+        if not free:
+            break
+        tracer = Tracer(context, node, free, args["delay_ms"])
+        try:
+            traced = tracer.attached()
+        except HostError:
+            context.undo.done(tracer.n)
+            if last:
+                raise
+            continue
+        tracers.setdefault(node, []).append(tracer)
+        break
+    return {"traced": traced, "before_ms": before_ms}
+
+
+@OPERATIONS.add("disk-mend")
+def mend(context: Context, args: Value) -> Value:
+    """Frees the space on the disk of `node` and ends its delays. Returns the results of `disk_full.empty`,
+    and: `took_ms`, the duration of each delayed sync; `traced`, the processes that were traced until now."""
+    result = {**disk_full.empty(context, args), "took_ms": [], "traced": []}
+    for tracer in context.state[KIND].pop(args["node"], []):
+        result["traced"] += [pid for pid in tracer.pids if _tracer(pid) == tracer.child.pid]
+        result["took_ms"] += tracer.end()
+        context.undo.done(tracer.n)
+    return result
+
+
+class Tracer:
+    """One strace, attached to some processes and to their future children."""
+
+    def __init__(self, context: Context, node: str, pids: list[int], delay_ms: float) -> None:
+        self.pids = pids
+        self._tag = secrets.token_hex(8)
+        self._calls = context.state_dir / f"syncs.{self._tag}"
+        words = [command.find("strace"), "-f", "-qqq", "-T", "-o", str(self._calls), "-e", "signal=none"]
+        words += ["-e", f"trace={CALLS}", "-e", f"inject={CALLS}:delay_enter={round(delay_ms * 1000)}"]
+        words += [word for pid in pids for word in ("-p", str(pid))]
+        self.n = context.undo.add(KIND, {"node": node, "tag": self._tag, "calls": str(self._calls)})
+        self.child = subprocess.Popen(
+            words,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            env={"PATH": command.PATH, TAG: self._tag},
+            start_new_session=True,
+        )
+
+    def attached(self) -> list[int]:
+        """Waits until it has attached to all processes that still live, and returns them. Raises
+        `HostError`."""
+        alive: list[int] = []
+
+        def has_all() -> bool:
+            alive[:] = [pid for pid in self.pids if _tracer(pid) is not None]
+            return all(_tracer(pid) == self.child.pid for pid in alive)
+
+        wait_until(lambda: has_all() or self.child.poll() is not None, ATTACH_LIMIT_S, POLL_S)
+        if not has_all():
+            self.end()
+            assert self.child.stderr is not None
+            errors = self.child.stderr.read().decode(errors="replace")
+            raise HostError(f"strace cannot attach: {' '.join(errors.split()) or 'no error message'}")
+        return alive
+
+    def end(self) -> list[float]:
+        """Detaches; returns the duration of each sync in milliseconds."""
+        self.child.send_signal(signal.SIGTERM)
+        try:
+            self.child.wait(END_LIMIT_S)
+        except subprocess.TimeoutExpired:
+            self.child.kill()
+            self.child.wait()
+        if not self._calls.exists():
+            return []
+        found = map(_TOOK_S.search, self._calls.read_text(errors="replace").splitlines())
+        self._calls.unlink()
+        return [round(float(took[1]) * 1000, 1) for took in found if took]
+
+
+@UNDOERS.add(KIND)
+def undo(args: Value) -> str:
+    """SIGKILL is safe: the kernel detaches a dead tracer."""
+    left = process_tree(Identity(0, 0, boot_id()), args["tag"])
+    signal_all(left, signal.SIGKILL)
+    if os.path.exists(args["calls"]):
+        os.unlink(args["calls"])
+    return f"the tracer of {args['node']} {'was ended' if left else 'was not running'}"
+
+
+def _tracer(pid: int) -> int | None:
+    """The process that traces all threads of `pid`; 0 if there is no such one; None if `pid` is gone."""
+    found = set()
+    try:
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            status = Path(f"/proc/{pid}/task/{thread}/status").read_bytes()
+            found.add(int(status.partition(b"\nTracerPid:")[2].split()[0]))
+    except (OSError, IndexError):
+        return None
+    return found.pop() if len(found) == 1 else 0

@@ -1,2 +1,0 @@
-"""What workloads and faults implement and use. They import nothing else of the harness but the generators and
-`cluster/base.py`."""

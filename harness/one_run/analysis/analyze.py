@@ -1,0 +1,233 @@
+"""Analyzes a recorded run into a verdict, a fault ledger and notes, right after the run, or by
+`harness analyze`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.availability import Availability
+from stormcellar.checkers.compose import check_all
+from stormcellar.checkers.history import Op, PairedHistory
+from stormcellar.checkers.notes import DataElsewhere, NodeExited, PatternTested, Remark, first_of
+from stormcellar.checkers.read_back import ReadBack
+from stormcellar.checkers.recovery import Recovery
+from stormcellar.checkers.stats import Stats
+from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.core.interfaces import fault_ledger
+from stormcellar.harness.core.interfaces.fault import RequestedFault
+from stormcellar.harness.core.interfaces.store_rules import Replicas
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan
+from stormcellar.harness.core.records.run_dir import RunDir, read_lines
+from stormcellar.harness.core.runner.followers import is_for_cluster
+from stormcellar.harness.core.runner.observer import Observer
+from stormcellar.harness.core.runner.processors import describe_shortages, united
+from stormcellar.harness.core.runner.quiet_phase import has_own_clients, served_by
+from stormcellar.harness.core.runner.run import RecordedRun
+from stormcellar.harness.core.runner.stalls import Stall, describe_stalls
+from stormcellar.harness.one_run.analysis import liveness
+from stormcellar.harness.one_run.analysis.acceptance import Itemized, accepted_in, accepting
+from stormcellar.harness.one_run.analysis.client_errors import client_errors, hidden_errors
+from stormcellar.harness.one_run.analysis.expected_availability import should_serve
+from stormcellar.harness.one_run.analysis.http_errors import http_errors
+from stormcellar.harness.one_run.analysis.node_errors import node_errors
+from stormcellar.harness.one_run.analysis.notes import in_words
+from stormcellar.harness.one_run.analysis.promises import checkers_of
+from stormcellar.harness.one_run.analysis.recovery import coordinator, crashes, fault_free_periods
+from stormcellar.harness.one_run.analysis.slowness import overload, slow_recovery
+from stormcellar.harness.one_run.analysis.stuck import waiting_places, with_quiet_phase
+from stormcellar.harness.one_run.analysis.summary import RunSummary
+from stormcellar.harness.one_run.assembly.catalog import placement_of
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
+
+def analyze(
+    plan: Plan,
+    workload: Workload,
+    requested: Sequence[RequestedFault],
+    recorded: RecordedRun,
+    run_dir: RunDir,
+    notes: Sequence[str] = (),
+    observer: Observer | None = None,
+) -> RunSummary:
+    """The workload's checkers judge the history first, then those of availability, recovery, reads after a
+    crash, completed operations, and faults."""
+    history = PairedHistory(recorded.history)
+    entries = fault_ledger.ledger(history, requested)
+    checkers = checkers_of(plan, workload)
+    if plan.repair != "all":
+        checkers.append(FunctionChecker(liveness.NAME, partial(liveness.judge, plan, workload, requested)))
+    if placement := placement_of(plan):  # of other systems it is not known when they should answer
+        judge_availability = partial(_availability, plan, workload, requested, recorded, placement)
+        checkers.append(FunctionChecker(Availability.name, judge_availability))
+    in_logs = node_errors(plan, run_dir, entries)
+    if in_logs.verdict is not None:
+        checkers.append(Itemized(in_logs.verdict, in_logs.violations))
+    if (of_responses := http_errors(plan, history, in_logs.unexplained)) is not None:
+        of_each = [
+            http_errors(plan, history, in_logs.unexplained, f) for f in of_responses.details["responses"]
+        ]
+        checkers.append(Itemized(of_responses, [*filter(None, of_each)]))
+    periods = fault_free_periods(entries, requested)
+    recovery = Recovery(periods, coordinator(plan), recorded.stayed_down)
+    overloaded = slow = ""
+    if has_own_clients(plan):
+        everything = [*recorded.history, *recorded.quiet]
+        overloaded = overload(plan, everything, entries)
+        if not overloaded:
+            is_served = served_by(plan, workload)
+            slow = slow_recovery(everything, is_served, periods, entries, is_for_cluster(plan))
+    observed = {"overload": overloaded, "slow recovery": slow}
+    remarks = [Remark(subject, text) for subject, text in observed.items() if text]
+
+    def judge_recovery(events: list[Op]) -> Verdict:
+        found = with_quiet_phase(recovery.check(events), plan, workload, requested, recorded, entries)
+        return replace(found, notes=(*found.notes, *remarks))
+
+    checkers += [
+        FunctionChecker(recovery.name, judge_recovery),
+        ReadBack(
+            crashes(entries, requested),
+            workload.is_read_only,
+            workload.reads_everything,
+            workload.how_to_read,
+            workload.knows_reads,
+            bool(plan.schedule),
+        ),
+        FunctionChecker(Stats.name, partial(_stats, plan, recorded, overloaded, workload)),
+        FunctionChecker("faults", lambda _: fault_ledger.judge(entries, requested)),
+    ]
+    unused = _unused_servers(plan, run_dir)
+    if elsewhere := first_of(DataElsewhere, recorded.typed_notes):
+        blind = Verdict("databases", Status.VACUOUS, in_words(elsewhere), {}, explains_others=True)
+        checkers.append(FunctionChecker(blind.checker, lambda _: blind))
+    elif unused and plan.cluster not in SIMULATED:
+        vacuous = Verdict("databases", Status.VACUOUS, unused, {}, explains_others=True)
+        checkers.append(FunctionChecker(vacuous.checker, lambda _: vacuous))
+    takes_messages = "quorums" in plan.offers
+    advice = "raise Refused" if not takes_messages else "its session answers Failed, or raises NotSent"
+    errors = client_errors(history, entries, advice, plan.forbid_errors, in_logs.unexplained or ())
+    if errors.violation is not None:
+        checkers.append(Itemized(errors.violation, errors.violations))
+    checkers = accepting(plan.accept, checkers)
+    if observer is not None:
+        checkers = observer.watched(checkers)
+    verdict = check_all(checkers, history, "run")
+    verdict = replace(verdict, parts=tuple(map(_with_remarks, verdict.parts)))
+    if workload.bookkeeping:
+        outline = {"bookkeeping": list(workload.bookkeeping), "steps_end_ns": workload.steps_end_ns(history)}
+        verdict = replace(verdict, details=outline)
+    notes = [*_demo_note(plan), *notes]
+    notes += [
+        in_words(note) for note in recorded.typed_notes if not isinstance(note, NodeExited | PatternTested)
+    ]
+    notes += [*recorded.notes, *errors.notes, *describe_stalls(recorded.stalls)]
+    notes += accepted_in(verdict)
+    notes += [*in_logs.notes, *map(in_words, remarks), *filter(None, [unused])]
+    if any(part.details.get("stuck") for part in verdict.parts):
+        notes += waiting_places(plan, run_dir)
+    if verdict.status is Status.INVALID:
+        notes += hidden_errors(history, entries)
+    return RunSummary(
+        plan=plan,
+        history=history,
+        verdict=verdict,
+        entries=entries,
+        digest=recorded.digest,
+        run_dir=run_dir.path,
+        interrupted_s=recorded.interrupted_s,
+        failures=list(dict.fromkeys([*recorded.failures, *errors.failures])),
+        notes=list(dict.fromkeys(notes)),
+        stalls=recorded.stalls,
+        shortages=recorded.shortages,
+        stayed_down=recorded.stayed_down,
+        typed_notes=[*recorded.typed_notes, *verdict.all_notes],
+    )
+
+
+def _with_remarks(verdict: Verdict) -> Verdict:
+    """Adds the notes in words to the details, where the readers of `results.json` find them."""
+    if not verdict.notes:
+        return verdict
+    return replace(verdict, details={**verdict.details, "remarks": list(map(in_words, verdict.notes))})
+
+
+@dataclass
+class FunctionChecker:
+    """A function as a checker. An exception in it does not end the analysis."""
+
+    name: str
+    check: Callable[[list[Op]], Verdict]
+
+
+def _availability(
+    plan: Plan,
+    workload: Workload,
+    requested: Sequence[RequestedFault],
+    recorded: RecordedRun,
+    placement: Replicas,
+    history: list[Op],
+) -> Verdict:
+    """Unknown if all that was missed may be due to a shortage of processor time."""
+
+    def judge(unjudged: Sequence[Stall]) -> Verdict:
+        expected = should_serve(
+            history, requested, plan.nodes, plan.concurrency, placement, workload, unjudged
+        )
+        return Availability(expected).check(history)
+
+    verdict = judge(recorded.stalls)
+    if verdict.status is not Status.INVALID or not recorded.shortages:
+        return verdict
+    if judge(united([*recorded.stalls, *recorded.shortages])).status is Status.INVALID:
+        return verdict
+    summary = f"{_shortage(plan, recorded)}; {verdict.summary}"
+    return replace(verdict, status=Status.UNKNOWN, summary=summary, explains_others=True)
+
+
+def _unused_servers(plan: Plan, run_dir: RunDir) -> str:
+    """A sentence if there are any. A simulated application cannot reach any other server."""
+    if not (names := read_lines(run_dir.unused, str)):
+        return ""
+    unused = f"{' and '.join(names)} never received a query from the application"
+    if plan.cluster in SIMULATED:
+        return f"{unused}, so faults there tested nothing"
+    return (
+        f"{unused}, which probably uses another server, such as your own, and may have changed its data; "
+        f"check that it gets {{{names[0]}_url}}, and that no settings file or .env overrides that"
+        " (the queries to a SQLite() are only seen in Python's sqlite3)"
+    )
+
+
+def _stats(
+    plan: Plan, recorded: RecordedRun, overloaded: str, workload: Workload, history: list[Op]
+) -> Verdict:
+    """A long shortage of processor time, or an overload, is the first reason why few operations succeeded."""
+    verdict = Stats(plan.min_ok).check(history)
+    has_faults = bool(verdict.details["nemesis"])
+    if verdict.status is Status.VACUOUS and workload.compares_contents and has_faults:
+        summary = "a fault has interrupted the requests, so the data that they left were judged"
+        return replace(verdict, status=Status.VALID, summary=summary, explains_others=False)
+    shortage = _shortage(plan, recorded, (recorded.interrupted_s or plan.time_limit_s) / 2) or overloaded
+    if verdict.status is not Status.VACUOUS or not shortage:
+        return verdict
+    return replace(verdict, summary=f"{shortage}; {verdict.summary}")
+
+
+def _shortage(plan: Plan, recorded: RecordedRun, min_s: float = 0.0) -> str:
+    """The longest shortage of processor time and its remedy; empty if it lasted less than `min_s`."""
+    shortage = describe_shortages(recorded.shortages, min_s)
+    options = [f"--rate ({plan.rate:g})", f"--concurrency ({plan.concurrency})"]
+    options += [f"--nodes ({len(plan.nodes)})"] if len(plan.nodes) > 1 else []
+    return shortage and f"{shortage}: lower {' or '.join(options)}"
+
+
+def _demo_note(plan: Plan) -> list[str]:
+    name, _, part = plan.demo.partition("/")
+    return [f"{part} of harness demo {name}: the demo defines the operations and the faults"] if name else []

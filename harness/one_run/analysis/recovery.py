@@ -1,0 +1,58 @@
+"""The periods without faults and the crashes of a run, from its fault ledger, for the checkers of recovery.
+
+Coordinators must soon serve again after a healing, but only if no other fault is in force. Faults that leave
+all nodes serving are ignored.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.read_back import Crash
+from stormcellar.checkers.recovery import FaultFreePeriod
+from stormcellar.harness.core.interfaces.fault import RequestedFault
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.plan.plan import Plan
+
+
+def fault_free_periods(
+    entries: Sequence[FaultEntry], requested: Sequence[RequestedFault]
+) -> list[FaultFreePeriod]:
+    """In order of time, each from the healing of the last fault on."""
+    harmless = {fault.name for fault in requested if fault.is_harmless}
+    harmful = [entry for entry in entries if entry.fault not in harmless and not entry.skipped]
+    healed = sorted({entry.healed_s for entry in harmful if entry.healed_s is not None})
+    periods: list[FaultFreePeriod] = []
+    for at in healed:
+        begun = [entry for entry in harmful if entry.intended_s < at]
+        if any(entry.healed_s is None or entry.healed_s > at for entry in begun):
+            continue
+        before = max([period.start_ns for period in periods], default=-1)
+        faults = {entry.fault for entry in begun if (entry.healed_s or 0) * 1e9 > before}
+        until_s = min([entry.intended_s for entry in harmful if entry.intended_s >= at], default=None)
+        end_ns = None if until_s is None else round(until_s * 1e9)
+        periods.append(FaultFreePeriod(tuple(sorted(faults)), round(at * 1e9), end_ns))
+    return periods
+
+
+def crashes(entries: Sequence[FaultEntry], requested: Sequence[RequestedFault]) -> list[Crash]:
+    """The observed ends of processes without warning."""
+    crashing = {fault.name for fault in requested if fault.crashes}
+    return [
+        Crash(entry.fault, round(entry.intended_s * 1e9), round(entry.applied_s * 1e9))
+        for entry in entries
+        if entry.fault in crashing and entry.observed and entry.applied_s is not None
+    ]
+
+
+def coordinator(plan: Plan) -> Callable[[Op], str | None]:
+    """A function that returns the node to which an invocation was sent. Histories that do not record it
+    come from runs whose clients were spread over all nodes."""
+
+    def of(invoke: Op) -> str | None:
+        if not isinstance(invoke.process, int):
+            return None
+        return invoke.node or plan.nodes[invoke.process % plan.concurrency % len(plan.nodes)]
+
+    return of

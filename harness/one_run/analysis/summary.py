@@ -1,0 +1,162 @@
+"""The summary of one run: the value from which every report of it is made."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from stormcellar.checkers.compose import title
+from stormcellar.checkers.durability import Durability
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.notes import RunNote
+from stormcellar.checkers.promises import Promises
+from stormcellar.checkers.verdict import Status, Verdict, deciding
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan, replay_command
+from stormcellar.harness.core.runner.processors import Shortage
+from stormcellar.harness.core.runner.stalls import Stall
+from stormcellar.harness.one_run.analysis import performance
+
+FAILED: Final = "failed"
+"""The status of a run that the harness or a node did not complete, whatever its history shows."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunSummary:
+    """`verdict` combines those of all checkers. `digest` is the SHA-256 of the history file.
+    `interrupted_s`: when the run was stopped early, in seconds since its start. `failures` are the reasons
+    why the run was not completed; `notes` are sentences for the reader, also about the `stalls` of the
+    harness. `shortages` of processor time. `stayed_down`: by node, why it did not run again after a fault had
+    ended it. `typed_notes` are the notes of the run and of its verdict that code can ask for."""
+
+    plan: Plan
+    history: Sequence[Op]
+    verdict: Verdict
+    entries: Sequence[FaultEntry]
+    digest: str
+    run_dir: Path
+    interrupted_s: float | None = None
+    failures: Sequence[str] = ()
+    notes: Sequence[str] = ()
+    stalls: Sequence[Stall] = ()
+    shortages: Sequence[Shortage] = ()
+    stayed_down: Mapping[str, str] = field(default_factory=dict)
+    typed_notes: Sequence[RunNote] = ()
+
+    @property
+    def status(self) -> str:
+        return FAILED if self.failures else self.verdict.status.value
+
+    @property
+    def conclusion(self) -> str:
+        """The failures, or else the summary of the verdict."""
+        return "; ".join(self.failures) or self.verdict.summary
+
+    @property
+    def reason(self) -> str:
+        """The sentence that explains the status."""
+        if self.failures:
+            recorded = f"The history until then is {self.verdict.status.value}: {reason_for(self.verdict)}"
+            return f"{self.conclusion}. {recorded if self.history else 'Nothing was recorded'}"
+        if self.interrupted_s is not None and self.verdict.status is Status.VALID:
+            return f"until the run was stopped at {self.interrupted_s:.1f} s, {reason_for(self.verdict)}"
+        return reason_for(self.verdict)
+
+    @property
+    def duration_s(self) -> float:
+        return performance.duration_s(self.history)
+
+    @property
+    def is_reproducible(self) -> bool:
+        """Its seed repeats the whole history, not only the operations and faults."""
+        return self.plan.cluster in SIMULATED
+
+    def facts(self) -> dict[str, str]:
+        """The plan and how far it was carried out, as labels and values."""
+        plan = self.plan
+        facts = describe_plan(plan)
+        if plan.faults:
+            facts["faults"] += f"; each about every {plan.fault_interval_s:g} s"
+        ran = f"{self.duration_s:.1f} s{' of virtual time' * self.is_reproducible}"
+        ran += f", {_count(plan.concurrency, 'client')}"
+        if not plan.demo:  # its clients have a rate of their own
+            ran += f", {plan.rate:g} operations/s requested"
+        if self.interrupted_s is not None:
+            violated = plan.stop_on_violation and self.verdict.status is Status.INVALID
+            cause = "stopped by a violation" if violated else "interrupted"
+            ran += f"; {cause} at {self.interrupted_s:.1f} of {plan.time_limit_s:g} s"
+        return facts | {"duration": ran}
+
+
+def reason_for(verdict: Verdict) -> str:
+    """The summary of the most basic part that decided the verdict, and the number of others. A valid run also
+    names the data that were lost, if the system may lose them."""
+    parts = deciding(verdict.status, verdict.parts)
+    if not parts:
+        return verdict.summary
+    first, is_valid = parts[0], verdict.status is Status.VALID
+    subject = (
+        "" if first.checker == Promises.name else f"{'no violation found' if is_valid else title(first)}: "
+    )
+    more = (
+        f" (and {len(parts) - 1} more finding{'s' * (len(parts) > 2)} below)"
+        if len(parts) > 1 and not is_valid
+        else ""
+    )
+    if is_valid:
+        losses = [part for part in parts if part.checker == Durability.name and part.details["may_be_lost"]]
+        more = "".join([f"; {part.summary}" for part in losses])
+    return f"{subject}{first.summary}{more}"
+
+
+def judged(verdict: Verdict) -> list[Verdict]:
+    """The verdicts that a report lists: those of the checkers, and of each consistency level of a system."""
+    rows = []
+    for part in verdict.parts or (verdict,):
+        rows.append(part)
+        if part.checker == Promises.name:
+            rows += part.parts[bool(part.details.get("expect")) :]  # its summary has what was expected
+    return rows
+
+
+def describe_plan(plan: Plan) -> dict[str, str]:
+    """Labels and values."""
+    return {
+        "system": ", ".join([plan.system, *plan.bin, *plan.set]),
+        "workload": plan.workload + f", level {plan.level}" * plan.has_levels,
+        "cluster": f"{plan.cluster}, {_count(len(plan.nodes), 'node')}"
+        + f", replication {plan.replication}" * ("replicas" in plan.offers),
+        "faults": ", ".join(plan.faults) or "none",
+        "seed": str(plan.seed),
+    }
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number} {noun}{'s' * (number != 1)}"
+
+
+def as_json(run: RunSummary) -> dict[str, Any]:
+    """The contents of `results.json` and of `harness run --json`."""
+    return {
+        "status": run.status,
+        "summary": run.conclusion,
+        "verdict": msgspec.to_builtins(run.verdict, enc_hook=str),
+        "duration_s": run.duration_s,
+        "faults": msgspec.to_builtins(list(run.entries), enc_hook=str),
+        "digest": run.digest,
+        "run_dir": str(run.run_dir),
+        "interrupted_s": run.interrupted_s,
+        "failures": list(run.failures),
+        "notes": list(run.notes),
+        "typed_notes": msgspec.to_builtins(list(run.typed_notes)),
+        "stalls": list(run.stalls),
+        "stood_still": list(run.stalls),  # the name in earlier releases
+        "shortages": list(run.shortages),
+        "stayed_down": dict(run.stayed_down),
+        "plan": msgspec.to_builtins(run.plan),
+        "replay": replay_command(run.plan),
+    }

@@ -1,0 +1,518 @@
+"""Puts a run together: a system, a place for its nodes, a workload and faults.
+
+Each declares what it offers and needs, and `assemble` compares them. Only this module, the store's promises
+and the demos import workloads and nemesis."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
+from stormcellar.harness.cluster.local.kept import KeptProcesses
+from stormcellar.harness.core.generators.recorded import decode_invocations
+from stormcellar.harness.core.interfaces.cluster import Cancellation, Cluster, FailsSteps
+from stormcellar.harness.core.interfaces.fault import (
+    MAX_SKEW_S,
+    FaultSpec,
+    HostNeed,
+    OwnFault,
+    RequestedFault,
+)
+from stormcellar.harness.core.interfaces.store_rules import Replicas, StoreRules, store_rules
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.interleaving.turns import Turn, split_turns
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.core.runner.run import Pieces
+from stormcellar.harness.core.runner.virtual import FollowsScripts
+from stormcellar.harness.core.world.conditions import parse_conditions
+from stormcellar.harness.core.world.step_faults import StepFaults
+from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.database.own_faults import declared_faults
+from stormcellar.harness.definitions.database.traits import Adapts, OpensSessions, Simulated
+from stormcellar.harness.definitions.journey.declaration import Journey
+from stormcellar.harness.definitions.scenario.declarations import class_of, is_scenario, marked_methods
+from stormcellar.harness.definitions.service.command_line import CommandLine
+from stormcellar.harness.definitions.service.description import Service
+from stormcellar.harness.hosts.agent.command import PATH as HOSTS_PATH
+from stormcellar.harness.one_run.assembly.defined_workload import defined_workload
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.one_run.assembly.own_workload import check_operations, own_workload
+from stormcellar.harness.simulator.python_programs import is_python
+from stormcellar.nemesis.base import Fault
+from stormcellar.nemesis.compose import AMOUNTS, FAULTS, Nemesis, make_faults
+from stormcellar.nemesis.own import fault_of
+from stormcellar.nemesis.targets import check_roles
+from stormcellar.workloads import by_name
+from stormcellar.workloads.by_name import WEAK, WORKLOADS, Expected
+from stormcellar.workloads.level_workload import LINEARIZABLE
+from stormcellar.workloads.transactions import STRICT, within_sessions
+
+__all__ = ["AMOUNTS", "CLUSTERS", "FAULTS", "WORKLOADS", "Pieces", "assemble"]
+
+
+class Place(NamedTuple):
+    """A kind of cluster. `fits`: whether it can run a system. `run`: its own defaults of options, by
+    their names on the command line; they win over those of a system."""
+
+    summary: str
+    fits: Callable[[Any], bool]
+    place: Callable[[Plan, Any, Definition], Cluster]
+    run: Mapping[str, Any] = {}
+
+    def make(
+        self, plan: Plan, definition: Definition = NAMES_ONLY, workload: Workload | None = None
+    ) -> Cluster:
+        """If `workload` has client functions, they replace the system's clients. Raises `PlanError`."""
+        return self.cluster_of(self.system_of(plan, definition), plan, definition, workload)
+
+    def system_of(self, plan: Plan, definition: Definition) -> Any:
+        """Creates the plan's system. Raises `PlanError` if it cannot run here."""
+        system = definition.create_system(plan.system, plan.set)
+        if not self.fits(system):
+            where = f"--cluster {' or '.join(places_of(system))}, and this is {plan.cluster}"
+            raise PlanError(f"--system {plan.system} is only for {where}")
+        return system
+
+    def cluster_of(
+        self, system: Any, plan: Plan, definition: Definition, workload: Workload | None
+    ) -> Cluster:
+        if workload is not None and workload.functions is not None:
+            if not isinstance(system, Database) or isinstance(system, OpensSessions) or _has_program(system):
+                raise PlanError(
+                    f"--system {plan.system} has only its own clients; describe yours with Service"
+                )
+            system.traits = system.traits._replace(functions=workload.functions)
+        if isinstance(system, Service):
+            definition = _of_service(plan, system, definition)
+        if workload is not None and workload.functions is not None:
+            _check_names(workload, system, plan)
+        if isinstance(system, Adapts):
+            system.adapt(plan)
+        cluster = self.place(plan, system, definition)
+        if isinstance(cluster, StepFaults):
+            cluster.needs_steps = FailsSteps in abilities(plan.fault_specs)
+        return cluster
+
+
+def _check_names(workload: Workload, system: Database, plan: Plan) -> None:
+    """Raises `PlanError` if a scenario asks for a node or a placeholder that the system does not have."""
+    nodes = [Node(name, "", 0) for name in plan.nodes]
+    try:
+        workload.check_names(system.scenario_values(nodes[0], nodes))
+    except ValueError as error:
+        raise PlanError(str(error)) from None
+
+
+def _of_service(plan: Plan, service: Service, definition: Definition) -> Definition:
+    """Adds the service's directory and its time to start. Raises `PlanError` if the plan does not fit it."""
+    if unknown := [name for name in plan.nodes if name not in service.nodes]:
+        raise PlanError(f"--nodes has {unknown[0]}, but the service's nodes are {', '.join(service.nodes)}")
+    if service.classes and definition.system is None:
+        raise PlanError(
+            f"--system {plan.system} has classes as nodes, so give it to stormcellar.run or pytest"
+        )
+    try:
+        service.check_clients([class_of(definition.workload), *(definition.operations or {}).values()])
+    except ValueError as error:
+        raise PlanError(str(error)) from None
+    return dataclasses.replace(definition, cwd=service.cwd, ready_s=service.ready_s)
+
+
+def places_of(system: object) -> tuple[str, ...]:
+    """The clusters that can run it."""
+    return tuple([name for name, place in CLUSTERS.items() if place.fits(system)])
+
+
+def has_random_runs(workload: object) -> bool:
+    """Whether a seed can choose the operations of a test's workload. Otherwise its aimed tries are the whole
+    test, so it is searched in every place, and through its whole plan."""
+    return not isinstance(workload, Journey)
+
+
+def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
+    """Raises `PlanError` for an unknown name, a fault that the cluster does not support, or an operation
+    that the system does not have."""
+    plan.validate()
+    if plan.world and plan.cluster not in (*SIMULATED, "maelstrom"):
+        raise PlanError(f"--world is only for --cluster sim and maelstrom, and this is {plan.cluster}")
+    place = _place_of(plan)
+    system = place.system_of(plan, definition)
+    workload, _ = asked_for(plan, definition)
+    _refuse_ignored_marks(system, workload)
+    cluster = place.cluster_of(system, plan, definition, workload)
+    nemesis = faults_for(plan.fault_specs, plan.nodes, cluster, plan.max_skew_s, plan.own_faults, workload)
+    if workload.functions is None and Cancellation in abilities(plan.fault_specs):
+        raise PlanError(
+            "--faults: cancel is for the async methods of a Scenario or of an object inside a node, and for "
+            "async client functions; for other clients there is the fault disconnect"
+        )
+    if plan.repair == "majority":
+        _check_majority(plan, nemesis)
+    if ":" in plan.workload or definition.workload is not None:
+        check_operations(workload, plan, store_rules_for(plan, "replicas"))
+    if plan.stop_on_violation and workload.stream() is None:
+        raise PlanError(
+            f"--stop-on-violation: {plan.workload} at level {plan.level} is judged by its whole history; "
+            "register and queue, kv at level linearizable, scenarios and models can be stopped"
+        )
+    recorded, turns = _recorded(plan, nemesis, workload) if plan.schedule else (None, [])
+    if turns and not isinstance(cluster, FollowsScripts):
+        raise PlanError(
+            f"--schedule: {plan.schedule} orders single statements, which --cluster {plan.cluster} cannot "
+            "do; run it in the simulator"
+        )
+    pieces = Pieces(workload, nemesis, cluster, recorded, turns=turns, placement=placement_of(plan))
+    if recorded and _has_only_faults(recorded):
+        if not has_random_runs(definition.workload):
+            raise PlanError(
+                f"--schedule: {plan.schedule} has only faults, and a journey has no random operations"
+            )
+        pieces = pieces._replace(recorded=None, fault_schedule=recorded)
+    if not isinstance(system, Service):
+        return pieces
+    supervised = [name for name in system.supervised if name in plan.nodes]
+    return pieces._replace(supervised=supervised, awaits_work=_awaits_work(definition, system))
+
+
+def _has_only_faults(operations: Sequence[Op]) -> bool:
+    return all(op.process == NEMESIS for op in operations)
+
+
+def _refuse_ignored_marks(system: object, workload: Workload) -> None:
+    """Raises `PlanError` for a class of the run that has operations or rules, but is no `Scenario`."""
+    in_nodes = system.classes.values() if isinstance(system, Service) else ()
+    for kind in (type(workload), type(system), getattr(system, "client", None), *in_nodes):
+        if not isinstance(kind, type) or is_scenario(kind):
+            continue
+        try:
+            marked = marked_methods(kind)
+        except ValueError as error:
+            raise PlanError(str(error)) from None
+        for name, mark in marked.items():
+            raise PlanError(
+                f"{kind.__name__}.{name} is marked with @{mark.kind}, but {kind.__name__} is not a Scenario, "
+                "so the mark would be ignored; move the method to a subclass of Scenario, or remove the mark"
+            )
+
+
+def _awaits_work(definition: Definition, service: Service) -> bool:
+    scenario: Any = definition.workload or service.client_class
+    if isinstance(scenario, Journey):
+        scenario = scenario.options.rules
+    marks = marked_methods(class_of(scenario)).values() if is_scenario(scenario) else ()
+    return any(mark.kind == "eventually" for mark in marks)
+
+
+def _check_majority(plan: Plan, nemesis: Nemesis) -> None:
+    """Raises `PlanError` if no nodes can stay away at the end."""
+    if len(plan.nodes) < 3:
+        raise PlanError(f"--repair majority needs at least 3 nodes, and there are {len(plan.nodes)}")
+    if not any(fault.takes_away for fault in nemesis.faults):
+        raise PlanError("--repair majority needs a fault that takes nodes away, such as partition or kill")
+    if any(fault.changes_members for fault in nemesis.faults):
+        raise PlanError("--repair majority needs members that stay; leave out the fault membership")
+
+
+def _recorded(plan: Plan, nemesis: Nemesis, workload: Workload) -> tuple[list[Op], list[Turn]]:
+    """Raises `PlanError` for a file without operations, or with an operation or a fault that the run does
+    not have."""
+    try:
+        lines, turns = split_turns(Path(plan.schedule).read_bytes())
+        operations = decode_invocations(lines, plan.concurrency)
+    except (OSError, ValueError) as error:
+        why = getattr(error, "strerror", None) or error
+        raise PlanError(f"--schedule: {plan.schedule} cannot be read: {why}") from None
+    if not operations or (turns and _has_only_faults(operations)):
+        raise PlanError(
+            f"--schedule: {plan.schedule} has no operations, so it would test nothing; "
+            "copy it again from the shrunk run"
+        )
+    known = frozenset[str]().union(*(fault.operations for fault in nemesis.requested))
+    for op in operations:
+        if op.process == NEMESIS and op.f not in known:
+            raise PlanError(f"--schedule: {plan.schedule} has the fault {op.f}, which --faults must name")
+        is_operation = op.process != NEMESIS and op.key is not None
+        if is_operation and workload.declared_operations and op.f not in workload.declared_operations:
+            raise PlanError(f"--schedule: {plan.schedule} has the operation {op.f}, which the scenario lacks")
+    if unknown := {turn.operation for turn in turns} - {None, *(op.index for op in operations)}:
+        raise PlanError(
+            f"--schedule: {plan.schedule} has a turn of operation {unknown.pop()}, which it lacks"
+        )
+    return operations, turns
+
+
+def cluster_for(plan: Plan, definition: Definition = NAMES_ONLY, workload: Workload | None = None) -> Cluster:
+    """Raises `PlanError` for an unknown name, or a system that cannot run there."""
+    return _place_of(plan).make(plan, definition, workload)
+
+
+def _place_of(plan: Plan) -> Place:
+    if plan.cluster not in CLUSTERS:
+        raise PlanError(f"--cluster is {plan.cluster!r}; allowed: {', '.join(CLUSTERS)}")
+    return CLUSTERS[plan.cluster]
+
+
+def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload, tuple[RequestedFault, ...]]:
+    """The parts of the plan that the analysis of its history needs. Raises as `assemble`."""
+    plan.validate()
+    nemesis = faults_for(plan.fault_specs, plan.nodes, own=plan.own_faults)
+    changing = [fault.name for fault in nemesis.faults if fault.changes_members]
+    if changing and "members" not in plan.offers:
+        raise PlanError(f"--faults: {changing[0]} is for systems whose members the harness can change")
+    workload = defined_workload(plan, definition, workload_of) if definition.given else workload_of(plan)
+    return workload, nemesis.requested
+
+
+def store_rules_for(plan: Plan, offer: str) -> StoreRules | None:
+    """None unless the plan's system has this offer. The rules come from the bundled store's own description,
+    because a recorded run is analyzed from its plan alone, and the user's subclass may be gone by then."""
+    return store_rules() if offer in plan.offers else None
+
+
+def placement_of(plan: Plan) -> Replicas | None:
+    """Where the keys are when the run begins, if that is known."""
+    rules = store_rules_for(plan, "replicas")
+    return None if rules is None else rules.placement(plan)
+
+
+def workload_of(plan: Plan) -> Workload:
+    """Raises `PlanError`."""
+    if ":" in plan.workload:
+        return own_workload(plan)
+    rules = store_rules_for(plan, "quorums")
+    operations = rules.operations_at(plan.level) if rules else plan.operations
+    try:
+        workload = by_name.make(plan.workload, operations, _expected(plan), plan.system)
+    except ValueError as error:
+        raise PlanError(f"--workload: {error}") from None
+    workload.level = plan.levels[0]
+    return workload
+
+
+def _expected(plan: Plan) -> Expected:
+    faults = _declared(plan.fault_specs)
+    if rules := store_rules_for(plan, "quorums"):
+        return rules.expected(plan, faults)
+    destroys = any(fault.loses_copies for fault in faults)
+    strict = {plan.promises[level] for level in plan.levels} == {LINEARIZABLE}
+    may_lose = not set(plan.levels).isdisjoint(plan.may_lose)
+    isolation = plan.transactions or STRICT
+    return Expected(
+        LINEARIZABLE if strict else WEAK,
+        3,
+        plan.analysis_limit_s,
+        isolation if strict else within_sessions(isolation),
+        keeps=not (destroys or may_lose),
+        keeps_writes=not may_lose and (strict or not destroys),
+        quorums=False,
+    )
+
+
+def faults_for(
+    specs: Sequence[FaultSpec],
+    nodes: Sequence[str],
+    cluster: Cluster | None = None,
+    max_skew_s: float = MAX_SKEW_S,
+    own: Sequence[OwnFault] = (),
+    workload: Workload | None = None,
+) -> Nemesis:
+    """Raises `PlanError` for an unknown fault, or one that the cluster, if given, does not support. A plan
+    does not list the fakes, so without a cluster any unknown target may be one."""
+    embedded = getattr(cluster, "embedded", ())
+    for spec in specs:
+        if set(embedded) & set((spec.target or spec.kind or "").split("+")):
+            raise PlanError(f"--faults: {spec} cannot strike a database that runs inside your programs")
+    nodes = [name for name in nodes if name not in embedded]
+    named = [name for spec in specs for name in (spec.target or "").split("+") if name and name not in nodes]
+    fakes = named if cluster is None else getattr(cluster, "fakes", ())
+    try:
+        known = FAULTS | {each.name: fault_of(each, workload) for each in own}  # they are undone last
+        nemesis = Nemesis(make_faults(specs, nodes, max_skew_s, fakes, known))
+        if cluster is None:
+            return nemesis
+        for fault in nemesis.faults:
+            if not fault.supported(cluster):
+                able = ", ".join(name for name, kind in FAULTS.items() if kind.supported(cluster))
+                raise ValueError(
+                    f"cluster {cluster.name} does not support the fault {fault.name}; it supports {able}"
+                )
+            check_roles(fault.name, fault.roles, cluster)
+    except ValueError as error:
+        raise PlanError(f"--faults: {error}") from None
+    return nemesis
+
+
+def own_faults(system: object, workload: object) -> tuple[OwnFault, ...]:
+    """The faults that a system and a scenario declare. Raises `PlanError`."""
+    in_nodes = system.classes.values() if isinstance(system, Service) else ()
+    owners = [type(system)] if isinstance(system, Database) else []
+    owners += [class_of(workload)] if is_scenario(workload) else []
+    taken = {name for fault in FAULTS.values() for name in (fault.name, fault.end, *fault.preparations)}
+    taken |= {kind.f for fault in FAULTS.values() for kind in fault.kinds.values()}
+    found = []
+    for kind in map(class_of, (system, workload, getattr(system, "client", None), *in_nodes)):
+        try:
+            declared = declared_faults(kind, is_scenario(kind))
+        except ValueError as error:
+            raise PlanError(str(error)) from None
+        for own in declared:
+            marked = f"{kind.__name__}.{own.method} is marked with @fault"
+            if kind not in owners:
+                raise PlanError(f"{marked}; move it to the Database, or to a Scenario outside of the nodes")
+            if own.name in taken:
+                raise PlanError(f"{marked}, but another fault uses the name {own.name}; rename the method")
+            taken |= {own.name, f"end-{own.name}"}
+            found.append(own)
+    return tuple(found)
+
+
+def host_needs(specs: Iterable[FaultSpec]) -> frozenset[HostNeed]:
+    """The features of hosts that these faults need."""
+    known = [spec for spec in specs if spec.name in FAULTS]  # `faults_for` refuses the others
+    return frozenset[HostNeed]().union(*(FAULTS[spec.name].needs(spec.kind) for spec in known))
+
+
+def spares(specs: Iterable[FaultSpec]) -> int:
+    """The number of nodes that these faults need besides the first members."""
+    return sum(fault.changes_members for fault in _declared(specs))
+
+
+def _declared(specs: Iterable[FaultSpec]) -> list[type[Fault]]:
+    return [FAULTS[name] for name in dict.fromkeys(spec.name for spec in specs) if name in FAULTS]
+
+
+# Places ----------------------------------------------------------------------------------------------
+
+
+def _simulated(plan: Plan, system: Any, definition: Definition) -> Cluster:
+    if isinstance(system, Simulated):
+        if plan.clients:
+            raise PlanError("--clients is not for the simulated store, whose nodes all have clients")
+        _refuse_lag(plan)
+        return system.simulated(spares(plan.fault_specs))
+    from stormcellar.harness.simulator.programs.kept import KeptCluster  # few runs need it
+
+    ready_s, conditions = definition.ready_s or READY_S, parse_conditions(plan.world)
+    cluster = KeptCluster(system, plan.nodes, plan.seed, ready_s, definition.cwd, conditions, plan.clients)
+    cluster.abilities = abilities(plan.fault_specs)
+    cluster.objects = [
+        getattr(definition.workload, "function", definition.workload),
+        *(system.classes.values() if isinstance(system, Service) else ()),
+    ]
+    return cluster
+
+
+def _refuse_lag(plan: Plan) -> None:
+    if parse_conditions(plan.world).lag:
+        raise PlanError("--world lag is only for your own Python programs; use latency or jitter instead")
+    if parse_conditions(plan.world).preemption == "off":
+        raise PlanError("--world preemption is only for your own Python programs, so leave it out")
+
+
+def _local(plan: Plan, system: Database, definition: Definition) -> Cluster:
+    cluster = (KeptProcesses if isinstance(definition.workload, Journey) else LocalCluster)(
+        system,
+        plan.nodes,
+        spares(plan.fault_specs),
+        definition.ready_s or READY_S,
+        definition.cwd,
+        plan.clients,
+    )
+    if not plan.demo:  # which has faults of its own
+        cluster.abilities = abilities(plan.fault_specs)
+    return cluster
+
+
+def abilities(specs: Iterable[FaultSpec]) -> frozenset[type]:
+    """The protocols that these faults need of a cluster."""
+    return frozenset(ability for fault in _declared(specs) for ability in fault.abilities)
+
+
+def _of_maelstrom(plan: Plan, system: Any, definition: Definition) -> Cluster:
+    from stormcellar.harness.simulator.maelstrom.cluster import MaelstromCluster  # few runs need it
+
+    latency_ms, topology = system.latency, system.topology
+    _refuse_lag(plan)
+    conditions = parse_conditions(plan.world)
+    return MaelstromCluster(plan.nodes, plan.bin, plan.workload, plan.seed, latency_ms, topology, conditions)
+
+
+def _on_hosts(plan: Plan, system: Any, definition: Definition) -> Cluster:
+    # Imported here, as they bring SSH with them, which takes a while to import.
+    from stormcellar.harness.cluster.hosts.cluster import on_hosts
+    from stormcellar.harness.definitions.database import loader
+
+    # The hosts of a lab share this machine's files, so they find the same programs as the user does.
+    path = os.pathsep.join([*os.get_exec_path(), HOSTS_PATH]) if plan.cluster == "netns" else ""
+    hosted = loader.on_hosts(plan.system, system, path)
+    return on_hosts(plan, hosted, spares(plan.fault_specs), host_needs(plan.fault_specs))
+
+
+def _in_containers(plan: Plan, system: Database, definition: Definition) -> Cluster:
+    from stormcellar.harness.cluster.containers.cluster import ContainerCluster  # few runs need it
+    from stormcellar.harness.cluster.containers.options import ComposeOptions
+
+    nodes = definition.containers or dict(zip(plan.nodes, plan.services or plan.nodes, strict=True))
+    place = ComposeOptions.of_plan(plan) if plan.compose else None
+    cluster = ContainerCluster(system, nodes, place, plan.clients, definition.ready_s or READY_S)
+    cluster.needs = host_needs(plan.fault_specs)
+    return cluster
+
+
+def _has_commands(system: Any) -> bool:
+    """Whether the harness can start its nodes."""
+    is_only_client = isinstance(system, Database) and type(system).commands is Database.commands
+    return not is_only_client and not _has_program(system)
+
+
+def _is_for_hosts(system: Any) -> bool:
+    """Command lines with placeholders name this machine's programs and files."""
+    return _has_commands(system) and not isinstance(system, CommandLine)
+
+
+def _has_program(system: Any) -> bool:
+    return isinstance(system, Database) and "program" in system.traits.offers
+
+
+CLUSTERS: Final[dict[str, Place]] = {
+    "sim": Place(
+        "nodes, network, disks and clocks simulated in virtual time; one seed, one history",
+        lambda system: isinstance(system, Simulated | CommandLine) or is_python(system),
+        _simulated,
+    ),
+    "local": Place(
+        "real node processes on loopback with data on disk; needs no root",
+        lambda system: isinstance(system, Database) and _has_commands(system),
+        _local,
+    ),
+    "netns": Place(
+        "hosts in network namespaces of this machine, reached by SSH (Linux, root)",
+        _is_for_hosts,
+        _on_hosts,
+    ),
+    "vagrant": Place(
+        "virtual machines with kernels and clocks of their own, emulated if need be (Debian, root)",
+        _is_for_hosts,
+        _on_hosts,
+        {"nodes": 3, "rate": 10, "concurrency": 6, "op-timeout": 5, "fault-interval": 15},
+    ),
+    "ssh": Place(
+        "any hosts that are reached by SSH, named in a file",
+        _is_for_hosts,
+        _on_hosts,
+    ),
+    "containers": Place(
+        "the containers of a Compose project, with Docker or Podman",
+        lambda system: isinstance(system, Database) and not isinstance(system, OpensSessions | CommandLine),
+        _in_containers,
+    ),
+    "maelstrom": Place(
+        "programs that speak Maelstrom's protocol, on a simulated network", _has_program, _of_maelstrom
+    ),
+}

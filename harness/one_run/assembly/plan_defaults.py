@@ -1,0 +1,201 @@
+"""Completes the options that a user gives to a plan, with the defaults of the system and of the cluster."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.plan import plan as plans
+from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.core.plan.plan_file import read_settings
+from stormcellar.harness.core.plan.settings import flag
+from stormcellar.harness.definitions.database import lookup
+from stormcellar.harness.definitions.database.running_database import name_of
+from stormcellar.harness.definitions.journey.accepted import read_accepted
+from stormcellar.harness.definitions.journey.declaration import Journey
+from stormcellar.harness.definitions.service.command_line import CommandLine
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.defined_workload import describe_workload
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition, is_own_client
+from stormcellar.harness.one_run.assembly.own_workload import workload_class
+
+SHORT_RUN: Final[Mapping[str, Any]] = {"faults": ("kill", "pause"), "time_limit_s": 10.0}
+LIGHT_LOAD: Final[Mapping[str, Any]] = {"rate": 100.0, "concurrency": 5}
+"""The defaults of a run that a program defines, which suit a test of a service. A system's own defaults
+replace the load, but not the faults and the duration."""
+OF_SERVICES: Final[Mapping[str, Any]] = {"op_timeout_s": 10.0, "max_skew_s": 0.5}
+"""The defaults for a user's service. Our timeout is longer than the 5 s of httpx and redis-py, so that the
+client's own comes first. Its clocks are as wrong as those of a badly synchronized host, which a lock with a
+TTL of some seconds survives."""
+OF_JOURNEYS: Final[Mapping[str, Any]] = {
+    "faults": (),
+    "op_timeout_s": 3600.0,
+    "recovery_limit_s": 0.0,
+    "concurrency": 2,
+}
+"""A journey's requests have a timeout of their own, and its comparison may take much longer."""
+NOT_FOR_JOURNEYS: Final = (
+    *("faults", "time_limit_s", "min_operations", "rate", "concurrency", "op_timeout_s", "fault_interval_s"),
+    *("max_skew_s", "repair", "recovery_limit_s", "min_ok", "stop_on_violation"),
+)
+FAULT_INTERVAL_MAX_S: Final = 3.33
+
+
+def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Definition = NAMES_ONLY) -> Plan:
+    """`given`: values by the field of `Plan`. The seed is random if it is not given. Raises `PlanError`."""
+    if given.get("compose"):
+        given = _with_services(given)
+    facts, own = _system(given, definition)
+    usual: dict[str, Any] = {}
+    if definition.given:
+        given, facts = _with_objects(given, facts, definition)
+        own = {name: value for name, value in own.items() if name not in SHORT_RUN}
+        usual = {**SHORT_RUN, **LIGHT_LOAD}
+        third_s = round(given.get("time_limit_s", usual["time_limit_s"]) / 3, 2)
+        usual["fault_interval_s"] = max(0.01, min(third_s, FAULT_INTERVAL_MAX_S))
+    if isinstance(definition.workload, Journey):
+        given, own = _of_journey(definition.workload, given), {**own, **OF_JOURNEYS}
+    options = Plan(**{**usual, **own, **given})
+    if options.cluster == "local" and "cluster" not in given and not definition.given:
+        # The cluster is not recorded as a default, so that the command to repeat the run names it.
+        in_description = plans.default_faults("netns", len(options.nodes), own.get("faults", ()))
+        asked = given.get("faults", _not_skipped(in_description, definition))
+        cluster = cluster_on_this_machine(replace(options, faults=asked, own_faults=facts["own_faults"]))
+        given, options = {**given, "cluster": cluster}, replace(options, cluster=cluster)
+    if options.cluster == own.get("cluster") == "local" and _could_lead_to_netns(options, own):
+        given = {**given, "cluster": own.pop("cluster")}
+    if place := catalog.CLUSTERS.get(options.cluster):
+        own |= read_settings(f"the options of {options.cluster}", place.run)
+        options = Plan(**{**own, **given})
+    nodes = options.nodes if "nodes" in given else _default_nodes(options, own.get("nodes"))
+    declared = [each.name for each in facts["own_faults"] if not each.only_if_asked]
+    if declared and "faults" not in own:
+        own["faults"] = (*usual.get("faults", plans.DEFAULT_FAULTS), *declared)
+    if "faults" in own:
+        own["faults"] = plans.default_faults(options.cluster, len(nodes), own["faults"])
+    plan = replace(
+        plans.defaults_for(options.cluster, nodes),
+        **{"seed": secrets.randbelow(1 << 32), **usual, **own, **given, "nodes": nodes},
+        **facts,
+        defaults={name: plans.SETTINGS[name].write(value) for name, value in own.items()},
+        argv=argv,
+        versions=plans.versions(),
+    )
+    return plan if "faults" in given else replace(plan, faults=_not_skipped(plan.faults, definition))
+
+
+def cluster_on_this_machine(asked: Plan) -> str:
+    """Chooses `local`, unless the plan has a lab or a fault that needs `netns`, and therefore root. The plan
+    must have only the faults that the user has asked for, on the command line or in the description."""
+    if asked.lab or any(spec.name == "packets" for spec in asked.fault_specs):  # relays see no packets
+        return "netns"
+    local = catalog.CLUSTERS["local"]
+    try:
+        if asked.faults:
+            catalog.faults_for(asked.fault_specs, asked.nodes, local.make(asked), own=asked.own_faults)
+    except PlanError:
+        return "netns"
+    return "local"
+
+
+def notes_on_defaults(plan: Plan, given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> list[str]:
+    """Names the default faults that `complete` has left out because of the cluster, and how to get them."""
+    if "faults" in given or definition.given or plan.cluster not in plans.SHARING_CLOCK:
+        return []
+    elsewhere = complete({**given, "cluster": "netns", "nodes": plan.nodes}, (), definition)
+    missing = [fault for fault in elsewhere.faults if fault not in plan.faults]
+    if not missing:
+        return []
+    if plan.cluster == "containers":
+        remedy = f"ask for the faults {','.join(elsewhere.faults)}"
+    else:
+        places = catalog.places_of(definition.create_system(plan.system, plan.set))
+        names = {"sim": "sim", "netns": "netns (needs root)"}
+        remedy = f"use the cluster {' or '.join(names[place] for place in names if place in places)}"
+    subject = f"fault {missing[0]} was" if len(missing) == 1 else f"faults {' and '.join(missing)} were"
+    return [
+        f"the default {subject} left out, because the nodes share this machine's clock; "
+        f"to test with wrong clocks, {remedy}"
+    ]
+
+
+def _could_lead_to_netns(options: Plan, own: Mapping[str, Any]) -> bool:
+    """Whether the command that repeats this run on `local` has to name the cluster, because the description's
+    faults or the plan's would otherwise choose `netns`."""
+    in_description = {FaultSpec.parse(fault).name for fault in own.get("faults", ())}
+    return "clock" in in_description or any(spec.name == "packets" for spec in options.fault_specs)
+
+
+def _not_skipped(faults: Sequence[str], definition: Definition) -> tuple[str, ...]:
+    return tuple([fault for fault in faults if FaultSpec.parse(fault).name not in definition.skip_faults])
+
+
+def _of_journey(journey: Journey, given: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Adds the findings that its file accepts. Raises `PlanError` for the options of random runs, unless they
+    come with a recorded schedule."""
+    if not given.get("schedule") and (unused := [name for name in NOT_FOR_JOURNEYS if name in given]):
+        raise PlanError(
+            f"{flag(unused[0])} is for random runs, and a journey has none; to leave out its crashes, use "
+            'skip_faults=["kill"]'
+        )
+    accepted = tuple(dict.fromkeys((*given.get("accept", ()), *read_accepted(journey.options.accepted))))
+    return {**given, "accept": accepted} if accepted else given
+
+
+def _with_services(given: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Splits nodes that are given as NAME=SERVICE+SERVICE. Raises `PlanError`."""
+    if "nodes" not in given:
+        raise PlanError(f"--compose {given['compose']} needs --nodes NAME,NAME: the services that are nodes")
+    pairs = [node.partition("=") for node in given["nodes"]]
+    found = {"cluster": "containers", **given, "nodes": tuple([node for node, _, _ in pairs])}
+    if any(services for _, _, services in pairs):
+        found["services"] = tuple([services or node for node, _, services in pairs])
+    return found
+
+
+def _with_objects(
+    given: Mapping[str, Any], facts: Mapping[str, Any], definition: Definition
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Adds what follows from a program's objects to the options and to the facts. Raises `PlanError`."""
+    found = {**given, **facts, **describe_workload(definition, given, facts), "objects": definition.given}
+    if (system := definition.system) is not None:
+        found["system"] = (
+            (system.name or system.__name__.lower()) if isinstance(system, type) else name_of(system)
+        )
+    options = {name: value for name, value in found.items() if name in plans.SETTINGS}
+    return options, {name: value for name, value in found.items() if name not in options}
+
+
+def _system(given: Mapping[str, Any], definition: Definition) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The facts that the plan records of the system, and the system's own defaults of settings."""
+    name = given.get("system", Plan().system)
+    system = definition.create_system(name, given.get("set", ()))
+    own = read_settings(f"the options of {name}", lookup.default_options(system))
+    has_clients = definition.operations is not None or is_own_client(definition.workload)
+    is_service = isinstance(system, CommandLine) or (has_clients and definition.system is not None)
+    facts = lookup.facts(system) | {"own_faults": catalog.own_faults(system, _workload(given, definition))}
+    return facts, {**OF_SERVICES, **own} if is_service else own
+
+
+def _workload(given: Mapping[str, Any], definition: Definition) -> object:
+    """The user's own workload or its class, if there is one."""
+    if definition.workload is None and ":" in given.get("workload", ""):
+        return workload_class(given["workload"])
+    return definition.workload
+
+
+def _default_nodes(plan: Plan, own: tuple[str, ...] | None) -> tuple[str, ...]:
+    """On `ssh` the hosts of the file, but for the last ones that the faults need as spares. `own`: those of
+    the system, which then has as many."""
+    if plan.cluster != "ssh" or not plan.nodes_file:
+        return plan.nodes
+    from stormcellar.harness.hosts.ssh.hosts_file import read_hosts  # SSH takes a while to import
+
+    names = tuple([host.name for host in read_hosts(Path(plan.nodes_file))])
+    count = len(names) - catalog.spares(plan.fault_specs)
+    return names[: min(count, len(own or names))]

@@ -1,0 +1,99 @@
+"""Derives the cause of a race from the rows and columns that its statements have read and written.
+
+One missing lock has many symptoms, because the values and the other request decide which tables go wrong.
+What stays the same is the stale read: a request reads some rows, another one changes them, and the first one
+then acts on what it has read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
+
+from stormcellar.harness.one_run.report.explanation.scene import Scene, Touch
+from stormcellar.harness.statements.accesses import EVERYTHING, may_meet
+from stormcellar.harness.statements.footprints import footprint
+from stormcellar.harness.statements.step import Step
+
+
+class RaceCause(NamedTuple):
+    """`table` was read too early, by the columns in `found_by`. `columns` are those that the reader has then
+    overwritten, or else those that were stale."""
+
+    table: str
+    found_by: tuple[str, ...] = ()
+    columns: tuple[str, ...] = ()
+
+
+class StaleRead(NamedTuple):
+    """The `read` has missed the `change` of another actor. `own` is its actor's later write of that table."""
+
+    read: Touch
+    change: Touch
+    own: Touch | None
+
+    @property
+    def cause(self) -> RaceCause:
+        columns = (self.own or self.change).access.columns
+        return RaceCause(self.read.access.name, tuple(sorted(self.read.access.rows)), tuple(sorted(columns)))
+
+
+def race_cause(
+    steps: Sequence[Step], spoiled: Collection[str] = (), is_bookkeeping: bool = False
+) -> frozenset[RaceCause] | None:
+    """Is equal for races that one fix would remove, and None if no read was stale. `spoiled` has the tables
+    with wrong data. `is_bookkeeping` says that those only have counters or a history, which go wrong in
+    another way for each column of the stale row.
+
+    If a table is spoiled without a stale read of its own, we cannot tell which of the others has mattered, so
+    they all belong to the cause. Two bugs then stay apart although both also race for their session."""
+    scene = Scene(steps, ())
+    stale = list(stale_reads(scene))
+    spoiled = spoiled or {touch.access.name for touch in scene.touches if touch.step.has_failed}
+    # A worker's connection serves many jobs, so what it has read for one only seems stale in the next.
+    certain = [each for each in stale if each.read.step.operation is not None or each.own is not None]
+    stale = certain or stale
+    if is_bookkeeping:
+        return frozenset(RaceCause(each.read.access.name) for each in stale) or None
+    telling = [each for each in stale if each.read.access.name in spoiled]
+    if telling and {each.read.access.name for each in telling} == set(spoiled):
+        stale = telling
+    elif not telling and not _changed_by_both(scene).isdisjoint(spoiled):
+        return None  # they have competed for the wrong data in another way, as in a deadlock
+    return frozenset(each.cause for each in stale) or None
+
+
+def _changed_by_both(scene: Scene) -> set[str]:
+    """The tables in which two actors have changed or locked the same existing rows."""
+    return {
+        first.access.name
+        for first, second in scene.contests()
+        if {first.access.use, second.access.use} <= {"update", "delete", "lock"}
+    }
+
+
+def stale_reads(scene: Scene) -> Iterator[StaleRead]:
+    last_writes = {scene.actor(step): step for step in scene.steps if footprint(step).writes}
+    for touches in scene.by_name.values():
+        compared = scene.compared([touch for touch in touches if scene.is_applications(touch.step)])
+        for read in compared:
+            actor = scene.actor(read.step)
+            if read.access.use != "read" or actor not in last_writes:
+                continue
+            writes = [touch for touch in compared if touch.access.changes]
+            own = [write for write in writes if scene.actor(write.step) == actor]
+            later = next((write for write in own if scene.precedes(read.step, write.step)), None)
+            for change in writes:
+                if change not in own and _outdates(scene, change, read, last_writes[actor]):
+                    yield StaleRead(read, change, later)
+
+
+def _outdates(scene: Scene, change: Touch, read: Touch, act: Step) -> bool:
+    """Whether a change has made the read wrong before its actor was done with `act`."""
+    if not (change.changes and scene.commit(change.step) and scene.misses(read.step, change.step)):
+        return False
+    if not scene.precedes(read.step, act) or scene.precedes(scene.ending(act) or act, change.step):
+        return False
+    columns = change.access.columns
+    is_read = EVERYTHING in read.access.columns or any(column in read.step.shape for column in columns)
+    return may_meet(read.access, change.access) and (is_read or not columns)

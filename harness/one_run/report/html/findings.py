@@ -1,0 +1,71 @@
+"""The page of a whole search: its requests, what it has covered, and all findings with their lanes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from stormcellar.checkers.linear.draw.page import document
+from stormcellar.checkers.linear.draw.text import sentence
+from stormcellar.checkers.operations import counted
+from stormcellar.escape import for_html
+from stormcellar.harness.one_run.report.explanation.value import Explanation
+from stormcellar.harness.one_run.report.html.explanation import story
+from stormcellar.harness.one_run.report.html.page import styles
+
+
+class Listed(NamedTuple):
+    """A finding, with the `name` that accepts it and the `command` that repeats it."""
+
+    name: str
+    explanation: Explanation
+    command: str = ""
+
+
+def findings_page(
+    title: str,
+    status: str,
+    findings: Sequence[Listed],
+    requests: Sequence[str] = (),
+    coverage: Sequence[str] = (),
+    reason: str = "",
+) -> str:
+    """The worst finding comes first. `requests` are numbered from 1, as the findings refer to them. `reason`
+    explains the `status` if there is no finding."""
+    lead = f"{title} has {counted(len(findings), 'finding')}." if findings else f"{title}: {reason}"
+    contents = "".join(_entry(number, finding) for number, finding in enumerate(findings, 1))
+    sent = "".join(f"<li><code>{for_html(request)}</code></li>" for request in requests)
+    notes = "".join(map(_note, coverage))
+    body = f"""<header>
+<p class="brand">Stormcellar report</p>
+<h1><span class="verdict">{for_html(status)}</span></h1>
+<p class="lead">{for_html(lead)}</p>
+{contents and f'<ol class="findings">{contents}</ol>'}
+</header>
+<main>
+<div class="beside">
+{sent and f'<section id="requests"><h2>Requests</h2><ol>{sent}</ol></section>'}
+{notes and f'<section id="covered"><h2>Coverage and notes</h2><ul>{notes}</ul></section>'}
+</div>
+{"".join(_finding(number, finding) for number, finding in enumerate(findings, 1))}
+</main>"""
+    return document(f"{status}: {title}", status, styles(), body, "")
+
+
+def _note(line: str) -> str:
+    """An indented line continues the one before it."""
+    if line.startswith(" "):
+        return f'<li class="more"><code>{for_html(line.strip())}</code></li>'
+    return f"<li>{for_html(line)}</li>"
+
+
+def _entry(number: int, finding: Listed) -> str:
+    link = f'<a class="link" href="#finding-{number}">{for_html(finding.name)}</a>'
+    return f'<li>{link} <span class="faint">{for_html(finding.explanation.circumstances)}</span></li>'
+
+
+def _finding(number: int, finding: Listed) -> str:
+    command = f'<p class="faint">Repeat it with <code>{for_html(finding.command)}</code></p>'
+    return f"""<section id="finding-{number}"><h2>{number}. {for_html(finding.name)}</h2>
+<p>{for_html(sentence(finding.explanation.headline))}</p>
+{story(finding.explanation, f"unfold-{number}")}{finding.command and command}</section>"""

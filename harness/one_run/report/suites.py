@@ -1,0 +1,105 @@
+"""Suites and cases for continuous integration: a suite is a run or a checked file.
+
+A case is a checker of the run or a requested fault. Parts of other checkers are not cases: a consistency
+hierarchy is valid although some of its levels are violated.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from stormcellar.checkers.verdict import Status, Verdict, deciding
+from stormcellar.harness.core.plan.plan import replay_command
+from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
+from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
+from stormcellar.harness.one_run.report.explanation.text import body
+
+RUN: Final = "run"
+"""The case for the run itself, which fails if the run was not completed."""
+FAULTS: Final = "faults"
+REFUSED: Final = "refused"
+
+CaseStatus = str
+"""The status of a verdict, `FAILED` for an incomplete run, or `REFUSED` for a file that cannot be read."""
+
+
+@dataclass(frozen=True, slots=True)
+class Case:
+    """`details` are the lines that follow the summary."""
+
+    name: str
+    status: CaseStatus
+    summary: str
+    details: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Suite:
+    """`group` is a dotted name by which CI servers group cases. `facts` help to reproduce a failure."""
+
+    name: str
+    group: str
+    status: CaseStatus
+    cases: tuple[Case, ...]
+    seconds: float = 0.0
+    facts: Mapping[str, str] = field(default_factory=dict)
+
+
+def suite_of_run(run: RunSummary) -> Suite:
+    plan = run.plan
+    failures = [Case(RUN, FAILED, run.conclusion)] if run.failures else []
+    facts = {
+        "run again": replay_command(plan),
+        "seed": str(plan.seed),
+        "written to": str(run.run_dir),
+        "sha256": run.digest,
+    }
+    if run.interrupted_s is not None:
+        facts["stopped at"] = f"{run.interrupted_s:.1f} of {plan.time_limit_s:g} s"
+    return Suite(
+        f"{plan.workload}, level {plan.level}, on {plan.cluster}, faults: {', '.join(plan.faults) or 'none'}",
+        f"harness.{plan.workload}.{plan.cluster}.{plan.level}.{'+'.join(plan.faults) or 'none'}",
+        run.status,
+        (*failures, *_explained(run, _cases(run.verdict))),
+        run.duration_s,
+        facts,
+    )
+
+
+def suite_of_file(file: str, verdict: Verdict | str) -> Suite:
+    """A checked file, or a refused one with the error message in place of a verdict."""
+    if isinstance(verdict, str):
+        case = Case(file, REFUSED, verdict)
+    else:
+        case = Case(file, verdict.status.value, verdict.summary, _explanation(verdict))
+    return Suite(file, "harness.check", case.status, (case,))
+
+
+def _cases(verdict: Verdict) -> Iterator[Case]:
+    for part in verdict.parts or (verdict,):
+        if part.checker == FAULTS and part.parts:
+            for fault in part.parts:
+                yield Case(f"{FAULTS}: {fault.checker}", fault.status.value, fault.summary)
+        else:
+            yield Case(part.checker, part.status.value, part.summary, _explanation(part))
+
+
+def _explained(run: RunSummary, cases: Iterator[Case]) -> Iterator[Case]:
+    """Gives the explanation to the case of the checker that has decided the verdict."""
+    explanation = explanation_of(run)
+    decisive = [part.checker for part in deciding(Status.INVALID, run.verdict.parts)][:1]
+    for case in cases:
+        if explanation.rows and case.name in decisive:
+            details = tuple([line.text for line in body(explanation)])
+            yield Case(case.name, case.status, explanation.headline, details)
+        else:
+            yield case
+
+
+def _explanation(verdict: Verdict) -> tuple[str, ...]:
+    """The lines of the checker's explanation that its summary does not repeat."""
+    found: Any = verdict.details.get("explanation", ())
+    lines = [found] if isinstance(found, str) else [str(line) for line in found]
+    return tuple([line for line in lines if line not in verdict.summary])

@@ -1,0 +1,108 @@
+"""Starts the process of a batch in its sandbox, and talks to it."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from multiprocessing.connection import wait
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from stormcellar.errors import Failed
+from stormcellar.harness.core.interfaces import progress
+from stormcellar.harness.core.records.janitor import Janitor
+from stormcellar.harness.core.runner.signals import abandonment
+from stormcellar.harness.races.options import Options
+from stormcellar.harness.races.replay import sandbox
+from stormcellar.harness.races.results import (
+    Assignment,
+    Message,
+)
+
+TICK_S: Final = 1.0
+EXIT_S: Final = 10.0
+
+
+class BatchProcess:
+    """It only works between `ask` and its answer, and so it stops whenever the loop does."""
+
+    def __init__(self, assignment: Assignment, options: Options) -> None:
+        self._assignment = msgspec.json.encode(assignment) + b"\n"
+        self._is_working = False
+        with ExitStack() as stack:
+            folder = stack.enter_context(_scratch())
+            self._errors = stack.enter_context(tempfile.TemporaryFile())
+            around = _sandbox(folder, options.root) if assignment.has_sandbox else []
+            self._process = subprocess.Popen(
+                [*around, sys.executable, "-P", "-m", "stormcellar.harness.races.batch", str(folder)],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=self._errors,
+                cwd=options.command.cwd,
+                env=options.environment,
+                start_new_session=True,
+            )
+            stack.enter_context(self._process)
+            self._open = stack.pop_all()
+
+    def ask(self, word: bytes) -> Message:
+        """The assignment takes the place of the first word. Raises `Failed` and KeyboardInterrupt."""
+        words, answers = self._process.stdin, self._process.stdout
+        assert words is not None
+        assert answers is not None
+        self._is_working = True
+        with abandonment:
+            with suppress(BrokenPipeError):
+                words.write(self._assignment or word)
+                words.flush()
+            while not wait([answers.fileno()], TICK_S):
+                progress.tick()
+            line = answers.readline()
+        if not line.endswith(b"\n"):
+            self._errors.seek(0)
+            raise Failed(self._errors.read().decode(errors="replace").strip() or "its process was killed")
+        self._assignment, self._is_working = b"", False
+        message: Message = msgspec.json.decode(line, type=Message)
+        return message
+
+    def close(self) -> None:
+        if not self._is_working:
+            with suppress(subprocess.TimeoutExpired):
+                self._process.communicate(timeout=EXIT_S)
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._process.pid, signal.SIGKILL)
+        with suppress(BrokenPipeError):
+            self._open.close()
+
+
+def why_no_sandbox(root: Path) -> str:
+    """Is empty if this machine can make one."""
+    if sys.platform != "linux":
+        return "it needs Linux"
+    with _scratch() as folder:
+        words = [*_sandbox(folder, root), sys.executable, "-I", "-S", "-c", ""]
+        done = subprocess.run(words, capture_output=True, text=True, check=False)
+    return (done.stderr.strip() or f"status {done.returncode}") if done.returncode else ""
+
+
+def _sandbox(folder: Path, root: Path) -> list[str]:
+    return [sys.executable, "-I", "-S", sandbox.__file__, str(folder), str(root.resolve())]
+
+
+@contextmanager
+def _scratch() -> Iterator[Path]:
+    """Its path must be short, because it has Unix sockets."""
+    is_short = len(tempfile.gettempdir()) < 60
+    folder = Path(tempfile.mkdtemp(prefix="races-", dir=None if is_short else "/tmp")).resolve()
+    janitor = Janitor(folder / "data", folder)
+    try:
+        yield folder
+    finally:
+        janitor.clean_up()

@@ -1,0 +1,294 @@
+"""Finds rows on which both requests of a pair work, and observes each of them there by itself.
+
+Comparing the fixtures of two tests would fail, because factories make random values. So one request, the
+guest, is simply sent to the rows of the other one, its host. If it works there, the two can meet in
+production.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Final, NamedTuple
+
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.excuses import SESSIONS
+from stormcellar.checkers.serial.facts import READS
+from stormcellar.checkers.serial.model import has_written
+from stormcellar.harness.definitions.journey.messages import Request
+from stormcellar.harness.definitions.journey.stage import Contents
+from stormcellar.harness.races.code import is_own_file, unit_of
+from stormcellar.harness.races.pairs import Pair
+from stormcellar.harness.races.replay.databases.base import (
+    Mixing,
+)
+from stormcellar.harness.races.replay.messages import Capture, Site
+from stormcellar.harness.races.replay.replays import Flight, Replay, Replays
+from stormcellar.harness.races.replay.side_effects import Effects
+from stormcellar.harness.races.sightings import RequestId, Sighting
+from stormcellar.harness.search.aim.observations import Observation, Pace, Seen, with_commits
+from stormcellar.harness.statements.datastores.base import State
+from stormcellar.harness.statements.datastores.errors import NotRestorable
+from stormcellar.harness.statements.footprints import footprint
+
+_LOGIN: Final = re.compile(r"cookie|auth|token|csrf|api-?key", re.IGNORECASE)
+
+
+class NotReplayable(Exception):
+    def __init__(self, route: str, reason: str) -> None:
+        self.route, self.reason = route, reason
+
+
+class Unsteady(NotReplayable):
+    """A request has behaved differently on the same rows, perhaps because of what its worker remembers."""
+
+    def __init__(self, sighting: Sighting, reason: str) -> None:
+        super().__init__(sighting.route, reason)
+        self.sighting = sighting
+
+
+@dataclass(frozen=True)
+class Alone:
+    """What a request does by itself."""
+
+    sighting: Sighting
+    flight: Flight
+    changes: Sequence[Change]
+
+    @cached_property
+    def observation(self) -> Observation:
+        """The form in which the planner of holds takes it."""
+        flight = self.flight
+        steps = [
+            Seen(name, False, step, footprint(step), 0)
+            for step, (_, name) in flight.names.of_requests.items()
+        ]
+        steps = [seen for seen in steps if {access.name for access in seen.footprint.accesses} != {SESSIONS}]
+        op = Op(process=0, f="request")
+        return Observation((), op, str(flight.status), 0, with_commits(steps), Pace(), self.sighting.route)
+
+    @cached_property
+    def effects(self) -> frozenset[tuple[str, str]]:
+        """Each table with a column that it has changed, or with `new` or `gone`."""
+        found: set[tuple[str, str]] = set()
+        for change in self.changes:
+            if change.kind == "changed":
+                found.update(
+                    (change.table, column) for column in change.values if has_written(change, column)
+                )
+            else:
+                found.add((change.table, change.kind))
+        return frozenset(found)
+
+    @property
+    def tables(self) -> frozenset[str]:
+        return frozenset(change.table for change in self.changes)
+
+    @cached_property
+    def commits(self) -> bool:
+        """Whether any of its writes has lasted, even if it has only written the old values."""
+        return bool(self.changes) or any(
+            seen.changes and not (seen.step.is_in_transaction or seen.step.has_failed)
+            for seen in self.observation.own
+        )
+
+    @property
+    def works(self) -> bool:
+        return bool(self.changes) and (self.flight.status < 400 or self.flight.status == self.sighting.status)
+
+
+class Meeting(NamedTuple):
+    """Each of the two requests works by itself on these `contents`."""
+
+    contents: Contents
+    host: Alone
+    guest: Alone
+
+
+class Meetings:
+    """`code` has the units that each request has run. The methods raise `NotReplayable`, `NotRestorable` and
+    `Stuck`."""
+
+    def __init__(
+        self, site: Site, captures: Mapping[RequestId, Capture], missing: Mapping[RequestId, str]
+    ) -> None:
+        self.replays = Replays(site, is_own_file)
+        self.states: dict[str, State[Any]] = {
+            "db": site.database.state(),
+            "effects": self.replays.effects,
+        }
+        self._database = site.database
+        self.code: dict[RequestId, set[str]] = {}
+        self.with_fake_redis: set[RequestId] = set()
+        self._captures, self._missing = captures, dict(missing)
+        self._at_home: dict[RequestId, Meeting] = {}
+
+    def close(self) -> None:
+        self.replays.close()
+        self.states["db"].close()
+
+    def at_home(self, sighting: Sighting) -> Meeting:
+        """The meeting of a request with itself, on the rows of its own test."""
+        if sighting.id not in self._at_home and sighting.id not in self._missing:
+            self._missing[sighting.id] = "its first replay could not be completed"
+            self._missing[sighting.id] = self._rehearse(sighting)
+        if sighting.id not in self._at_home:
+            raise NotReplayable(sighting.route, self._missing[sighting.id])
+        return self._at_home[sighting.id]
+
+    def of(self, pair: Pair) -> Meeting | None:
+        if pair.kind == "itself":
+            return self.at_home(pair.first)
+        first, second = self.at_home(pair.first).host, self.at_home(pair.second).host
+        if pair.kind == "follower":
+            return self._visit(first, second, second.flight.replay.request) or self._before_refusal(
+                first, second
+            )
+        for host, guest, request in _visits(first, second, self._has_rows):
+            if meeting := self._visit(host, guest, request):
+                return meeting
+        return None
+
+    def use_fresh_workers(self, sighting: Sighting) -> bool:
+        """Gives a request a new worker for each replay from now on. Returns whether that is a change."""
+        address = self._captures[sighting.id].address
+        if address in self.replays.always_fresh:
+            return False
+        self.replays.always_fresh.add(address)
+        self.replays.retire(address)
+        return True
+
+    def _rehearse(self, sighting: Sighting) -> str:
+        """Returns why it cannot be replayed, if so. It is sent twice to one worker. If the second time
+        differs, for example because a mock has run out of answers, it gets a new worker each time from now
+        on."""
+        capture = self._captures[sighting.id]
+        replay, contents = Replay(capture, capture.request), self._load(_rows_of(capture), capture)
+        first = self._alone(sighting, replay, contents)
+        ended = first.flight.ended
+        assert ended is not None
+        if first.flight.status != sighting.status:
+            error = f" ({ended.error})" if ended.error else ""
+            return f"its replay got {first.flight.status} instead of {sighting.status}{error}"
+        if (
+            sighting.writes
+            and sighting.status < 400
+            and sighting.id.method not in READS
+            and not first.commits
+        ):
+            return "its replay committed none of its writes"
+        second = self._alone(sighting, replay, contents)
+        if (second.flight.status, second.effects) != (first.flight.status, first.effects):
+            self.use_fresh_workers(sighting)
+            second = first
+        self._at_home[sighting.id] = Meeting(contents, second, second)
+        return ""
+
+    def _visit(self, host: Alone, guest: Alone, request: Request) -> Meeting | None:
+        """The guest only brings its sessions, because mixing more could give rows that the application
+        cannot."""
+        ours, theirs = host.flight.replay.capture, guest.flight.replay.capture
+        if self._sizes(host).keys() != self._sizes(guest).keys():
+            return None
+        contents = self._load(self._database.mixed(_rows_of(ours), _rows_of(theirs), {SESSIONS: "add"}), ours)
+        visitor = self._alone(guest.sighting, Replay(theirs, request, is_guest=True), contents)
+        if visitor.flight.status in (429, 500):  # its worker may have used up a rate limit or a mock
+            self.replays.retire(theirs.address)
+            visitor = self._alone(guest.sighting, visitor.flight.replay, contents)
+        if visitor.flight.status == 401:  # its token may have expired since its test
+            again = self._alone(guest.sighting, guest.flight.replay, self.at_home(guest.sighting).contents)
+            if again.flight.status != guest.flight.status:
+                raise Unsteady(
+                    guest.sighting,
+                    f"a later replay got {again.flight.status} instead of {guest.flight.status}",
+                )
+        does_its_work = guest.tables <= visitor.tables or visitor.flight.status == guest.flight.status
+        return Meeting(contents, host, visitor) if visitor.works and does_its_work else None
+
+    def _before_refusal(self, winner: Alone, refused: Alone) -> Meeting | None:
+        """A test may create its second user only after the first one has taken the last seat. They then meet
+        on the later rows, without what the first request has done."""
+        if refused.changes or refused.sighting.route != winner.sighting.route:
+            return None
+        earlier, later = (_rows_of(alone.flight.replay.capture) for alone in (winner, refused))
+        if self._sizes(winner).keys() != self._sizes(refused).keys():
+            return None
+        resized = {change.table for change in winner.changes if change.kind != "changed"}
+        mixing: Mixing = {
+            table: "replace" if table in resized else "overwrite" for table in (*winner.tables, SESSIONS)
+        }
+        try:
+            contents = self._load(self._database.mixed(later, earlier, mixing), winner.flight.replay.capture)
+        except NotRestorable:  # the mixture breaks a constraint
+            return None
+        host, guest = (
+            self._alone(alone.sighting, alone.flight.replay, contents) for alone in (winner, refused)
+        )
+        return Meeting(contents, host, guest) if host.works and guest.works else None
+
+    def _has_rows(self, host: Alone, guest: Alone) -> bool:
+        """Whether the host has any rows in the tables that the guest updates, which saves most useless
+        visits."""
+        sizes = self._sizes(host)
+        return all(sizes.get(change.table) != 0 for change in guest.changes if change.kind == "changed")
+
+    def _sizes(self, alone: Alone) -> dict[str, int]:
+        return self._database.sizes(_rows_of(alone.flight.replay.capture))
+
+    def _load(self, rows: object, capture: Capture) -> Contents:
+        self.states["db"].restore(rows)
+        return {"db": self.states["db"].read(), "effects": Effects(capture.caches)}
+
+    def _alone(self, sighting: Sighting, replay: Replay, contents: Contents) -> Alone:
+        for name, state in self.states.items():
+            state.restore(contents[name])
+        flight = self.replays.observe(replay, lists_code=sighting.id not in self.code or not sighting.writes)
+        assert flight.ended is not None
+        own = [unit_of(file, function) for file, function in flight.ended.code if is_own_file(file)]
+        self.code.setdefault(sighting.id, set()).update(own)
+        if any("/fakeredis/" in file for file, _ in flight.ended.code):
+            self.with_fake_redis.add(sighting.id)
+        changes = self.states["db"].changes(contents["db"], self.states["db"].read())
+        return Alone(sighting, flight, [change for change in changes if change.table != SESSIONS])
+
+
+def _visits(
+    first: Alone, second: Alone, has_rows: Callable[[Alone, Alone], bool]
+) -> Iterator[tuple[Alone, Alone, Request]]:
+    """Each guest goes to its host's objects, first with its own login and then with the host's."""
+    for borrows_login in (False, True):
+        for host, guest in ((first, second), (second, first)):
+            own, theirs = guest.flight.replay.request, host.flight.replay.request
+            request = own._replace(target=moved_path(own.target, theirs.target))
+            if request == own and not has_rows(host, guest):
+                continue
+            if not borrows_login:
+                yield host, guest, request
+            elif (login := _login_of(theirs)) and login != _login_of(own):
+                rest = [header for header in own.headers if header not in _login_of(own)]
+                yield host, guest, request._replace(headers=(*rest, *login))
+
+
+def moved_path(path: str, other: str) -> str:
+    """Gives `/orders/7/pay` the id of `/orders/3/cancel`. Only ids within their common beginning are
+    replaced."""
+    parts = path.split("/")
+    for at, (own, theirs) in enumerate(zip(parts, other.split("/"), strict=False)):
+        if own != theirs and not all(
+            re.search(r"\d", part) and not re.fullmatch(r"v\d+", part) for part in (own, theirs)
+        ):
+            break
+        parts[at] = theirs
+    return "/".join(parts)
+
+
+def _login_of(request: Request) -> list[tuple[str, str]]:
+    return [(name, value) for name, value in request.headers if _LOGIN.search(name) and value]
+
+
+def _rows_of(capture: Capture) -> object:
+    [rows] = capture.rows.values()
+    return rows

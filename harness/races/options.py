@@ -1,0 +1,41 @@
+"""The options of a search, from the command line of pytest or of Django."""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from stormcellar.duration import positive_seconds
+from stormcellar.errors import InvalidInput
+from stormcellar.harness.races.rerun import Command
+
+ACCEPTED: Final = "races-accepted.txt"
+FOLDER: Final = "runs/races"
+
+
+@dataclass(frozen=True)
+class Options:
+    """`root` is the project's folder, and `environment` is the one with which the `command` was started."""
+
+    root: Path
+    command: Command
+    environment: Mapping[str, str]
+    seconds: float
+    ignored: tuple[str, ...] = ()
+    accepts: bool = False
+    is_strict: bool = False
+    searches_again: bool = False
+    database: str = ""
+
+
+def options_of(flags: Mapping[str, Any], root: Path, command: Command) -> Options:
+    """Takes the parsed command line. It raises `InvalidInput` for a wrong value, before any test runs."""
+    limit = flags["races_time"]
+    seconds = positive_seconds("--races-time", limit, InvalidInput) if limit else math.inf
+    ignored = tuple(name.strip() for given in flags["races_ignore"] or () for name in given.split(","))
+    switches = flags["races_accept"], flags["races_strict"], flags["races_again"]
+    return Options(root, command, dict(os.environ), seconds, ignored, *switches, flags["races_db"] or "")

@@ -1,0 +1,129 @@
+"""What a search among the requests of tests needs of its database, beyond a data store."""
+
+from __future__ import annotations
+
+import sys
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from contextlib import AbstractContextManager, closing
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any, ClassVar, Final, Generic, Literal, TypeVar
+
+from stormcellar.harness.races.replay.hook import Statement
+from stormcellar.harness.statements.datastores.base import DataStore, State
+
+REPLAYS: Final = "stormcellar_replays"
+"""The one database of all replays."""
+
+C = TypeVar("C")
+R = TypeVar("R")
+
+Mixing = Mapping[str, Literal["add", "overwrite", "replace"]]
+"""What happens to each of these tables: it gets the other's rows with new keys, or all of the other's rows,
+or only those."""
+
+
+class PrivateDatabase(ABC, Generic[C]):
+    """It is pickled for the process of the tests. `C` are the contents of its `state`."""
+
+    name: ClassVar[str]
+    """As Django and SQLAlchemy call it."""
+    title: ClassVar[str]
+    store: ClassVar[DataStore]
+    drivers: ClassVar[Sequence[str]]
+    async_drivers: ClassVar[Sequence[str]]
+    """The modules that can reach it, the best first."""
+    driver_advice: ClassVar[str]
+    address: tuple[str, int] | None = None
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+
+    @classmethod
+    def driver(cls, is_async: bool) -> str:
+        """The first one that is installed, or nothing."""
+        names = cls.async_drivers if is_async else cls.drivers
+        return next((name for name in names if sys.modules.get(name) or find_spec(name)), "")
+
+    @classmethod
+    def check_programs(cls) -> None:
+        """Raises `InvalidInput`, which says how to get them."""
+        return
+
+    # In the process of the search --------------------------------------------------------------------
+
+    @abstractmethod
+    def running(self) -> AbstractContextManager[None]:
+        """Raises `Failed`."""
+
+    @abstractmethod
+    def clear(self, source: str = "") -> None:
+        """Removes the databases of the tests. That of the replays may begin as the one called `source`."""
+
+    @abstractmethod
+    def state(self) -> State[C]: ...
+
+    @abstractmethod
+    def watching_locks(self) -> AbstractContextManager[Callable[[float], bool]]:
+        """Gives a function that tells whether a statement which has taken this many seconds waits for a
+        lock."""
+
+    @abstractmethod
+    def sizes(self, contents: C) -> dict[str, int]:
+        """The number of rows of each table."""
+
+    @abstractmethod
+    def mixed(self, contents: C, other: C, mixing: Mixing) -> C:
+        """Both have the same tables. Raises `NotRestorable`."""
+
+    def standard(self, text: str) -> str:
+        """The statement as the `store` reads it."""
+        return text
+
+    # In the process of the tests ---------------------------------------------------------------------
+
+    def provide_driver(self) -> None:
+        """Makes sure that the ORM can import the `driver`."""
+        return
+
+    @abstractmethod
+    def create(self, name: str) -> None:
+        """Does nothing if it exists."""
+
+    @abstractmethod
+    def django_settings(self, name: str) -> dict[str, Any]: ...
+
+    @abstractmethod
+    def connect(self, dialect: Any, name: str, options: dict[str, Any], is_swapped: bool) -> Any:
+        """Connects for an engine of SQLAlchemy, which `is_swapped` if it was meant for another kind."""
+
+    def act_like_sqlite(self, statement: Statement) -> None:
+        """Prepares a statement of a test. In SQLite, a new id follows the highest one, even after a rollback.
+        Many tests rely on that, and it gives equal fixtures equal ids, so that requests of different tests
+        can meet."""
+        return
+
+    @abstractmethod
+    def name_of(self, connection: Any) -> str: ...
+
+    @abstractmethod
+    def seen_by(self, connection: Any) -> C:
+        """Most tests never commit, so the rows that a request has found can only be read through its own
+        connection."""
+
+
+def fetch(connection: Any, query: str) -> list[Any]:
+    with closing(connection.cursor()) as cursor:
+        cursor.execute(query)
+        rows = list(cursor.fetchall()) if cursor.description else []
+    return [tuple(row.values() if isinstance(row, Mapping) else row) for row in rows]
+
+
+def mixed_rows(own: Sequence[R], other: Sequence[R], how: str, key: Callable[[R], Hashable]) -> tuple[R, ...]:
+    """Carries out one entry of a `Mixing`."""
+    if how == "replace":
+        return tuple(other)
+    first, second = (own, other) if how == "add" else (other, own)
+    taken = set(map(key, first))
+    return (*first, *(row for row in second if key(row) not in taken))

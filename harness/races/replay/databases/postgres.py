@@ -1,0 +1,202 @@
+"""A private PostgreSQL."""
+
+from __future__ import annotations
+
+import json
+import re
+import signal
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from functools import partial
+from typing import Any, Final
+
+from stormcellar.harness.definitions.service.servers import Postgres
+from stormcellar.harness.races.replay import sockets
+from stormcellar.harness.races.replay.databases import spare_driver
+from stormcellar.harness.races.replay.databases.base import (
+    REPLAYS,
+    Mixing,
+    fetch,
+    mixed_rows,
+)
+from stormcellar.harness.races.replay.databases.postgres_drivers import lenient_options
+from stormcellar.harness.races.replay.databases.server import PrivateServer
+from stormcellar.harness.races.replay.hook import Statement
+from stormcellar.harness.statements.datastores.postgres.client import (
+    TIMEOUT_S,
+    PostgresClient,
+    identifier,
+    quoted,
+)
+from stormcellar.harness.statements.datastores.postgres.rows import DatabaseContents, Row, Table
+from stormcellar.harness.statements.datastores.postgres.schema import (
+    FINGERPRINT,
+    QUERIES,
+    Relation,
+    Schema,
+    schema_of,
+)
+from stormcellar.harness.statements.datastores.postgres.state import PostgresContents, PostgresState
+from stormcellar.harness.statements.datastores.postgres.store import POSTGRES
+from stormcellar.harness.statements.datastores.postgres.tracking import FORMATS
+from stormcellar.harness.statements.datastores.sequences import SequenceState
+
+TEMPLATE: Final = "template1"
+FUNCTIONS: Final = f"""
+CREATE FUNCTION information_schema.stormcellar_value(query text, OUT value text) LANGUAGE plpgsql
+    {" ".join(FORMATS)} SET search_path = public AS 'BEGIN EXECUTE query INTO value; END';
+CREATE FUNCTION information_schema.stormcellar_next_ids(of_table regclass) RETURNS int LANGUAGE plpgsql AS $$
+DECLARE statement text;
+BEGIN
+    FOR statement IN
+        SELECT format('SELECT setval(%s, greatest(max(%I) + 1, %s), false) FROM %s',
+            objid, attname, seqstart, refobjid::regclass)
+        FROM pg_depend JOIN pg_sequence ON seqrelid = objid
+        JOIN pg_attribute ON (attrelid, attnum) = (refobjid, refobjsubid)
+        WHERE refclassid = 'pg_class'::regclass AND refobjid = of_table AND seqincrement = 1
+            AND atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype)
+    LOOP EXECUTE statement; END LOOP;
+    RETURN 0;
+END $$"""
+"""Every database inherits these from the template."""
+_INSERT: Final = re.compile(r'\s*INSERT\s+INTO\s+((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
+_DROP: Final = re.compile(r"\s*DROP\s+TABLE\b", re.IGNORECASE)
+_END_READERS: Final = """
+SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
+WHERE datname = current_database() AND state LIKE 'idle in transaction%' AND pid != pg_backend_pid()"""
+
+_schemas: dict[tuple[str, str], Schema] = {}
+
+
+class PrivatePostgres(PrivateServer[PostgresContents]):
+    name, title, store = "postgresql", "PostgreSQL", POSTGRES
+    drivers, async_drivers = ("psycopg", "psycopg2"), ("psycopg", "asyncpg")
+    driver_advice = "pip install asyncpg"
+    programs_advice = (
+        "`apt install postgresql`, `brew install postgresql` or `conda install -c conda-forge postgresql`"
+    )
+    stop_signal = signal.SIGQUIT
+
+    @classmethod
+    def server(cls) -> Postgres:
+        return Postgres(
+            fsync=False,
+            full_page_writes=False,
+            log_connections=False,
+            log_min_messages="fatal",
+            max_connections=300,
+            deadlock_timeout="100ms",
+            lock_timeout="20s",
+            timezone="UTC",
+        )
+
+    @classmethod
+    def driver(cls, is_async: bool) -> str:
+        return super().driver(is_async) or ("" if is_async else spare_driver.NAME)
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        with super().running():
+            with self._client() as client:
+                client.run(FUNCTIONS)
+            yield
+
+    def clear(self, source: str = "") -> None:
+        """Django connects to `postgres` to create its database, so that is there until the replays begin."""
+        with self._client() as client:
+            existing = [
+                name for [name] in client.texts("SELECT datname FROM pg_database WHERE NOT datistemplate")
+            ]
+            for database in existing:
+                if database != source:
+                    client.run(f"DROP DATABASE {identifier(database)} WITH (FORCE)")
+            if source in existing:
+                client.run(f"ALTER DATABASE {identifier(source)} RENAME TO {REPLAYS}")
+        self.create(REPLAYS if source else "postgres")
+
+    def state(self) -> PostgresState:
+        return PostgresState(self.login)
+
+    @contextmanager
+    def watching_locks(self) -> Iterator[Callable[[float], bool]]:
+        with self._client() as client:
+            yield lambda _: bool(client.texts("SELECT FROM pg_locks WHERE NOT granted"))
+
+    def sizes(self, contents: PostgresContents) -> dict[str, int]:
+        return {name.replace('"', ""): len(table.rows) for name, table in contents[REPLAYS].tables.items()}
+
+    def mixed(self, contents: PostgresContents, other: PostgresContents, mixing: Mixing) -> PostgresContents:
+        tables = dict(contents[REPLAYS].tables)
+        for name, table in tables.items():
+            if how := mixing.get(name.replace('"', "")):
+                rows = mixed_rows(
+                    table.rows, other[REPLAYS].tables[name].rows, how, partial(_key, table.relation)
+                )
+                tables[name] = table._replace(rows=rows)
+        return {REPLAYS: contents[REPLAYS]._replace(tables=tables)}
+
+    def provide_driver(self) -> None:
+        if not super().driver(is_async=False):
+            spare_driver.install()
+
+    def create(self, name: str) -> None:
+        with self._client() as client:
+            if not client.texts(f"SELECT FROM pg_database WHERE datname = {quoted(name)}"):
+                client.run(f"CREATE DATABASE {identifier(name)}")
+
+    def connect(self, dialect: Any, name: str, options: dict[str, Any], is_swapped: bool) -> Any:
+        options = self._with_login(options)
+        options["dbname" if dialect.driver.startswith("psycopg") else "database"] = name
+        if is_swapped:
+            options |= lenient_options(dialect)
+        return dialect.connect(**options)
+
+    def act_like_sqlite(self, statement: Statement) -> None:
+        """A forgotten reader does not keep SQLite from dropping a table either."""
+        if insert := _INSERT.match(statement.sql):
+            table = f"to_regclass({quoted(insert[1])})"
+            _value(statement.connection, f"SELECT information_schema.stormcellar_next_ids({table})")
+        elif _DROP.match(statement.sql):
+            _value(statement.connection, _END_READERS)
+
+    def name_of(self, connection: Any) -> str:
+        return _value(connection, "SELECT current_database()")
+
+    def seen_by(self, connection: Any) -> PostgresContents:
+        return {REPLAYS: _rows_seen_by(connection, self.name_of(connection))}
+
+    def _client(self) -> closing[PostgresClient]:
+        login = self.login._replace(database=TEMPLATE)
+        return closing(PostgresClient(login, sockets.connect(login, TIMEOUT_S)))
+
+
+def _key(relation: Relation, record: str) -> str:
+    return Row(relation, record).parsed()[0]
+
+
+def _rows_seen_by(connection: Any, database: str) -> DatabaseContents:
+    """Includes what the connection has not committed, even tables."""
+
+    def ask(query: str) -> str:
+        return _value(connection, f"SELECT information_schema.stormcellar_value({quoted(query)})")
+
+    key = database, ask(FINGERPRINT)
+    if key not in _schemas:
+        _schemas[key] = schema_of(*map(ask, QUERIES))
+    relations, sequences, definitions = _schemas[key]
+    ids = ", ".join(str(table.oid) for table in relations)
+    ask(f"SELECT sum(information_schema.stormcellar_next_ids(id)) FROM unnest(ARRAY[{ids}]::oid[]) id")
+    parts = [f"(SELECT json_agg({table.record('t')}) FROM {table.source} t)" for table in relations]
+    parts += [f"(SELECT json_build_array(last_value, is_called) FROM {name})" for name in sequences]
+    values = json.loads(ask(f"SELECT to_json(ARRAY[{', '.join(parts)}])"))
+    tables = zip(relations, values, strict=False)
+    states = zip(sequences, values[len(relations) :], strict=True)
+    return DatabaseContents(
+        {table.name: Table(table, tuple(rows or ())) for table, rows in tables},
+        {name: SequenceState(value, is_called, *sequences[name]) for name, (value, is_called) in states},
+        definitions,
+    )
+
+
+def _value(connection: Any, query: str) -> str:
+    return str(fetch(connection, query)[0][0] or "")

@@ -1,0 +1,106 @@
+"""A private file of SQLite. The tests keep their own databases, whose pages are copied into it."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
+from typing import Any, Final
+
+from stormcellar.harness.races.replay.databases.base import (
+    REPLAYS,
+    Mixing,
+    PrivateDatabase,
+    fetch,
+)
+from stormcellar.harness.statements.datastores.errors import NotRestorable
+from stormcellar.harness.statements.datastores.sqlite.schema import columns_of, compared_tables, identifier
+from stormcellar.harness.statements.datastores.sqlite.state import SQLiteContents, SQLiteState, for_memory
+from stormcellar.harness.statements.datastores.sqlite.store import SQLITE
+
+WAITING_S: Final = 0.1
+"""SQLite does not show who waits for its lock, so a statement that takes this long is taken to. That ends a
+hold well before the driver gives up with "database is locked"."""
+
+
+class PrivateSQLite(PrivateDatabase[SQLiteContents]):
+    name, title, store = "sqlite", "SQLite", SQLITE
+    drivers, async_drivers = ("sqlite3",), ("aiosqlite",)
+    driver_advice = "pip install aiosqlite"
+
+    def running(self) -> AbstractContextManager[None]:
+        return nullcontext()
+
+    def clear(self, source: str = "") -> None:
+        for file in self.folder.glob("*.sqlite3*"):
+            file.unlink()
+
+    def state(self) -> SQLiteState:
+        return SQLiteState(self._path(REPLAYS))
+
+    def watching_locks(self) -> AbstractContextManager[Callable[[float], bool]]:
+        return nullcontext(lambda seconds: seconds > WAITING_S)
+
+    def sizes(self, contents: SQLiteContents) -> dict[str, int]:
+        with _opened(contents) as db:
+            return {
+                name.lower(): db.execute(f"SELECT count(*) FROM {identifier(name)}").fetchone()[0]
+                for name in compared_tables(db)
+            }
+
+    def mixed(self, contents: SQLiteContents, other: SQLiteContents, mixing: Mixing) -> SQLiteContents:
+        """The triggers are set aside meanwhile."""
+        with _opened(contents) as db:
+            db.execute("ATTACH ':memory:' AS other")
+            db.deserialize(other.image, name="other")
+            triggers = db.execute("SELECT name, sql FROM sqlite_master WHERE type = 'trigger'").fetchall()
+            for name, _ in triggers:
+                db.execute(f"DROP TRIGGER main.{identifier(name)}")
+            for name in compared_tables(db):
+                if how := mixing.get(name.lower()):
+                    table, columns = identifier(name), ", ".join(map(identifier, columns_of(db, name)[0]))
+                    if how == "replace":
+                        db.execute(f"DELETE FROM main.{table}")
+                    verb = "INSERT OR IGNORE" if how == "add" else "REPLACE"
+                    db.execute(f"{verb} INTO main.{table} ({columns}) SELECT {columns} FROM other.{table}")
+            for _, create in triggers:
+                db.execute(create)
+            return SQLiteContents(db.serialize(), {})
+
+    def create(self, name: str) -> None:
+        """The first connection creates the file."""
+
+    def django_settings(self, name: str) -> dict[str, Any]:
+        return {"NAME": self._path(name)}
+
+    def connect(self, dialect: Any, name: str, options: dict[str, Any], is_swapped: bool) -> Any:
+        return dialect.connect(self._path(name), **options | {"check_same_thread": False})
+
+    def name_of(self, connection: Any) -> str:
+        """A database in memory has no name, so its tables stand for one."""
+        return str(
+            [fetch(connection, query) for query in ("PRAGMA database_list", "SELECT name FROM sqlite_master")]
+        )
+
+    def seen_by(self, connection: Any) -> SQLiteContents:
+        if fetch(connection, "PRAGMA page_count") == [(0,)]:
+            return SQLiteContents(b"", {})
+        if hasattr(connection, "run_async"):
+            image = connection.run_async(lambda aiosqlite: aiosqlite._execute(aiosqlite._conn.serialize))
+        else:
+            image = connection.serialize()
+        return SQLiteContents(for_memory(image), {})
+
+    def _path(self, name: str) -> str:
+        return str(self.folder / f"{name}.sqlite3")
+
+
+@contextmanager
+def _opened(contents: SQLiteContents) -> Iterator[sqlite3.Connection]:
+    try:
+        with closing(sqlite3.connect(":memory:", isolation_level=None)) as db:
+            if contents.image:
+                db.deserialize(contents.image)
+            yield db
+    except sqlite3.Error as error:
+        raise NotRestorable(f"SQLite: {error}") from None

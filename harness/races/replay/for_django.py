@@ -1,0 +1,178 @@
+"""Leads Django to the private server, and a replay out of its test."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import pickle
+import sys
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from importlib import import_module
+from pathlib import Path
+from types import FrameType
+from typing import Any, Final
+from unittest import mock
+
+from stormcellar.errors import InvalidInput
+from stormcellar.harness.races.replay.databases.base import (
+    REPLAYS,
+    PrivateDatabase,
+)
+from stormcellar.harness.races.replay.messages import Mail, Site
+from stormcellar.harness.statements.drivers.imports import after_import
+
+_LOCMEM: Final = "django.core.cache.backends.locmem"
+_KEPT_OPTIONS: Final = (
+    "isolation_level",
+    "options",
+    "server_side_binding",
+    "cursor_factory",
+    "charset",
+    "collation",
+    "init_command",
+    "sql_mode",
+)
+_ENGINES: Final = {
+    "postgresql": ("postg", "timescale"),
+    "mysql": ("mysql", "maria"),
+    "sqlite": ("sqlite", "spatialite"),
+}
+"""The words by which we recognize the backends of each kind of database."""
+
+
+def use_database(private: PrivateDatabase[Any], migrates: bool) -> None:
+    """Must be called before Django reads its databases. Caches move into memory, because the sandbox has no
+    Redis or Memcached."""
+
+    def redirect(module: Any) -> None:
+        usual = module.ConnectionHandler.configure_settings
+
+        def configure_settings(handler: Any, given: Any) -> Any:
+            databases = usual(handler, given)
+            for alias, database in databases.items():
+                _redirect(database, private, f"django_{alias}", migrates)
+            return databases
+
+        module.ConnectionHandler.configure_settings = configure_settings
+
+    def keep_database(module: Any) -> None:
+        module.BaseDatabaseCreation._destroy_test_db = lambda *arguments: None
+
+    def move_caches(module: Any) -> None:
+        usual = module.CacheHandler.create_connection
+
+        def create_connection(handler: Any, alias: str) -> Any:
+            if handler.settings[alias]["BACKEND"].endswith(("LocMemCache", "DummyCache")):
+                return usual(handler, alias)
+            return import_module(_LOCMEM).LocMemCache(alias, handler.settings[alias])
+
+        module.CacheHandler.create_connection = create_connection
+
+    after_import("django.db.utils", redirect)
+    after_import("django.db.backends.base.creation", keep_database)
+    after_import("django.core.cache", move_caches)
+
+
+def _redirect(database: dict[str, Any], private: PrivateDatabase[Any], name: str, migrates: bool) -> None:
+    """On SQLite, the tests keep a database of that kind, and only the replays are led elsewhere."""
+    database.update({"ENGINE": "", "PASSWORD": "", "OPTIONS": {}, "TEST": {}} | database)  # for Django 3.2
+    settings = private.django_settings(name)
+    if not any(word in database["ENGINE"] for word in _ENGINES[private.name]):
+        backend = "sqlite3" if private.name == "sqlite" else private.name
+        database["ENGINE"], options = f"django.db.backends.{backend}", {}
+    elif private.name == "sqlite" or database["PASSWORD"] == settings["PASSWORD"]:
+        return
+    else:
+        options = {name: value for name, value in database["OPTIONS"].items() if name in _KEPT_OPTIONS}
+    database.update(settings, OPTIONS=options)
+    database["TEST"].update(NAME=None, TEMPLATE=None, CHARSET=None, COLLATION=None)
+    database["TEST"]["MIGRATE"] = migrates and database["TEST"].get("MIGRATE", True)
+    private.create(name)
+
+
+def is_in_use() -> bool:
+    return "django.conf" in sys.modules and bool(sys.modules["django.conf"].settings.configured)
+
+
+def check_version() -> None:
+    """Raises `InvalidInput` for a Django that lacks the methods which `use_database` replaces."""
+    if is_in_use() and (version := sys.modules["django"].VERSION) < (3, 2):
+        raise InvalidInput(
+            f"--races needs Django 3.2 or later, but this is {version[0]}.{version[1]}; upgrade it, or "
+            "write a journey, which works with any version"
+        )
+
+
+def leave_test(site: Site, on_error: Callable[[BaseException | None], None]) -> None:
+    """Prepares a worker. Its thread is new, so Django gives it a connection outside of the test's
+    transaction: commits are real, and the callbacks of `on_commit` run."""
+    for database in import_module("django.db").connections.settings.values():
+        database.update(site.database.django_settings(REPLAYS))
+    import_module("asgiref.sync").SyncToAsync.single_thread_executor = ThreadPoolExecutor(1)
+    import_module("django.test.signals").template_rendered.receivers.clear()
+    failed = import_module("django.core.signals").got_request_exception
+    failed.connect(lambda **_: on_error(sys.exception()), weak=False)
+    import_module(_LOCMEM).LocMemCache._lock = property(lambda _: _shared(site.caches), lambda *_: None)
+    _randomize_file_names(import_module("django.core.files.storage").Storage)
+    take_mails()
+
+
+def _randomize_file_names(storage_class: Any) -> None:
+    """Files are not restored between replays. So each upload gets the random suffix of a name that is taken,
+    instead of only some of them."""
+    usual = storage_class.get_available_name
+
+    def get_available_name(storage: Any, name: str, max_length: int | None = None) -> Any:
+        return usual(storage, storage.get_alternative_name(*os.path.splitext(name)), max_length)
+
+    storage_class.get_available_name = get_available_name
+
+
+@contextmanager
+def trusting_sessions() -> Iterator[None]:
+    """A session holds a digest of its user's salted password, which differs from test to test."""
+    with mock.patch("django.contrib.auth.constant_time_compare", return_value=True):
+        yield
+
+
+def take_mails() -> list[Mail]:
+    outbox = getattr(sys.modules.get("django.core.mail"), "outbox", [])
+    mails: list[Mail] = [
+        {"recipients": ", ".join(sorted(mail.recipients())), "subject": str(mail.subject)} for mail in outbox
+    ]
+    outbox.clear()
+    return mails
+
+
+def saved_model(frame: FrameType | None) -> str:
+    """The name of the model, if the frame works for a `save()` without `update_fields`."""
+    while frame is not None and frame.f_globals.get("__name__", "").startswith("django.db."):
+        if frame.f_code.co_name == "_save_table":
+            return "" if frame.f_locals["update_fields"] else str(frame.f_locals["cls"].__name__)
+        frame = frame.f_back
+    return ""
+
+
+def read_caches() -> bytes:
+    module = sys.modules.get(_LOCMEM)
+    return pickle.dumps((module._caches, module._expire_info) if module else ({}, {}))
+
+
+@contextmanager
+def _shared(path: Path) -> Iterator[None]:
+    """Takes the place of the lock of a cache in memory, and keeps its contents in a file. That cache stands
+    for one that all processes share in production, so a lock made with `cache.add` must work."""
+    module = sys.modules[_LOCMEM]
+    with path.open("r+b") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        for own, shared in zip((module._caches, module._expire_info), pickle.load(file), strict=True):
+            for name in {*own, *shared}:
+                own.setdefault(name, OrderedDict()).clear()
+                own[name].update(shared.get(name, {}))
+        yield
+        file.seek(0)
+        file.write(read_caches())
+        file.truncate()

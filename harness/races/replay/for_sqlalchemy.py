@@ -1,0 +1,201 @@
+"""Leads the engines of SQLAlchemy to the private server, and a replay out of its test's transaction."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from functools import wraps
+from importlib import import_module
+from itertools import count
+from pathlib import Path
+from typing import Any
+from weakref import WeakSet
+
+from stormcellar.harness.races.replay.calls import event_loop
+from stormcellar.harness.races.replay.databases.base import (
+    REPLAYS,
+    PrivateDatabase,
+)
+from stormcellar.harness.races.replay.hook import vendor_of
+from stormcellar.harness.statements.drivers.imports import after_import
+
+_engines = WeakSet[Any]()
+_connections = WeakSet[Any]()
+
+
+class Redirection:
+    """Must be made before SQLAlchemy is imported. If the suite expects its tables to exist already,
+    `makes_tables` creates them from the models."""
+
+    def __init__(self, database: PrivateDatabase[Any], makes_tables: bool) -> None:
+        self._private = database
+        self._makes_tables = makes_tables
+        self._numbers = count(1)
+        self._files: dict[str, Path] = {}
+        """The file of SQLite for which the name in an engine's URL stands."""
+        self._databases: dict[Path, str] = {}
+        self._existing: set[str] = set()
+        after_import("sqlalchemy.engine.create", self._hook_creation)
+        after_import("sqlalchemy.engine.base", _track_connections)
+
+    def _hook_creation(self, module: Any) -> None:
+        usual = module.create_engine
+
+        @wraps(usual)
+        def create_engine(url: Any, **options: Any) -> Any:
+            url = import_module("sqlalchemy.engine").make_url(url)
+            is_swapped = vendor_of(url.get_backend_name()) != self._private.name
+            for own_connections in ("creator", "pool"):
+                options.pop(own_connections, None)
+            if is_swapped:
+                url = self._swapped(url, options)
+            engine = usual(url, **options)
+            if is_swapped and engine.driver == "psycopg":
+                # SQLite compares a number with a text, and so does PostgreSQL without casts.
+                engine.dialect._bind_typing_render_casts = False
+            listen = import_module("sqlalchemy.event").listen
+            listen(
+                engine,
+                "do_connect",
+                lambda dialect, _, __, given: self._connect(dialect, url, given, is_swapped),
+            )
+            if is_swapped and engine.dialect.is_async and engine.driver != "psycopg":
+                listen(engine, "checkout", _stay_in_loop)
+            _engines.add(engine)
+            return engine
+
+        module.create_engine = create_engine
+
+    def _swapped(self, url: Any, options: dict[str, Any]) -> Any:
+        """Each database in memory is a new one, whose sessions share a connection."""
+        name, is_async = url.database, options.get("_is_async", False)
+        if url.get_backend_name() == "sqlite":
+            if name in (None, "", ":memory:"):
+                name = f"memory_{next(self._numbers)}"
+                options.setdefault("poolclass", import_module("sqlalchemy.pool").StaticPool)
+            elif not name.startswith("file:"):
+                name = f"file_{next(self._numbers)}"
+                self._files[name] = Path(os.path.abspath(url.database))
+        options.pop("connect_args", None)
+        driver = self._private.driver(is_async).lower().replace("sqlite3", "pysqlite")
+        if self._private.name == "sqlite":
+            name = str(self._private.folder / f"{name}.sqlite3")
+        return url.create(f"{self._private.name}+{driver}", database=name)
+
+    def _connect(self, dialect: Any, url: Any, given: dict[str, Any], is_swapped: bool) -> Any:
+        """On SQLite, the tests connect as usual, and only the replays are led elsewhere."""
+        if Replaying.has_begun:
+            return self._private.connect(dialect, REPLAYS, given, is_swapped)
+        if self._private.name != "sqlite":
+            return self._private.connect(
+                dialect, self._database_for(url, dialect.is_async), given, is_swapped
+            )
+        if is_swapped:
+            self._database_for(url, dialect.is_async)
+        return None
+
+    def _database_for(self, url: Any, is_async: bool) -> str:
+        """A test that has removed SQLite's file expects an empty database."""
+        name: str = url.database or "postgres"
+        if file := self._files.get(name):
+            if not file.exists():
+                file.touch()
+                self._databases.pop(file, None)
+            name = self._databases.setdefault(file, f"file_{next(self._numbers)}")
+        if name not in self._existing:
+            self._existing.add(name)
+            self._private.create(name)
+            if self._makes_tables:
+                _make_tables(url.set(database=name), is_async)
+        return name
+
+
+def _stay_in_loop(connection: Any, record: Any, proxy: Any) -> None:
+    """Tests may use a connection of aiosqlite in one event loop after another, which asyncpg does not allow.
+    So the pool is told to replace it."""
+    loop = asyncio.get_running_loop()
+    if record.info.setdefault("stormcellar_loop", loop) is not loop:
+        record.dbapi_connection = proxy.dbapi_connection = None
+        raise import_module("sqlalchemy.exc").DisconnectionError("it belongs to another event loop")
+
+
+def _make_tables(url: Any, is_async: bool) -> None:
+    engine = import_module("sqlalchemy").create_engine(url, _is_async=is_async)
+    for registry in import_module("sqlalchemy.orm.mapper")._all_registries():
+        registry.metadata.create_all(engine)
+    engine.dispose()
+
+
+def _track_connections(module: Any) -> None:
+    usual = module.Connection.__init__
+
+    @wraps(usual)
+    def __init__(connection: Any, /, *arguments: Any, **keywords: Any) -> None:
+        usual(connection, *arguments, **keywords)
+        _connections.add(connection)
+
+    module.Connection.__init__ = __init__
+
+
+class Replaying:
+    """Prepares a worker. The usual fixture binds sessions to one connection, whose transaction it rolls back.
+    Here, the test's sessions and connections forget their transactions without ending them, and a session
+    that is bound to such a connection takes one of its own from the engine. So its commits are real."""
+
+    has_begun = False
+
+    def __init__(self) -> None:
+        Replaying.has_begun = True
+        module = sys.modules.get("sqlalchemy.orm.session")
+        self._sessions = list(module._sessions.values()) if module else []
+        self._connections = [connection for connection in _connections if not connection.closed]
+        self._is_async = any(engine.dialect.is_async for engine in _engines)
+        self._inherited = [dict(vars(owner)) for owner in (*_engines, *self._sessions, *self._connections)]
+        """Keeps the test's connections from being finalized."""
+        for engine in _engines:
+            engine.pool = engine.pool.recreate()
+        for owner in (*self._sessions, *self._connections):
+            owner._transaction = owner._nested_transaction = owner._trans_context_manager = None
+            for name in ("commit", "rollback"):  # some fixtures replace `commit` by `flush`
+                vars(owner).pop(name, None)
+        for connection in self._connections:
+            connection._dbapi_connection = None
+        for session in self._sessions:
+            session.expire_all()
+        self._loaded = [{id(row): row for row in session} for session in self._sessions]
+        if module:
+            self._unbind(module.SessionTransaction)
+
+    def _unbind(self, transaction_class: Any) -> None:
+        usual = transaction_class._connection_for_bind
+
+        def _connection_for_bind(transaction: Any, bind: Any, *arguments: Any, **keywords: Any) -> Any:
+            return usual(
+                transaction, bind.engine if bind in self._connections else bind, *arguments, **keywords
+            )
+
+        transaction_class._connection_for_bind = _connection_for_bind
+
+    def end_request(self, commits: bool) -> None:
+        """A test that gives the application its own session has replaced the code that ends a request's
+        transaction, so we end it."""
+        if self._is_async:
+            event_loop().run_until_complete(
+                import_module("sqlalchemy.util").greenlet_spawn(self._end, commits)
+            )
+        else:
+            self._end(commits)
+
+    def _end(self, commits: bool) -> None:
+        for owner in (*self._sessions, *self._connections):
+            if owner.in_transaction():
+                if commits:
+                    owner.commit()
+                else:
+                    owner.rollback()
+        for session, loaded in zip(self._sessions, self._loaded, strict=True):
+            session.expire_all()
+            for row in list(session):
+                if id(row) not in loaded and row in session:
+                    session.expunge(row)

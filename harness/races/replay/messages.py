@@ -1,0 +1,77 @@
+"""What the search and the copies of the test's process tell each other."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from stormcellar.harness.definitions.journey.messages import Request, Response
+from stormcellar.harness.races.replay.databases.base import (
+    PrivateDatabase,
+)
+
+Frame = tuple[str, int, str]
+"""A file, a line and a function."""
+Mail = dict[str, str | None]
+
+
+class Site(NamedTuple):
+    """Where the two sides meet. The copies exit when the pipe `lifeline` is closed."""
+
+    folder: Path
+    database: PrivateDatabase[Any]
+    lifeline: int
+    has_sandbox: bool
+
+    @property
+    def caches(self) -> Path:
+        return self.folder / "caches"
+
+
+class Capture(NamedTuple):
+    """A request at which a copy waits, and what it has found in its test. The copy listens at `address`."""
+
+    address: str
+    request: Request
+    route: str
+    status: int
+    rows: dict[str, Any]
+    """The contents of each database that it has used."""
+    caches: bytes
+
+
+class Order(NamedTuple):
+    """Tells a worker to replay its request. If it `is_watched`, each statement waits for a word from the
+    search. A guest meets the rows of another test."""
+
+    request: Request
+    is_guest: bool = False
+    is_watched: bool = False
+    lists_code: bool = False
+
+
+class Sent(NamedTuple):
+    """A statement is about to be executed. `model` is set if it is Django's `save()` of a whole row."""
+
+    connection: int
+    text: str
+    frames: tuple[Frame, ...]
+    model: str
+
+
+class Answered(NamedTuple):
+    connection: int
+    result: str
+    error: str
+    is_empty: bool
+    is_in_transaction: bool
+
+
+class Ended(NamedTuple):
+    """`error` describes an exception of the application. `code` has the file and the name of each function
+    that has run."""
+
+    response: Response
+    mails: list[Mail]
+    error: str
+    code: set[tuple[str, str]]

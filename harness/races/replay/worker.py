@@ -1,0 +1,164 @@
+"""A process that replays one request of a test, as often as the search tells it to."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+import threading
+import traceback
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from multiprocessing.connection import Connection
+from types import CodeType, FrameType
+from typing import Final
+
+from stormcellar.harness.definitions.journey.messages import Response
+from stormcellar.harness.races.replay import clients, for_django, hook
+from stormcellar.harness.races.replay.calls import Call, event_loop
+from stormcellar.harness.races.replay.for_sqlalchemy import Replaying
+from stormcellar.harness.races.replay.messages import Answered, Ended, Frame, Order, Sent, Site
+from stormcellar.harness.simulator.inside.origins import origins
+
+BACKGROUND_S: Final = 1.0
+"""The time that a request's threads and tasks get after its response."""
+_STATES: Final = {
+    "1062": "23505",
+    "1213": "40P01",
+    "1205": "55P03",
+    "UNIQUE constraint failed": "23505",
+    "database is locked": "40P01",
+}
+"""The SQLSTATEs for the errors of MySQL and SQLite. No hold lasts as long as SQLite waits, so it only reports
+a lock to avoid a deadlock."""
+_POOLS: Final = ("AnyIO worker", "ThreadPoolExecutor", "asyncio_", "Dummy")
+
+
+class Worker:
+    def __init__(self, channel: Connection, call: Call, site: Site) -> None:
+        self._channel, self._call = channel, call
+        self._order = Order(call.request)
+        self._lock = threading.Lock()
+        self._errors: list[BaseException | None] = []
+        self._open: set[int] = set()
+        """The connections that are within a transaction."""
+        self._has_committed = False
+        self._code: dict[int, CodeType] = {}
+        self._sqlalchemy = Replaying()
+        if for_django.is_in_use():
+            for_django.leave_test(site, self._errors.append)
+        clients.watch(clients.Watcher())
+        hook.listen(self._around)
+
+    def serve(self) -> None:
+        with suppress(EOFError, OSError):
+            self._channel.send(os.getpid())
+            while True:
+                self._order = self._channel.recv()
+                ended = self._replay()
+                with self._lock:
+                    self._order = Order(self._call.request)
+                    self._channel.send(ended)
+
+    def _replay(self) -> Ended:
+        self._errors.clear()
+        self._code.clear()
+        self._has_committed = False
+        with ExitStack() as stack:
+            if self._order.is_guest and for_django.is_in_use():
+                stack.enter_context(for_django.trusting_sessions())
+            if self._order.lists_code:
+                stack.enter_context(self._listing_code())
+            try:
+                with _awaiting_background():
+                    response = self._call.replay(self._order.request)
+                self._sqlalchemy.end_request(commits=response.status < 400 and not self._has_committed)
+            except Exception as error:
+                self._errors.append(error)
+                response = Response(500, (), b"")
+                self._sqlalchemy.end_request(commits=False)
+        code = {(code.co_filename, code.co_qualname) for code in list(self._code.values())}
+        error_text = _in_words(self._errors[0]) if self._errors else ""
+        return Ended(_plain(response), for_django.take_mails(), error_text, code)
+
+    @contextmanager
+    def _listing_code(self) -> Iterator[None]:
+        def note(frame: FrameType, event: str, argument: object) -> None:
+            self._code[id(frame.f_code)] = frame.f_code
+            if not self._order.lists_code:  # a pool's thread outlives the request
+                sys.settrace(None)
+
+        threading.settrace(note)
+        sys.settrace(note)
+        try:
+            yield
+        finally:
+            threading.settrace(None)
+            sys.settrace(None)
+
+    @contextmanager
+    def _around(self, statement: hook.Statement) -> Iterator[None]:
+        connection, is_ending = id(statement.connection), statement.cursor is None
+        self._has_committed |= statement.sql == "COMMIT"
+        if not self._order.is_watched or (is_ending and connection not in self._open):
+            yield
+            return
+        model = for_django.saved_model(sys._getframe(3)) if statement.sql.startswith("UPDATE") else ""
+        with self._lock:
+            self._channel.send(Sent(connection, statement.text, application_frames(), model))
+            self._channel.recv()
+        try:
+            yield
+        except Exception as error:
+            self._answer(statement, f"ERROR: {error}".splitlines()[0], _sqlstate(error))
+            raise
+        self._answer(statement, statement.result, is_empty=statement.row_count == 0)
+
+    def _answer(
+        self, statement: hook.Statement, result: str, error: str = "", is_empty: bool = False
+    ) -> None:
+        connection = id(statement.connection)
+        if statement.leaves_transaction_open:
+            self._open.add(connection)
+        else:
+            self._open.discard(connection)
+        with self._lock:
+            if self._order.is_watched:
+                self._channel.send(Answered(connection, result, error, is_empty, connection in self._open))
+
+
+def application_frames() -> tuple[Frame, ...]:
+    """The asynchronous side of SQLAlchemy sends from a greenlet, whose parent has the application's stack."""
+    greenlet = sys.modules.get("greenlet")
+    parent = greenlet.getcurrent().parent if greenlet else None
+    return origins() or (origins(parent.gr_frame) if parent else ())
+
+
+@contextmanager
+def _awaiting_background() -> Iterator[None]:
+    loop = event_loop()
+    threads, tasks = set(threading.enumerate()), asyncio.all_tasks(loop)
+    yield
+    if new_tasks := asyncio.all_tasks(loop) - tasks:
+        loop.run_until_complete(asyncio.wait(new_tasks, timeout=BACKGROUND_S))
+    for thread in set(threading.enumerate()) - threads:
+        if not thread.name.startswith(_POOLS):
+            thread.join(BACKGROUND_S)
+
+
+def _plain(response: Response) -> Response:
+    """The search cannot load the application's subclasses of `str` and `int`."""
+    headers = [(str.__str__(name), str.__str__(value)) for name, value in response.headers]
+    return Response(int(response.status), tuple(headers), response.body)
+
+
+def _sqlstate(error: BaseException) -> str:
+    for source in (error, error.__cause__):
+        if code := getattr(source, "sqlstate", None) or getattr(source, "pgcode", None):
+            return str(code)
+    return _STATES.get(str(error.args[0]).partition(":")[0], "XX000") if error.args else "XX000"
+
+
+def _in_words(error: BaseException | None) -> str:
+    name, colon, message = traceback.format_exception_only(error)[0].splitlines()[0].partition(":")
+    return f"{name.rpartition('.')[2]}{colon}{message}"

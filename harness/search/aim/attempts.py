@@ -1,0 +1,65 @@
+"""An attempt: one try that the search has planned, and why."""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from hashlib import sha256
+from typing import Final, Literal, NamedTuple, get_args
+
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.draft import Draft
+
+Part = Literal["twins", "holds", "steps", "idle", "variations"]
+PARTS: Final[tuple[Part, ...]] = get_args(Part)
+
+
+class Rank(IntEnum):
+    """The order of the plan, from what finds most for its cost."""
+
+    FIRST_LOOK = 0
+    LIKELY = 1
+    """Twins, jobs that overtake their request, and the failures of steps with a lasting effect."""
+    DELIVERY = 2
+    """The loss of a job on its way to the worker. Many brokers allow that, which would hide the application's
+    own bugs if it came first."""
+    SECOND_LOOK = 3
+    OTHER_STEP = 4
+    PAIR = 5
+    LONG_HOLD = 6
+    IDLE = 7
+    AT_ONCE = 8
+    """These two are late because they need a fresh start."""
+    BACKGROUND = 9
+    """The starts, polls and timers of workers, and the further attempts of jobs."""
+    THREADS = 10
+    """The stops of threads, each of which needs a fresh start."""
+    VARIATION = 11
+    """A second fault. The plan counts as finished without these."""
+
+
+class Attempt(NamedTuple):
+    """Attempts with the same `identity` try the same thing, so only the first is played. The coverage counts
+    each `subject` once, such as a pair of operations with all of its holds. With `is_calm` set to False,
+    threads stop at random lines, which needs a fresh start."""
+
+    part: Part
+    rank: Rank
+    identity: tuple[object, ...]
+    draft: Draft
+    subject: tuple[object, ...] = ()
+    is_calm: bool = True
+    is_likely: bool = False
+    """Whether it is of the kind that finds most bugs: a hold before a change that depends on an earlier read,
+    or a failure between two lasting changes."""
+    later_seed: int = 0
+    """What is added to the test's seed, if it is not calm."""
+    needs_fresh_start: bool = False
+    only_observes: bool = False
+    """Whether it only serves to plan other attempts, so that each command has to play it again."""
+    run: Plan | None = None
+    """A run with the random operations of its seed, which is played instead of the `draft`."""
+
+    @property
+    def digest(self) -> str:
+        """Stands for the attempt in the next command."""
+        return sha256(repr((self.part, self.identity)).encode()).hexdigest()[:16]

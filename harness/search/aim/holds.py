@@ -1,0 +1,178 @@
+"""Holds: one request or job waits between two of its steps, while another one runs to its end or blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import Op
+from stormcellar.harness.definitions.scenario.generators import CLIENT_OF, earlier_of
+from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.search.aim.attempts import Attempt, Part, Rank
+from stormcellar.harness.search.aim.observations import FINISH_NS, Observation, Seen
+
+TIMEOUT_MAX_S: Final = 120.0
+"""A request is not held beyond a time to live that is longer than this."""
+HOLD_MAX_NS: Final = 15_000_000_000
+"""A request waits no longer for a job, because servers give up on it after some 30 seconds."""
+REPEATS_MAX: Final = 2
+"""A statement in a loop is held in this many of its rounds."""
+
+
+def races(first: Observation, *others: Observation) -> Iterator[Attempt]:
+    """Holds `first` or its job while the `others`, which followed it, run one after another."""
+    if any(first.op.key in earlier_of(other.op).values() for other in others):
+        return
+    is_twin = all(other.label == first.label for other in others)
+    part: Part = "variations" if len(others) > 1 else "twins" if is_twin else "holds"
+    rank = Rank.VARIATION if len(others) > 1 else Rank.LIKELY if is_twin else Rank.PAIR
+    subject = tuple(sorted([first.label, *(other.label for other in others)]))
+    theirs = [step for other in others for step in (*other.own, *other.of_jobs)]
+    if is_twin or any(_turned_back(other, first) for other in others):
+        theirs += first.own  # they will take the same path if they do not see the changes of the first
+    paths = first.signature, *(other.signature for other in others), first.op.process == others[0].op.process
+    for held in sorted(
+        [*_between(first.own, theirs), *_between(first.of_jobs, theirs)], key=partial(_doubt, first)
+    ):
+        draft = first.prepared()
+        own = draft.start(first.op)
+        draft.reach("sent", held.of(own), held.wait_ns)
+        _run_beside(draft, first.op, others, held)
+        draft.reach("request", held.of(own))
+        _finish(draft, own, first.pause_ns)
+        identity = *paths, held.name.shape, 0 if held.is_job else held.name.number
+        yield Attempt(part, rank, identity, draft, subject, is_likely=_doubt(first, held) <= 0)
+
+
+def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:
+    """Holds an operation while the job that it has just queued runs, which finds a task that is sent before
+    its commit. The hold ends once the job has looked at the operation's data, so that the client does not
+    give up and send the task again."""
+    if not (seen.of_jobs and seen.own):
+        return
+    queue = seen.of_jobs[0].name.receiver
+    looks = [step for step in seen.of_jobs if step.meets(seen.own) and step.name.receiver != queue]
+    last = looks[0] if looks else seen.of_jobs[-1]
+    queuing = [at for at, step in enumerate(seen.own) if step.changes and step.name.receiver == queue]
+    if not queuing:
+        return
+    for held in seen.own[queuing[0] + 1 :]:
+        if held.name.number <= REPEATS_MAX and (held.footprint.commits or held.meets(seen.of_jobs)):
+            draft = seen.prepared()
+            own = draft.start(seen.op)
+            draft.reach("sent", held.of(own), held.wait_ns)
+            draft.reach("answered", last.of(own), min(seen.pause_ns, HOLD_MAX_NS))
+            draft.reach("request", held.of(own))
+            _finish(draft, own, seen.pause_ns)
+            yield Attempt("holds", Rank.LIKELY, (seen.signature, held.name), draft, (seen.label, "its job"))
+
+
+def repeated_jobs(seen: Observation) -> Iterator[Attempt]:
+    """Holds a job before each of its changes, for so long that another worker or thread can take it, too."""
+    for held in seen.of_jobs:
+        if held.changes and held.step.store and not held.name.finds and held.name.number == 1:
+            draft = seen.prepared()
+            own = draft.start(seen.op)
+            draft.reach("sent", held.of(own), held.wait_ns)
+            draft.pause(seen.pause_ns)
+            draft.reach("request", held.of(own))
+            _finish(draft, own, seen.pause_ns)
+            yield Attempt("twins", Rank.PAIR, ("repeated", held.name), draft, (seen.label, "its job"))
+
+
+def side_by_side(first: Observation, second: Observation) -> Attempt:
+    """Starts two operations in the same instant. That is all that we can do if they have no two steps between
+    which they could wait."""
+    draft = first.prepared()
+    own, other = draft.start(first.op), draft.start(on_thread(second.op, 1))
+    draft.finish(other, FINISH_NS)
+    _finish(draft, own, first.pause_ns)
+    return Attempt("twins", Rank.PAIR, ("side by side", first.label), draft, (first.label, second.label))
+
+
+def long_holds(first: Observation, other: Observation) -> Iterator[Attempt]:
+    """Delays the next change after a step that has set a time to live or a timeout, until that has expired
+    and the other operation has run. That is how a lock with a TTL fails."""
+    if first.op.key in earlier_of(other.op).values():
+        return
+    for steps in (first.own, first.of_jobs):
+        for at, setting in enumerate(steps):
+            timeouts_s = [each for each in setting.footprint.timeouts_s if each <= TIMEOUT_MAX_S]
+            held = next((step for step in steps[at + 1 :] if step.changes and step.meets(other.steps)), None)
+            if held is None or not timeouts_s:
+                continue
+            expired_ns = round(max(timeouts_s) * 1.05e9) + first.wait_ns
+            draft = first.prepared()
+            own = draft.start(first.op)
+            draft.delay(held.of(own), "request", expired_ns + other.wait_ns + other.pause_ns, held.wait_ns)
+            draft.pause(expired_ns)
+            _run_beside(draft, first.op, [other], held)
+            _finish(draft, own, first.pause_ns)
+            identity = first.label, other.label, setting.kind, held.kind
+            yield Attempt("holds", Rank.LONG_HOLD, identity, draft, tuple(sorted([first.label, other.label])))
+
+
+def on_thread(op: Op, thread: int) -> Op:
+    """The same user sends the operation from another thread, as a second tab of a browser does."""
+    if op.key is None or op.process == thread:
+        return replace(op, process=thread)
+    return replace(op, process=thread, value={**(op.value or {}), CLIENT_OF: op.process})
+
+
+def _turned_back(other: Observation, first: Observation) -> bool:
+    """Whether it began like `first` and then changed nothing, as after the check that a name is taken."""
+    own, its = ([step.kind for step in seen.own if step.footprint.accesses] for seen in (first, other))
+    return bool(its) and its == own[: len(its)] and not any(step.changes for step in other.own)
+
+
+def _between(steps: Sequence[Seen], theirs: Sequence[Seen]) -> Iterator[Seen]:
+    """The steps before which a hold can make a difference: they conflict with one of `theirs`, or commit what
+    does, and so did an earlier step. A job's change always counts, because the poll that has read its rows
+    may look like an idle one."""
+    has_met, pending = False, set[int]()
+    for step in steps:
+        meets = step.meets(theirs)
+        commits = step.footprint.commits and step.step.connection in pending
+        is_first_rounds = step.is_job or step.name.number <= REPEATS_MAX
+        follows = has_met or (step.is_job and step.changes)
+        if follows and is_first_rounds and not step.name.finds and (meets or commits):
+            yield step
+        has_met |= meets
+        if step.footprint.commits:
+            pending.discard(step.step.connection)
+        elif meets and step.changes:
+            pending.add(step.step.connection)
+
+
+def _doubt(seen: Observation, held: Seen) -> int:
+    """The usual race is a change that depends on an earlier read, so those holds come early. A commit just
+    after a change at another server comes first, because that change may release a lock or clear a cache too
+    soon."""
+    earlier = seen.steps[: seen.steps.index(held)]
+    if (
+        held.commits_changes
+        and earlier
+        and earlier[-1].changes
+        and earlier[-1].name.receiver != held.name.receiver
+    ):
+        return -1
+    reads = [step for step in earlier if step.footprint.reads and not step.changes]
+    return 0 if held.changes and held.meets(reads) else 1
+
+
+def _run_beside(draft: Draft, op: Op, others: Sequence[Observation], held: Seen) -> None:
+    """The others' jobs only get their time if they matter, because a long hold may end in a timeout."""
+    threads = [thread for thread in range(len(others) + 1) if thread != op.process]
+    for thread, other in zip(threads, others, strict=False):
+        draft.finish(draft.start(on_thread(other.op, thread)), other.wait_ns)
+        jobs = [step for step in other.of_jobs if not (step.name.finds and other.own)]
+        if held.meets(jobs):
+            draft.pause(other.pause_ns if held.is_job else min(other.pause_ns, HOLD_MAX_NS))
+
+
+def _finish(draft: Draft, operation: int, pause_ns: int) -> None:
+    draft.finish(operation, FINISH_NS)
+    draft.pause(pause_ns)

@@ -1,0 +1,414 @@
+"""The planner of a journey: each request and each job against itself and against those that it conflicts
+with, and a crash after each of its steps.
+
+Two routes may send the same statements and still differ in what they do with the results. So equal statements
+only move a try to the end of the plan, and never remove it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import combinations
+from typing import Final, Self
+
+import msgspec
+
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.operations import counted
+from stormcellar.checkers.serial.findings import Finding, Harm
+from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan
+from stormcellar.harness.definitions.journey.accepted import advice_on
+from stormcellar.harness.definitions.journey.checker import (
+    NAME,
+    LikeOneAtATime,
+    findings_in,
+    routes_in,
+    survey_in,
+)
+from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey
+from stormcellar.harness.definitions.journey.workload import DEFERS, SURVEY, JourneyWorkload, number_of
+from stormcellar.harness.one_run.case import Case
+from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.one_run.report.explanation.causes import race_cause
+from stormcellar.harness.one_run.tries import Tried, Tries
+from stormcellar.harness.search.aim import holds
+from stormcellar.harness.search.aim.attempts import Attempt, Rank
+from stormcellar.harness.search.aim.background import BackgroundTries
+from stormcellar.harness.search.aim.observations import (
+    SLACK_NS,
+    Observation,
+    Pace,
+    for_any_worker,
+    one_by_one,
+)
+from stormcellar.harness.search.aim.overlap import Overlap
+from stormcellar.harness.search.aim.planner import Allowed, Look, Planner
+from stormcellar.harness.search.aim.request_stops import RequestStops
+from stormcellar.harness.search.aim.routes import means_to_write, only_refused
+from stormcellar.harness.search.aim.routine import Routine
+from stormcellar.harness.search.aim.step_faults import step_faults
+
+LEAD_NS: Final = {True: 2_500_000_000, False: 1_200_000_000}
+"""The least time for which idle workers are watched, in the simulator and on real processes."""
+COLD_NS: Final = 200_000_000
+BETWEEN_MAX: Final = 6
+"""The most requests that are sent again to reach the contents before a request, with an earlier one left
+out."""
+EARLY_HOLDS: Final = 2
+LATE: Final = {True: Rank.PAIR, False: Rank.LONG_HOLD}
+"""The rank of the other holds, of twins and of pairs."""
+LAST_PLACE: Final = 1_000
+CRASHES_MAX: Final = 2
+"""The most attempts of one job that are interrupted. A correct queue may give a job up after three."""
+
+
+class JourneyPlanner(Planner):
+    """Requests are given by their numbers in the journey, which count from 1."""
+
+    def __init__(self, workload: JourneyWorkload, allowed: Allowed, is_simulated: bool = True) -> None:
+        super().__init__(allowed._replace(faults=[name for name in allowed.faults if name == "kill"]))
+        self.accepted_file = workload.journey.options.accepted
+        self._workload = workload
+        self._is_simulated = is_simulated
+        self._survey = Survey([], 0.0, False, [], [])
+        self._alone: dict[int, Observation] = {}
+        self._of_workers = BackgroundTries(self, CRASHES_MAX)
+        self._overlap = Overlap()
+        self._routine: Routine | None = None
+        self._stops: RequestStops | None = None
+        self._near: list[Sequence[Op]] = []
+        self._paths: set[Hashable] = set()
+        """What has been planned, by its statements alone."""
+        self._working: set[str] = set()
+        """The nodes that were seen to run a job."""
+
+    @classmethod
+    def of(cls, workload: Workload, plan: Plan, allowed: Allowed) -> Self | None:
+        if not isinstance(workload, JourneyWorkload):
+            return None
+        return cls(workload, allowed, plan.cluster in SIMULATED)
+
+    # The plan ----------------------------------------------------------------------------------------
+
+    def watch(self, play: Callable[[Draft], Tried], tries: Tries) -> Iterator[Tried]:
+        lead_ns = LEAD_NS[self._is_simulated]
+        tried = play(_idle(lead_ns))
+        if tried.trial.status != "valid" or (survey := survey_in(tried.history)) is None:
+            return
+        self.background.learn(idle := tried)
+        if (two_polls_ns := round(2 * (survey.rest_s + survey.pause_s) * 1e9)) > lead_ns:
+            self.background.learn(idle := play(_idle(two_polls_ns)))
+        self._routine = Routine(idle)
+        self.use(survey)
+        yield tried
+
+    def use(self, survey: Survey) -> None:
+        self._survey, self.is_ready = survey, True
+        self.pace = Pace(
+            round(survey.pause_s * 1e9) + SLACK_NS // 6, COLD_NS, rest_ns=round(survey.rest_s * 1e9)
+        )
+        for operations in self._near:
+            self.add(Look(operations, max(1, len(operations) - 2)), place=-1)
+
+    def begin(self) -> None:
+        for number, request in enumerate(self._survey.requests, 1):
+            if request.repeats:
+                self.add(_look(number, [], [number, number] if request.writes else [number]))
+
+    def begin_near(self, operations: Sequence[Op]) -> None:
+        own = [Op(process=0, f=op.f, key=op.key) for op in operations if op.f in ("restore", "request")]
+        if len(own) > 1:
+            self._near.append(own)
+
+    def learn(self, look: Look, seen: Sequence[Observation]) -> None:
+        if len(seen) < len(look.operations):
+            return
+        self._working.update(step.name.sender for each in seen for step in each.of_jobs if step.changes)
+        own = list(map(self._labelled, for_any_worker(seen, self._workload.parts.workers)[look.needed :]))
+        number = number_of(own[0].op)
+        if len({each.label for each in own}) == 1 and number not in self._alone:
+            self._alone[number] = own[0]
+            self._add_single(look, own)
+        if len(own) == 2:
+            self._add_holds(look, *own)
+
+    def follow_up(self, task: Look | Attempt, tried: Tried) -> None:
+        self._of_workers.follow_up(task, tried)
+        if isinstance(task, Attempt) and (probe := self._overlap.learn(task, tried)):
+            self.add(probe)
+        if self._stops is not None and task is self._stops.watch:
+            for attempt in self._stops.attempts(tried):
+                self.add(attempt)
+
+    def plan_ends(self) -> None:
+        """Plans each pair that conflicts, the neighbors first, and a restart after the whole journey."""
+        pairs = combinations(sorted(self._alone), 2) if "holds" in self.allowed.parts else ()
+        for first, second in sorted(pairs, key=lambda pair: pair[1] - pair[0]):
+            one, other = self._alone[first], self._alone[second]
+            requests = self._request(first), self._request(second)
+            theirs = [*other.own, *other.of_jobs]
+            if not any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
+                continue
+            if any(request.writes for request in requests):
+                may_write = all(request.works or request.may_be_refused for request in requests)
+                is_early = self._is_new((one.signature, other.signature)) and may_write
+                self._add_pair(first, [], first, second, Rank.SECOND_LOOK if is_early else Rank.LONG_HOLD)
+        for node in self._workload.parts.programs:
+            draft = one_by_one([_restore(len(self._survey.requests) + 1)], 0)
+            draft.restart(node)
+            self.add(Attempt("steps", Rank.LONG_HOLD, ("restart", node), draft, ("restart", node)))
+        if self._is_simulated and self._alone:
+            self._add_last_ranks()
+
+    def _add_last_ranks(self) -> None:
+        """Plans the crashes of polls and timers, and the stops of threads."""
+        with_jobs = [seen for number, seen in self._alone.items() if self._request(number).has_job]
+        for crash in self._routine.crashes(with_jobs) if self._routine else ():
+            self.add(crash)
+        self._stops = RequestStops([self._alone[number] for number in sorted(self._alone)])
+        self.add(self._stops.watch)
+
+    def _labelled(self, seen: Observation) -> Observation:
+        number = number_of(seen.op)
+        if seen.op.f == "jobs":
+            return replace(seen, label=f"the job of request {number}")
+        if number in self._alone:
+            is_as_recorded = self._alone[number].signature == seen.signature
+        else:
+            is_as_recorded = [op.key for op in seen.before] == [_restore(number).key]
+        if is_as_recorded:
+            seen = seen.having_changed(self._request(number).tables)
+        return replace(seen, label=f"request {number}")
+
+    def _add_single(self, look: Look, own: Sequence[Observation]) -> None:
+        """Plans what needs no other request."""
+        seen, request = own[0], self._request(number_of(own[0].op))
+        if request.works or (request.writes and not request.is_read):
+            if self._is_simulated:  # the restart of a real worker only ends once it has sent something
+                self._of_workers.learn(seen)
+            crashes = step_faults(seen, self.allowed.faults, is_retried=False)
+            self._add_each(look, [crash._replace(rank=self._rank_of_crash(crash)) for crash in crashes])
+            self._add_each(look, [*holds.overtaking_jobs(seen), *holds.repeated_jobs(seen)])
+            if self._routine is not None:
+                self._add_each(look, self._routine.holds(seen, self._workload.parts.compared))
+        if len(own) == 2 and not any(holds.races(*own)):
+            self._add_each(look, [holds.side_by_side(*own)._replace(rank=Rank.LIKELY)])
+
+    def _add_pair(self, base: int, between: Sequence[int], first: int, second: int, rank: Rank) -> None:
+        """Behind the holds of the pairs before it, so that each pair gets its likeliest holds early."""
+        subject = tuple(sorted([f"request {first}", f"request {second}"]))
+        for pair in ((first, second), (second, first)):
+            self.add(_look(base, between, pair)._replace(rank=rank, subject=subject), place=EARLY_HOLDS)
+
+    def _add_holds(self, look: Look, first: Observation, second: Observation) -> None:
+        is_twin, ranked = first.label == second.label, []
+        for place, hold in enumerate(holds.races(first, second)):
+            is_early = hold.is_likely and (is_twin or place < EARLY_HOLDS)
+            is_early |= is_twin and place == 0  # so that even a short search tries each route
+            ranked.append(hold._replace(rank=max(look.rank, Rank.LIKELY) if is_early else LATE[is_twin]))
+        self._add_each(look, ranked)
+        if second.op.f == "request":
+            self._add_waiting_job(look, first, second)
+            self._add_other_places(look, first, second)
+
+    def _add_waiting_job(self, look: Look, first: Observation, second: Observation) -> None:
+        """The second request may take another path while the first one's job is still waiting. That path is
+        observed, too, so that the job can run in the middle of it."""
+        if "holds" not in self.allowed.parts or not self._survey.has_workers:
+            return
+        writes = [
+            step
+            for step in first.of_jobs
+            if step.changes and step.name.receiver in self._workload.parts.compared
+        ]
+        if any(step.meets(writes) for step in second.own):
+            deferring = msgspec.structs.replace(look.operations[-2], value={DEFERS: True})
+            jobs = Op(process=0, f="jobs", key=f"{number_of(first.op)}g")
+            operations = [*look.operations[:-2], deferring, look.operations[-1], jobs]
+            self.add(Look(operations, look.needed + 1, max(look.rank, Rank.PAIR)), place=EARLY_HOLDS)
+
+    def _add_other_places(self, look: Look, first: Observation, second: Observation) -> None:
+        """A pair needs contents in which each of its requests works by itself. If the later one does not work
+        before the earlier one, they meet where the later one was sent: with the earlier one sent again, and
+        with the earlier one left out."""
+        late, early, base = number_of(first.op), number_of(second.op), number_of(look.operations[0])
+        is_first_place = base == early < late and look.needed == 1
+        if is_first_place and first.signature != self._alone.get(late, first).signature:
+            self._add_pair(late, [], early, late, look.rank)
+            between = [number for number in range(early + 1, late) if self._request(number).works]
+            if 0 < len(between) <= BETWEEN_MAX:
+                self._add_pair(early, between, early, late, look.rank)
+
+    def _add_each(self, look: Look, attempts: Iterable[Attempt]) -> None:
+        requests = tuple([op.key for op in look.operations])
+        for place, attempt in enumerate(attempts):
+            own = attempt._replace(identity=(requests, *attempt.identity))
+            if self._is_new(attempt.digest):
+                self.add(own, place)
+            else:
+                self.add(own._replace(rank=max(own.rank, Rank.LONG_HOLD)), LAST_PLACE)
+
+    def _is_new(self, path: Hashable) -> bool:
+        is_new = path not in self._paths
+        self._paths.add(path)
+        return is_new
+
+    def _rank_of_crash(self, crash: Attempt) -> Rank:
+        """A crash costs ten holds, because of the restart. But it is all that can go wrong with most jobs."""
+        if self._survey.has_workers and crash.is_likely:
+            return crash.rank
+        return Rank.OTHER_STEP if crash.is_likely else Rank.LONG_HOLD
+
+    def _request(self, number: int) -> RequestSummary:
+        return self._survey.requests[number - 1]
+
+    # The coverage ------------------------------------------------------------------------------------
+
+    def requests(self) -> list[str]:
+        return [f"{request.title} ({request.status})" for request in self._survey.requests]
+
+    def gaps(self) -> list[str]:
+        requests, gaps = self._survey.requests, []
+        writing, refused = list(filter(means_to_write, requests)), only_refused(requests, self._alone)
+        is_observed = all(number in self._alone for number, own in enumerate(requests, 1) if own.repeats)
+        if requests and not any(request.works for request in requests) and not refused:
+            tables = ", ".join(self._survey.bookkeeping)
+            gaps.append(
+                f"the journey changed nothing but {tables}, as even a request for a missing page does"
+            )
+        elif is_observed and 2 * len(refused) > len(writing):
+            gaps.append(
+                f"{len(refused)} of {counted(len(writing), 'writing request')} went to routes that never "
+                f"worked, as after a failed login: {_with_statuses(refused)}"
+            )
+        untried = self._untried()
+        if unrepeated := [request for request in untried if not request.repeats]:
+            gaps.append(
+                f"{_routes(unrepeated)} worked, but got another status when sent again, so it had no try; "
+                "the application may keep state in its memory or in files, such as a one-time token"
+            )
+        if late := [request for request in untried if request.repeats]:
+            gaps.append(f"{_routes(late)} worked, but had no try that could be judged")
+        return [*gaps, *self._overlap.gaps()]
+
+    def _untried(self) -> list[RequestSummary]:
+        """The working requests of routes without a covered try, unless the user has skipped all their
+        tries."""
+        planned, tried = set[int](), set[int]()
+        for digest, attempt in self.attempts.items():
+            if attempt.only_observes:
+                continue
+            numbers = [number_of(op) for op in attempt.draft.operations if op.f == "request"][-2:]
+            (tried if digest in self.covered else planned).update(numbers)
+        skipped = self._alone.keys() - planned - tried
+        done = {self._request(number).route for number in tried | skipped}
+        return [request for request in self._survey.requests if request.works and request.route not in done]
+
+    def notes(self) -> list[str]:
+        requests, notes = self._survey.requests, self._overlap.notes()
+        if unrepeated := [request for request in requests if not request.repeats]:
+            notes.append(
+                f"{counted(len(unrepeated), 'request')} got another status when sent again, and so had no "
+                f"tries: {_routes(unrepeated)}"
+            )
+        if refused := only_refused(requests, self._alone):
+            notes.append(f"only refused, so their work was not tested: {_with_statuses(refused)}")
+        if requests and not any(request.may_be_refused for request in requests):
+            note = "no request of the journey was seen to be refused, so it may reach no limit"
+            falling = ", ".join(self._survey.falling[:3])
+            notes.append(f"{note} ({falling})" if falling else note)
+        if failing := [request for request in requests if request.status >= 500]:
+            notes.append(f"a server error came even one at a time for {_routes(failing)}")
+        return [*notes, *self._notes_on_workers()] if self._alone else notes
+
+    def _notes_on_workers(self) -> Iterator[str]:
+        workers = self._workload.parts.workers
+        serving = {step.name.receiver for seen in self._alone.values() for step in seen.own}
+        if idle := [name for name in workers if name not in self._working | serving]:
+            note = f"{' and '.join(idle)} did nothing in the whole journey"
+            yield note if self._working else f"{note}, so no job was tested"
+        if workers and not self._is_simulated:
+            horizon_s = self._workload.horizon_s(is_simulated=False)
+            yield (
+                f"real processes do not show whether a job is still to come, so one that is more than "
+                f"{horizon_s:g} s late was not seen; @journey(settle=) sets that time"
+            )
+
+    # The failures ------------------------------------------------------------------------------------
+
+    def is_minimal(self, case: Case) -> bool:
+        """A try can only be shrunk if it sends other requests before those that overlap. Before the stop of a
+        thread, these set its variables."""
+        has_stop = any(turn.turn == "stop" for turn in case.turns)
+        return has_stop or sum(op.f == "request" for op in case.operations) <= 2
+
+    def causes(self, failed: Tried) -> list[Cause]:
+        checker = LikeOneAtATime(self._workload.journey.options.strict)
+        violations = checker.violations(list(failed.history))
+        return [Cause(NAME, violation.kinds) for violation in violations]
+
+    def rank(self, failed: Tried) -> tuple[int, ...]:
+        """Among findings of equal harm, one that spoils more tables comes first, and then a shorter try."""
+        if (found := _finding_of(failed)) is None:
+            return 0, 0, 0
+        return found.harm, -len(found.tables), len(failed.case.operations)
+
+    def origin(self, failed: Tried) -> Hashable:
+        """Is equal for findings of one kind that come from a hold at the same statement, in requests of the
+        same shapes. One missing lock can spoil different tables, depending on the values. One missing
+        transaction shows at each of a request's own steps, so those crashes are one finding."""
+        found = _finding_of(failed)
+        turn = next((turn for turn in failed.case.turns if turn.step), None)
+        if found is None or turn is None:
+            return super().origin(failed)
+        has_faults = any(op.process == NEMESIS for op in failed.case.operations)
+        is_bookkeeping = found.harm is Harm.BOOKKEEPING
+        if not has_faults and (cause := race_cause(failed.recording.steps, found.tables, is_bookkeeping)):
+            return cause
+        held = None if found.family == "crash" and turn.operation is not None else turn.step
+        return found.family, held, routes_in(failed.history)
+
+    def family(self, failed: Tried) -> str:
+        """The name lists columns, and a random choice of the application may spoil one more or one less."""
+        found = _finding_of(failed)
+        return found.family if found else ""
+
+    def name_of(self, cause: Cause) -> str | None:
+        return cause.kinds[0] if cause.checker == NAME else None
+
+    def advice(self, shown: Sequence[Cause | None], alike: Sequence[Cause | None]) -> list[str]:
+        return advice_on(self._workload.journey, shown, alike)
+
+
+def _finding_of(failed: Tried) -> Finding | None:
+    """The one that has failed the try. A worse one may be accepted."""
+    kinds = failed.trial.reason.kinds if failed.trial.reason else ()
+    return next((found for found in findings_in(failed.history) if kinds == (found.name,)), None)
+
+
+def _idle(pause_ns: int) -> Draft:
+    draft = Draft()
+    draft.pause(pause_ns)
+    return one_by_one([SURVEY], 0, draft)
+
+
+def _restore(number: int) -> Op:
+    return Op(process=0, f="restore", key=f"{number}h")
+
+
+def _look(base: int, between: Sequence[int], numbers: Sequence[int]) -> Look:
+    """Restores the contents before the request `base`, and sends the others."""
+    sent = [*between, *numbers]
+    keys = [f"{number}b" if number in sent[:at] else str(number) for at, number in enumerate(sent)]
+    return Look([_restore(base), *(Op(process=0, f="request", key=key) for key in keys)], 1 + len(between))
+
+
+def _routes(requests: Iterable[RequestSummary]) -> str:
+    return ", ".join(dict.fromkeys(request.route for request in requests))
+
+
+def _with_statuses(requests: Iterable[RequestSummary]) -> str:
+    return ", ".join(dict.fromkeys(f"{request.route} ({request.status})" for request in requests))

@@ -1,0 +1,174 @@
+"""The interface of a planner, and the queue of what to try next."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
+from heapq import heappop, heappush
+from itertools import count
+from pathlib import Path
+from typing import NamedTuple, Self
+
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.notes import Note
+from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.case import Case
+from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.one_run.tries import Tried, Tries
+from stormcellar.harness.search.aim.attempts import Attempt, Part, Rank
+from stormcellar.harness.search.aim.observations import Background, Observation, Pace
+
+
+class Look(NamedTuple):
+    """A sequence to observe. Its first `needed` operations only prepare the others. `subject` is the pair of
+    operations that it is about, as for an `Attempt`."""
+
+    operations: Sequence[Op]
+    needed: int
+    rank: Rank = Rank.FIRST_LOOK
+    subject: tuple[object, ...] = ()
+
+
+class Allowed(NamedTuple):
+    """What the test lets the search use: `parts`, the names of `faults`, and a number of `threads`."""
+
+    parts: Collection[Part]
+    faults: Collection[str]
+    threads: int
+
+
+class Planner(ABC):
+    """Decides what to try next, from what the earlier tries have shown. `attempts` has everything that was
+    ever planned, by its digest, and the search adds to `covered` the digests of those that have reached
+    their step and were judged. `is_ready` becomes true if `watch` has found something to aim at."""
+
+    keeps_going = True
+    """Whether the search continues after a failure, unless the user says otherwise."""
+    accepted_file: Path | None = None
+    """The file in which the user accepts findings, one `name_of` on each line."""
+
+    def __init__(self, allowed: Allowed) -> None:
+        self.allowed = allowed
+        self.attempts: dict[str, Attempt] = {}
+        self.covered: set[str] = set()
+        self.background = Background()
+        self.pace = Pace()
+        self.is_ready = False
+        self._waiting: list[tuple[Rank, int, int, Look | Attempt]] = []
+        self._numbers = count()
+
+    @classmethod
+    @abstractmethod
+    def of(cls, workload: Workload, plan: Plan, allowed: Allowed) -> Self | None:
+        """Returns None if this kind of planner is not for the test."""
+
+    @abstractmethod
+    def watch(self, play: Callable[[Draft], Tried], tries: Tries) -> Iterator[Tried]:
+        """Plays the first tries, which show how long things take, and yields those whose failure would
+        count."""
+
+    @abstractmethod
+    def begin(self) -> None:
+        """Plans the first observations."""
+
+    @abstractmethod
+    def begin_near(self, operations: Sequence[Op]) -> None:
+        """Plans to observe the operations of an earlier failure, before anything else."""
+
+    @abstractmethod
+    def learn(self, look: Look, seen: Sequence[Observation]) -> None:
+        """Plans what follows from the observations of a sequence that has not failed."""
+
+    def follow_up(self, task: Look | Attempt, tried: Tried) -> None:  # noqa: B027
+        """Gets each try that has passed, and may plan more."""
+
+    def plan_ends(self) -> None:  # noqa: B027 -- not every planner has any
+        """Plans the attempts that need all first observations."""
+
+    def excuse(self, task: Look | Attempt, tried: Tried) -> str:
+        """Why a failure may only show that the test was not written for such a try. It is empty if the
+        failure counts."""
+        return ""
+
+    def done(self) -> Collection[str]:
+        """What the next command gets as `covered`, if it continues this plan."""
+        return self.covered
+
+    def notes(self) -> Sequence[Note | str]:
+        """What the user should know about the reach of the plan."""
+        return []
+
+    def requests(self) -> list[str]:
+        """The recorded requests that the tries send, if there are any. Such a search has one page that lists
+        them with all findings."""
+        return []
+
+    def gaps(self) -> list[str]:
+        """The reasons why a search without a failure is vacuous, given what is `covered`."""
+        return []
+
+    def is_minimal(self, case: Case) -> bool:
+        """Whether shrinking could take nothing away from a try."""
+        return False
+
+    def causes(self, failed: Tried) -> list[Cause]:
+        """The causes of all findings of the try. Its verdict only names the worst one, so wrong data would
+        otherwise hide a server error of the same try."""
+        return []
+
+    def rank(self, failed: Tried) -> tuple[int, ...]:
+        """Sorts failures by their harm, the worst first."""
+        return ()
+
+    def origin(self, failed: Tried) -> Hashable:
+        """Is equal for failures that one fix would remove. Only the worst of them is shrunk and shown."""
+        return failed.trial.reason
+
+    def family(self, failed: Tried) -> str:
+        """If a repetition of the failure may get another name, the beginning that these names share."""
+        return ""
+
+    def with_past(self, failed: Tried) -> Case | None:
+        """One case that plays the earlier tries of the same cluster and then this one, if that is
+        possible."""
+        return None
+
+    def name_of(self, cause: Cause) -> str | None:
+        """The line that accepts a finding in `accepted_file`, if it can be accepted there."""
+        return None
+
+    def advice(self, shown: Sequence[Cause | None], alike: Sequence[Cause | None]) -> list[str]:
+        """Says how to accept the failures. `alike` were not shown, because they have the origin of another
+        one."""
+        return []
+
+    def add(self, task: Look | Attempt, place: int = 0) -> None:
+        """Within a rank, the tasks with the same `place` come together, so that all operations get their
+        first attempts before any gets its later ones."""
+        if isinstance(task, Attempt):
+            is_allowed = task.part in self.allowed.parts and task.draft.faults.keys() <= {
+                *self.allowed.faults
+            }
+            threads = {op.process for op in task.draft.operations if isinstance(op.process, int)}
+            if (
+                task.digest in self.attempts
+                or not is_allowed
+                or max(threads, default=0) >= self.allowed.threads
+            ):
+                return
+            self.attempts[task.digest] = task
+        heappush(self._waiting, (task.rank, place, next(self._numbers), task))
+
+    def add_all(self, attempts: Iterable[Attempt], look: Look, position: int = 0) -> None:
+        """`position` is that of their operation in the sequence."""
+        for place, attempt in enumerate(attempts):
+            self.add(attempt._replace(rank=max(attempt.rank, look.rank)), (place + 1) * (position + 1))
+
+    def next(self) -> Look | Attempt | None:
+        return heappop(self._waiting)[-1] if self._waiting else None
+
+    def waiting(self) -> list[Look | Attempt]:
+        """The rest of the plan, without second faults."""
+        return [task for rank, *_, task in self._waiting if rank < Rank.VARIATION]

@@ -1,0 +1,98 @@
+"""The plan of one seed of a search. The system's `Space` proposes its settings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from stormcellar.harness.core.generators.seeded import fork, uniform_int
+from stormcellar.harness.core.plan.plan import SEARCHED, Plan, PlanError
+from stormcellar.harness.core.runner.run import Pieces
+from stormcellar.harness.one_run.analysis.promises import check_expectation
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from stormcellar.harness.search.fuzz.rules import Rule, conflicts, yielded
+from stormcellar.harness.search.fuzz.services import ProgramSpace
+from stormcellar.harness.search.fuzz.space import Space
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
+ATTEMPTS: Final = 200
+NEW_ONE_IN: Final = 4
+"""Of the settings of a plan that is like another one."""
+
+
+def space_of(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> Space:
+    """Asks the system what a search may try. One that does not say consists of programs. `given` has the
+    settings that stay fixed, by the field of `Plan`. Raises `PlanError`."""
+    given = {"cluster": "maelstrom" if given.get("system") == "maelstrom" else "sim", **given}
+    usual = complete(given, (), definition)
+    if usual.cluster not in SEARCHED:
+        raise PlanError(f"--cluster is {usual.cluster}; harness fuzz is only for {' and '.join(SEARCHED)}")
+    if definition.given:  # a program has chosen what to test
+        given |= {"workload": usual.workload, "level": usual.level, "nodes": usual.nodes}
+    cluster = catalog.cluster_for(usual, definition)
+    supported = [name for name, fault in catalog.FAULTS.items() if fault.applies(cluster)]
+    supported += [own.name for own in usual.own_faults if not own.only_if_asked]
+    system = definition.create_system(usual.system, usual.set)
+    kind: type[Space] = system.search_space() if hasattr(system, "search_space") else ProgramSpace
+    return kind(usual, given, [name for name in supported if name not in definition.skip_faults], definition)
+
+
+def drawn(
+    given: Mapping[str, Any], seed: int, like: Plan | None = None, definition: Definition = NAMES_ONLY
+) -> tuple[Plan, Pieces]:
+    """The plan of the run with this seed, in a search that begins at the seed in `given`. It has most of its
+    random settings in common with the one that it is to be `like`.
+
+    The finished plan keeps the rules of the system's `Space`. If the given settings leave no way to do that,
+    it breaks as few as possible. Raises `PlanError` if no plan fits the given settings."""
+    number = max(0, seed - given.get("seed", seed))
+    space = space_of({**given, "seed": seed}, definition)
+    rules = space.rules()
+    best: tuple[Plan, Pieces] | None = None
+    fewest = len(rules) + 1
+    for attempt in range(ATTEMPTS):
+        options = _proposal(space, number, fork(seed, f"plan {attempt}"), like)
+        try:
+            plan = complete({**_adjusted(space, rules, options), **space.given}, (), definition)
+            broken = conflicts(rules, plan, options)
+            if len(broken) < fewest:
+                best, fewest = _assembled(space, plan, broken), len(broken)
+        except PlanError as error:
+            reason = error
+        if fewest == 0:
+            break
+    if best is None:
+        raise reason
+    return best
+
+
+def _proposal(space: Space, number: int, seed: int, like: Plan | None) -> dict[str, Any]:
+    """Random values for the settings that the user has left open."""
+    options = space.proposal(number, seed)
+    for name in options if like else ():
+        if uniform_int(fork(seed, f"new {name}"), NEW_ONE_IN):
+            options[name] = getattr(like, name)
+    return {name: value for name, value in options.items() if name not in space.given}
+
+
+def _adjusted(space: Space, rules: Sequence[Rule], options: Mapping[str, Any]) -> dict[str, Any]:
+    """The same settings, after they have yielded to the rules and to the budget of a run."""
+    plan = yielded(rules, replace(space.usual, **options, **space.given), options)
+    plan = replace(plan, **space.within_budget(plan))
+    return {name: getattr(plan, name) for name in options}
+
+
+def _assembled(space: Space, plan: Plan, broken: Sequence[Rule]) -> tuple[Plan, Pieces]:
+    """Raises `PlanError` if the plan cannot be run, or if one of its `broken` rules refuses it."""
+    pieces = catalog.assemble(plan, space.definition)
+    check_expectation(plan, pieces.workload)
+    for rule in broken:
+        if rule.refusal:
+            raise PlanError(rule.refusal.format(plan=plan))
+    return space.finished(plan, pieces.workload), pieces

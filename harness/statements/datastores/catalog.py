@@ -1,0 +1,130 @@
+"""What a statement uses without naming it: through views, triggers, foreign keys, policies and functions.
+
+We do not parse the code in a database. It counts as using each table and function whose name appears in it,
+which errs on the side of a conflict.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, Literal, NamedTuple, Protocol, runtime_checkable
+
+from stormcellar.harness.statements.accesses import EVERYTHING, Access, Use
+
+_NAME: Final = re.compile(r'(?=(?:"([^"]+)"|(?<![\w$])([\w$]+))(\s*\()?)')
+_WRITING: Final = frozenset({"insert", "update", "delete", "merge", "replace", "refresh", "lock", "share"})
+_OPAQUE: Final = re.compile(
+    r"\b(execute|truncate|create|alter|drop|lo_\w+|pg_\w*advisory\w*)\b", re.IGNORECASE
+)
+
+
+class Code(NamedTuple):
+    """Something that runs when the `owner` is used. A `view` passes the use on, a `policy` applies to each
+    use, and a `trigger` to each change. `source` is None if we cannot read it."""
+
+    kind: Literal["function", "view", "policy", "trigger"]
+    owner: str
+    source: str | None
+
+
+class Reference(NamedTuple):
+    """A foreign key of `child` to these `columns` of `parent`. If it `cascades`, it changes the child."""
+
+    parent: str
+    columns: frozenset[str]
+    child: str
+    cascades: bool
+
+
+class Facts(NamedTuple):
+    """What one database reports. Names have no schema, as in an `Access`."""
+
+    tables: Sequence[str] = ()
+    code: Sequence[Code] = ()
+    references: Sequence[Reference] = ()
+    parts: Sequence[tuple[str, str]] = ()
+    """Each partition or inheriting table, with its parent."""
+
+
+class Catalog:
+    """The catalog of one server."""
+
+    def __init__(self, databases: Iterable[Facts] = ()) -> None:
+        self._tables: set[str] = set()
+        self._code: dict[str, list[Code]] = {}
+        self._references: list[Reference] = []
+        self._parts: list[tuple[str, str]] = []
+        for facts in databases:
+            self._tables.update(facts.tables)
+            self._references += facts.references
+            self._parts += facts.parts
+            for code in facts.code:
+                self._code.setdefault(code.owner, []).append(code)
+
+    def implied(self, statement: str, named: Sequence[Access]) -> list[Access]:
+        """The further accesses of a statement, beside those that it has `named`."""
+        found: dict[tuple[Use, str], Access] = {}
+        called: set[Code] = set()
+        pending = [*self._of_calls(statement, called)]
+        for access in named:
+            pending += self._caused_by(access, called)
+        while pending:
+            if (use := pending.pop()) not in found:
+                found[use] = Access(*use, is_implied=True)
+                pending += self._caused_by(found[use], called)
+        return [found[use] for use in sorted(found)]
+
+    def _caused_by(self, access: Access, called: set[Code]) -> Iterator[tuple[Use, str]]:
+        for part, whole in self._parts:
+            if access.name == part:
+                yield access.use, whole
+            elif access.name == whole and part in self._code:
+                yield access.use, part
+        for key in self._references:
+            if key.parent == access.name and _may_remove(access, key.columns):
+                yield "write" if key.cascades else "read", key.child
+        for code in self._code.get(access.name, ()):
+            if code.kind == "view":
+                yield from self._of_code(code, access.use, called)
+            elif code.kind == "policy" or (code.kind == "trigger" and access.changes):
+                yield from self._of_code(code, "read", called)
+
+    def _of_code(self, code: Code, use: Use, called: set[Code]) -> Iterator[tuple[Use, str]]:
+        if code.source is None or _OPAQUE.search(code.source):
+            yield "write", EVERYTHING
+            return
+        names = {name for name, _ in _names(code.source)}
+        for table in names & self._tables:
+            yield "write" if names & _WRITING else use, table
+        yield from self._of_calls(code.source, called)
+
+    def _of_calls(self, text: str, called: set[Code]) -> Iterator[tuple[Use, str]]:
+        for name, is_call in _names(text):
+            for code in self._code.get(name, ()):
+                if is_call and code.kind == "function" and code not in called:
+                    called.add(code)
+                    yield from self._of_code(code, "read", called)
+
+
+@runtime_checkable
+class HasCatalog(Protocol):
+    """A `State` whose database can run code of its own."""
+
+    def catalog(self) -> Catalog:
+        """Raises `NotRestorable`."""
+
+
+def _names(text: str) -> Iterator[tuple[str, bool]]:
+    """Each word and each quoted name, also in lower case, and whether a parenthesis follows it."""
+    for quoted, word, parenthesis in _NAME.findall(text):
+        name = quoted or word
+        yield name, bool(parenthesis)
+        yield name.lower(), bool(parenthesis)
+
+
+def _may_remove(access: Access, key: frozenset[str]) -> bool:
+    """Whether a value of this key may be gone after the access."""
+    if access.use == "update":
+        return not access.columns or bool(access.columns & key)
+    return access.use in ("delete", "write")

@@ -1,0 +1,50 @@
+"""Asks PostgreSQL for its views, triggers, foreign keys, policies and functions."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from stormcellar.harness.statements.datastores.catalog import Facts
+from stormcellar.harness.statements.datastores.postgres.client import PostgresClient
+from stormcellar.harness.statements.datastores.postgres.schema import FIRST_OID, OWN
+
+_FACTS: Final = f"""{OWN},
+code (kind, owner, source) AS (
+    SELECT 'function', proname,
+        CASE WHEN lanname IN ('sql', 'plpgsql') THEN concat(prosrc, ' ', pg_get_function_sqlbody(p.oid)) END
+    FROM pg_proc p JOIN pg_language l ON l.oid = prolang
+    WHERE p.oid >= {FIRST_OID} AND pronamespace IN (SELECT oid FROM spaces)
+        AND (lanname NOT IN ('c', 'internal') OR prorettype = 'trigger'::regtype)
+UNION ALL
+    SELECT 'view', relname, pg_get_viewdef(oid) FROM own WHERE relkind = 'v'
+UNION ALL
+    SELECT 'view', relname, NULL FROM own WHERE relkind = 'f'
+UNION ALL
+    SELECT 'policy', tablename, concat(qual, ' ', with_check) FROM pg_policies
+UNION ALL
+    SELECT 'trigger', relname, tgfoid::regproc || '()'
+    FROM pg_trigger JOIN own c ON c.oid = tgrelid WHERE NOT tgisinternal
+UNION ALL
+    SELECT 'trigger', tablename, replace(definition, 'CREATE RULE', '') FROM pg_rules
+UNION ALL
+    SELECT 'trigger', relname, refobjid::regproc || '()'
+    FROM (SELECT oid, adrelid FROM pg_attrdef UNION ALL SELECT oid, conrelid FROM pg_constraint) e
+    JOIN own c ON c.oid = adrelid JOIN pg_depend ON objid = e.oid AND refclassid = 'pg_proc'::regclass)
+SELECT json_build_array(
+    ARRAY(SELECT relname FROM own WHERE relkind IN ('r', 'p', 'v', 'm', 'f')),
+    ARRAY(SELECT json_build_array(kind, owner, source) FROM code),
+    ARRAY(SELECT json_build_array(parent.relname,
+            ARRAY(SELECT attname FROM attributes WHERE attrelid = confrelid AND attnum = ANY(confkey)),
+            child.relname, confdeltype NOT IN ('a', 'r') OR confupdtype NOT IN ('a', 'r'))
+        FROM pg_constraint JOIN own parent ON parent.oid = confrelid JOIN own child ON child.oid = conrelid),
+    ARRAY(SELECT json_build_array(part.relname, whole.relname)
+        FROM pg_inherits JOIN own part ON part.oid = inhrelid JOIN own whole ON whole.oid = inhparent
+        WHERE part.relkind IN ('r', 'p', 'f')))"""
+"""The functions that defaults and checks call count as triggers."""
+
+
+def read_facts(client: PostgresClient) -> Facts:
+    [[facts]] = client.texts(_FACTS)
+    return msgspec.json.decode(facts, type=Facts)

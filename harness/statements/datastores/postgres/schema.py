@@ -1,0 +1,283 @@
+"""What the catalog of one database says about its tables, its sequences and its other objects."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, Literal, NamedTuple
+
+import msgspec
+
+from stormcellar.harness.statements.datastores.postgres.client import PostgresClient, identifier
+from stormcellar.harness.statements.datastores.postgres.values import FIRST_USER_TYPE
+from stormcellar.harness.statements.datastores.sequences import Bounds
+
+FIRST_OID: Final = FIRST_USER_TYPE
+"""Lower object ids belong to PostgreSQL itself."""
+VERSION: Final = "coalesce(sum(hashtextextended(xmin::text || ctid::text, 0)), 0)"
+"""Changes with any of the selected rows, because each version of a row has its own transaction and place."""
+
+
+class Relation(msgspec.Struct, frozen=True):
+    """Something that holds rows. Its names are as in SQL."""
+
+    name: str
+    root: str
+    """The partitioned table to which it belongs, or else its own name."""
+    kind: Literal["table", "unlogged table", "materialized view", "large objects"]
+    oid: int
+    fields: tuple[str, ...]
+    """All columns, in the order of a record."""
+    columns: tuple[str, ...]
+    """Those that are not generated from others."""
+    key: tuple[str, ...] = ()
+    """The columns of the primary key, or else of a unique index."""
+    virtual: tuple[str, ...] = ()
+    """The generated columns that are not stored, which a trigger cannot see."""
+    row_type: str = ""
+    layout: str = ""
+    """Changes whenever one of its columns is altered."""
+    tracking: int = 0
+    """The id of the trigger that tracks it (`tracking.py`), if that has seen all its changes."""
+    is_guarded: bool = False
+    """Whether a check or a trigger may keep an old row from being put back as it was."""
+
+    @property
+    def source(self) -> str:
+        """What follows `FROM`."""
+        if self.kind == "large objects":
+            return "(SELECT oid, lo_get(oid), lomowner::regrole FROM pg_largeobject_metadata ORDER BY 1)"
+        return f"ONLY {self.name}"
+
+    def record(self, row: str) -> str:
+        """The expression for the text of a row."""
+        if not self.virtual:
+            return f"ROW({row}.*)::text"
+        fields = ["NULL" if name in self.virtual else f"{row}.{identifier(name)}" for name in self.fields]
+        return f"ROW({', '.join(fields)})::text"
+
+
+LARGE_OBJECTS: Final = Relation(
+    "pg_largeobject",
+    "pg_largeobject",
+    "large objects",
+    0,
+    ("oid", "data", "owner"),
+    ("oid", "data"),
+    ("oid",),
+)
+
+
+class Definition(NamedTuple):
+    """An object of the schema, with the statements that make it and remove it. `create` is empty if we cannot
+    make it. One that `needs_rows` is made after the rows are in place."""
+
+    name: str
+    create: str
+    drop: str
+    needs_rows: bool
+
+
+class Schema(NamedTuple):
+    """The `definitions` are in the order in which they were made, so each follows those that it needs."""
+
+    relations: tuple[Relation, ...] = ()
+    sequences: Mapping[str, tuple[Bounds, tuple[str, ...]]] = {}
+    definitions: tuple[Definition, ...] = ()
+
+
+_IDS: Final = {
+    "pg_attribute": "attrelid",
+    "pg_inherits": "inhrelid",
+    "pg_sequence": "seqrelid",
+    **dict.fromkeys(("pg_attrdef", "pg_constraint", "pg_enum", "pg_extension", "pg_namespace"), "oid"),
+    **dict.fromkeys(("pg_policy", "pg_proc", "pg_rewrite", "pg_trigger", "pg_type"), "oid"),
+}
+_VERSIONS: Final = [
+    f"(SELECT {VERSION} FROM {table} WHERE {id} >= {FIRST_OID})" for table, id in _IDS.items()
+]
+FINGERPRINT: Final = f"""
+SELECT concat_ws(' ',
+    (SELECT sum(hashtext(ROW(oid, relname, relnamespace, relowner, relacl, relpersistence, relispopulated,
+        relrowsecurity, relforcerowsecurity)::text)) FROM pg_class WHERE oid >= {FIRST_OID}),
+    {", ".join(_VERSIONS)})"""
+"""Changes with the schema, and is much cheaper to read."""
+
+OWN: Final = f"""
+WITH spaces AS (SELECT * FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname != 'information_schema'),
+own AS NOT MATERIALIZED (
+    SELECT *, oid::regclass::text AS name FROM pg_class
+    WHERE oid >= {FIRST_OID} AND relnamespace = ANY(ARRAY(SELECT oid FROM spaces))),
+attributes AS NOT MATERIALIZED (SELECT * FROM pg_attribute WHERE attnum > 0 AND NOT attisdropped),
+of_extensions AS (SELECT objid FROM pg_depend WHERE deptype = 'e')"""
+"""Begins a query about the application's objects."""
+
+_RELATIONS: Final = f"""{OWN}
+SELECT json_strip_nulls(json_agg(found ORDER BY name)) FROM (
+    SELECT name, coalesce(pg_partition_root(c.oid)::text, name) AS root, c.oid::int8, a.*,
+        reltype::regtype AS row_type,
+        CASE WHEN relkind = 'm' THEN 'materialized view' WHEN relpersistence = 'u' THEN 'unlogged table'
+            ELSE 'table' END AS kind,
+        (SELECT array_agg(attname ORDER BY attnum) FROM pg_index JOIN pg_attribute
+            ON attrelid = indrelid AND attnum = ANY(indkey[0:indnkeyatts - 1])
+            WHERE indrelid = c.oid AND indisunique AND indpred IS NULL AND indexprs IS NULL
+            GROUP BY indexrelid, indisprimary HAVING bool_and(attnotnull) OR relkind = 'm'
+            ORDER BY indisprimary DESC, indexrelid LIMIT 1) AS key,
+        (SELECT oid::int8 FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'stormcellar_rows'
+            AND tgenabled = 'A' AND btrim(tgargs, decode('00', 'hex')) = layout::bytea) AS tracking,
+        EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgenabled IN ('A', 'R') AND NOT tgisinternal)
+            OR EXISTS (SELECT FROM pg_constraint WHERE conrelid = c.oid AND contype = 'c' AND (
+                NOT convalidated OR pg_get_constraintdef(oid) ~* 'now[(]|current_|timestamp'
+                OR oid IN (SELECT objid FROM pg_depend WHERE refclassid = 'pg_proc'::regclass))) AS is_guarded
+    FROM own c, LATERAL (
+        SELECT coalesce(array_agg(attname ORDER BY attnum), '{{}}') AS fields,
+            coalesce(array_agg(attname ORDER BY attnum) FILTER (WHERE attgenerated = ''), '{{}}') AS columns,
+            array_agg(attname) FILTER (WHERE attgenerated = 'v') AS virtual,
+            md5(concat(relpersistence, string_agg(xmin::text, ' ' ORDER BY attnum))) AS layout
+        FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) a
+    WHERE relkind IN ('r', 'm') AND relispopulated) found"""
+
+_SEQUENCES: Final = f"""{OWN}
+SELECT json_object_agg(name, json_build_array(json_build_array(seqmin, seqmax, seqincrement, seqcycle), ARRAY(
+    SELECT refobjid::regclass::text FROM pg_depend
+    WHERE classid = 'pg_class'::regclass AND objid = seqrelid AND deptype IN ('a', 'i')
+    UNION SELECT adrelid::regclass::text FROM pg_depend JOIN pg_attrdef d ON d.oid = objid
+    WHERE refclassid = 'pg_class'::regclass AND refobjid = seqrelid ORDER BY 1)) ORDER BY name)
+FROM own JOIN pg_sequence ON seqrelid = oid"""
+
+_DEFINITIONS: Final = f"""{OWN},
+sequences AS (
+    SELECT c.oid, name, relowner, seqtypid, deptype, refobjid, refobjsubid,
+        format('INCREMENT %s MINVALUE %s MAXVALUE %s START %s CACHE %s %s', seqincrement, seqmin, seqmax,
+            seqstart, seqcache, CASE WHEN seqcycle THEN 'CYCLE' END) AS options
+    FROM own c JOIN pg_sequence ON seqrelid = c.oid
+    LEFT JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = c.oid AND deptype IN ('a', 'i')),
+found (oid, name, creation, removal, needs_rows) AS (
+    SELECT oid, nspname::text, format('CREATE SCHEMA %I AUTHORIZATION %s', nspname, nspowner::regrole),
+        format('DROP SCHEMA IF EXISTS %I CASCADE', nspname), false
+    FROM spaces
+UNION ALL
+    SELECT oid, extname, format('CREATE EXTENSION %I SCHEMA %s', extname, extnamespace::regnamespace),
+        format('DROP EXTENSION IF EXISTS %I CASCADE', extname), false
+    FROM pg_extension
+UNION ALL
+    SELECT oid, oid::regtype::text,
+        concat('CREATE TYPE ' || oid::regtype || ' AS ENUM (' ||
+            (SELECT string_agg(quote_literal(enumlabel), ', ' ORDER BY enumsortorder)
+                FROM pg_enum WHERE enumtypid = t.oid)
+            || format('); ALTER TYPE %s OWNER TO %s', oid::regtype, typowner::regrole)),
+        format('DROP TYPE IF EXISTS %s CASCADE', oid::regtype), false
+    FROM pg_type t WHERE typnamespace IN (SELECT oid FROM spaces)
+        AND (typtype IN ('d', 'e', 'r') OR typrelid IN (SELECT oid FROM own WHERE relkind = 'c'))
+UNION ALL
+    SELECT oid, oid::regprocedure::text,
+        CASE prokind WHEN 'a' THEN '' ELSE format('%s; ALTER ROUTINE %s OWNER TO %s',
+            pg_get_functiondef(oid), oid::regprocedure, proowner::regrole) END,
+        format('DROP ROUTINE IF EXISTS %s CASCADE', oid::regprocedure), false
+    FROM pg_proc WHERE oid >= {FIRST_OID} AND pronamespace IN (SELECT oid FROM spaces)
+        AND oid NOT IN (TABLE of_extensions)
+UNION ALL
+    SELECT oid, name,
+        format('CREATE SEQUENCE %s AS %s %s; ALTER SEQUENCE %1$s OWNER TO %4$s',
+            name, seqtypid::regtype, options, relowner::regrole),
+        format('DROP SEQUENCE IF EXISTS %s CASCADE', name), false
+    FROM sequences WHERE deptype IS DISTINCT FROM 'i'
+UNION ALL
+    SELECT oid, name, format('ALTER SEQUENCE %s OWNED BY %s.%I', name, refobjid::regclass, attname),
+        format('ALTER SEQUENCE IF EXISTS %s OWNED BY NONE', name), true
+    FROM sequences JOIN attributes ON (attrelid, attnum) = (refobjid, refobjsubid) WHERE deptype = 'a'
+UNION ALL
+    SELECT c.oid, name,
+        concat_ws(' ', 'CREATE', CASE relpersistence WHEN 'u' THEN 'UNLOGGED' END, 'TABLE', name,
+            CASE WHEN relispartition THEN format('PARTITION OF %s %s', parents, pg_get_expr(relpartbound,
+                c.oid))
+                ELSE format('(%s) %s', columns, 'INHERITS (' || parents || ')') END,
+            'PARTITION BY ' || pg_get_partkeydef(c.oid), '; ALTER TABLE', name, 'OWNER TO',
+                relowner::regrole),
+        format('DROP TABLE IF EXISTS %s CASCADE', name), false
+    FROM own c,
+    LATERAL (SELECT string_agg(inhparent::regclass::text, ', ' ORDER BY inhseqno) AS parents
+        FROM pg_inherits WHERE inhrelid = c.oid) p,
+    LATERAL (SELECT string_agg(concat_ws(' ', quote_ident(attname), format_type(atttypid, atttypmod),
+            'COLLATE ' || nullif(attcollation, 0)::regcollation, CASE WHEN attnotnull THEN 'NOT NULL' END,
+            (SELECT format('GENERATED ALWAYS AS (%s) %s', pg_get_expr(adbin, adrelid),
+                    CASE attgenerated WHEN 's' THEN 'STORED' END)
+                FROM pg_attrdef WHERE attgenerated != '' AND (adrelid, adnum) = (attrelid, attnum)),
+            (SELECT format('GENERATED %s AS IDENTITY (SEQUENCE NAME %s %s)',
+                    CASE attidentity WHEN 'a' THEN 'ALWAYS' ELSE 'BY DEFAULT' END, s.name, options)
+                FROM sequences s
+                WHERE attidentity != '' AND (refobjid, refobjsubid, deptype) = (attrelid, attnum, 'i'))
+        ), ', ' ORDER BY attnum) AS columns FROM attributes WHERE attrelid = c.oid) a
+    WHERE relkind IN ('r', 'p')
+UNION ALL
+    SELECT d.oid, name || '.' || attname,
+        format('ALTER TABLE ONLY %s ALTER %I SET DEFAULT %s', name, attname, pg_get_expr(adbin, adrelid)),
+        format('ALTER TABLE IF EXISTS ONLY %s ALTER %I DROP DEFAULT', name, attname), true
+    FROM pg_attrdef d JOIN own c ON c.oid = adrelid JOIN attributes ON (attrelid, attnum) = (adrelid, adnum)
+    WHERE attgenerated = ''
+UNION ALL
+    SELECT oid, name,
+        concat_ws(' ', 'CREATE', kind, name, 'WITH (' || array_to_string(reloptions, ', ') || ')', 'AS',
+            rtrim(pg_get_viewdef(oid), ';'), CASE WHEN NOT relispopulated THEN 'WITH NO DATA' END,
+            '; ALTER', kind, name, 'OWNER TO', relowner::regrole),
+        format('DROP %s IF EXISTS %s CASCADE', kind, name), false
+    FROM own, concat(CASE relkind WHEN 'm' THEN 'MATERIALIZED ' END, 'VIEW') kind WHERE relkind IN ('v', 'm')
+UNION ALL
+    SELECT k.oid, conname, format('ALTER TABLE %s ADD CONSTRAINT %I %s', name, conname,
+        pg_get_constraintdef(k.oid)),
+        format('ALTER TABLE IF EXISTS %s DROP CONSTRAINT IF EXISTS %I CASCADE', name, conname), true
+    FROM pg_constraint k JOIN own c ON c.oid = conrelid
+    WHERE conislocal AND conparentid = 0 AND contype NOT IN ('n', 't')
+UNION ALL
+    SELECT oid, name, regexp_replace(pg_get_indexdef(oid), ' ON ONLY ', ' ON '),
+        format('DROP INDEX IF EXISTS %s CASCADE', name), true
+    FROM own WHERE relkind IN ('i', 'I') AND NOT relispartition
+        AND oid NOT IN (SELECT conindid FROM pg_constraint WHERE contype != 'f')
+UNION ALL
+    SELECT t.oid, tgname,
+        format('%s; %s', pg_get_triggerdef(t.oid), 'ALTER TABLE ' || name || CASE tgenabled
+            WHEN 'A' THEN ' ENABLE ALWAYS' WHEN 'R' THEN ' ENABLE REPLICA' WHEN 'D' THEN ' DISABLE' END
+            || ' TRIGGER ' || quote_ident(tgname)),
+        format('DROP TRIGGER IF EXISTS %I ON %s', tgname, name), true
+    FROM pg_trigger t JOIN own c ON c.oid = tgrelid WHERE NOT tgisinternal AND tgparentid = 0
+UNION ALL
+    SELECT r.oid, rulename, pg_get_ruledef(r.oid), format('DROP RULE IF EXISTS %I ON %s', rulename, name),
+        true
+    FROM pg_rewrite r JOIN own c ON c.oid = ev_class WHERE rulename != '_RETURN'
+UNION ALL
+    SELECT oid, 'the row security of ' || name, format('ALTER TABLE %s %s ROW LEVEL SECURITY', name, yes),
+        format('ALTER TABLE IF EXISTS %s %s ROW LEVEL SECURITY', name, no), true
+    FROM own, LATERAL (VALUES (relrowsecurity, 'ENABLE', 'DISABLE'), (relforcerowsecurity, 'FORCE',
+        'NO FORCE'))
+        switches (is_on, yes, no)
+    WHERE is_on
+UNION ALL
+    SELECT oid, policyname,
+        format('CREATE POLICY %I ON %s AS %s FOR %s TO %s %s %s', policyname, name, permissive, cmd,
+            (SELECT string_agg(quote_ident(role), ', ') FROM unnest(roles) role),
+            'USING (' || qual || ')', 'WITH CHECK (' || with_check || ')'),
+        format('DROP POLICY IF EXISTS %I ON %s', policyname, name), true
+    FROM pg_policies JOIN own ON oid = format('%I.%I', schemaname, tablename)::regclass
+UNION ALL
+    SELECT oid, 'a privilege on ' || name, format('GRANT %s ON %s TO %s', privilege_type, name, role),
+        format('REVOKE %s ON %s FROM %s', privilege_type, name, role), true
+    FROM (SELECT oid, name, relacl, relowner FROM own
+            UNION ALL SELECT oid, format('SCHEMA %I', nspname), nspacl, nspowner FROM spaces) objects,
+        aclexplode(relacl), coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC') role
+    WHERE grantee != relowner)
+SELECT json_agg(json_build_array(name, creation, removal, needs_rows) ORDER BY needs_rows, oid, creation)
+FROM found WHERE oid NOT IN (TABLE of_extensions)"""
+
+QUERIES: Final = (_RELATIONS, _SEQUENCES, _DEFINITIONS)
+
+
+def read_schema(client: PostgresClient) -> Schema:
+    return schema_of(*[value for [value] in client.texts("; ".join(QUERIES))])
+
+
+def schema_of(relations: str, sequences: str, definitions: str) -> Schema:
+    """Takes the values of the `QUERIES`."""
+    return Schema(
+        (*msgspec.json.decode(relations or "[]", type=list[Relation]), LARGE_OBJECTS),
+        msgspec.json.decode(sequences or "{}", type=dict[str, tuple[Bounds, tuple[str, ...]]]),
+        tuple(msgspec.json.decode(definitions or "[]", type=list[Definition])),
+    )

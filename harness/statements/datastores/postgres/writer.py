@@ -1,0 +1,148 @@
+"""Puts earlier contents back into one database, in one transaction, and checks the result before it
+commits."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+
+from stormcellar.harness.statements.datastores.errors import NotRestorable
+from stormcellar.harness.statements.datastores.postgres import tracking
+from stormcellar.harness.statements.datastores.postgres.client import identifier, quoted
+from stormcellar.harness.statements.datastores.postgres.reader import Reader
+from stormcellar.harness.statements.datastores.postgres.rows import DatabaseContents, Table, fields_of
+from stormcellar.harness.statements.datastores.postgres.schema import Definition, Relation
+
+
+def write(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> None:
+    """`now` has just been read. Raises OSError and `NotRestorable`, after which the
+    caller must disconnect."""
+    begin = "BEGIN"
+    locked: list[Relation] = []
+    while True:
+        now = _attempt(reader, now, wanted, begin)
+        wrong = [
+            table.relation
+            for name, table in now.tables.items()
+            if any(reader.difference(table, wanted.tables.get(name)))
+        ]
+        if not wrong:
+            reader.client.run("COMMIT")
+            return
+        if set(wrong) <= set(locked):
+            raise NotRestorable(f"the rows of {wrong[0].name} differ after they have been put back")
+        # The application has committed something meanwhile, so keep it out of those tables next time.
+        locked += wrong
+        names = [table.name for table in locked if table.kind in ("table", "unlogged table")]
+        locks = [f"LOCK ONLY {name} IN SHARE ROW EXCLUSIVE MODE" for name in names]
+        now, begin = reader.scan("; ".join(locks)), ""
+
+
+def _attempt(reader: Reader, now: DatabaseContents, wanted: DatabaseContents, begin: str) -> DatabaseContents:
+    if _lacking(now, wanted) or _lacking(wanted, now):
+        now, begin = _reshape(reader, now, wanted, begin), ""
+    statements = [begin]
+    for name, table in wanted.tables.items():
+        present = now.tables.get(name)
+        if present is None or present.relation.fields != table.relation.fields:
+            raise NotRestorable(f"the application has changed the schema, and {name} cannot be made again")
+        if present != table:
+            statements += _unguarded(present.relation, list(_rewrite(reader, present, table)))
+    statements += [definition.create for definition in _lacking(now, wanted)]
+    statements += [
+        f"SELECT setval({quoted(name)}, {sequence.value}, {sequence.is_called})"
+        for name, sequence in wanted.sequences.items()
+        if sequence != now.sequences.get(name)
+    ]
+    if any(table.relation.tracking for table in now.tables.values()):
+        statements.append(tracking.COMPACT)
+    return reader.scan("; ".join(statements))
+
+
+def _lacking(contents: DatabaseContents, other: DatabaseContents) -> list[Definition]:
+    """The objects that only the other contents have."""
+    if contents.schema is other.schema:
+        return []
+    present = set(contents.schema)
+    return [definition for definition in other.schema if definition not in present]
+
+
+def _reshape(reader: Reader, now: DatabaseContents, wanted: DatabaseContents, begin: str) -> DatabaseContents:
+    """Drops each object that differs, with all that depends on it, and makes those that the rows need."""
+    extra = _lacking(wanted, now)
+    names = {definition.name for definition in extra}
+    for table in now.tables.values():
+        if names & {table.relation.name, table.relation.root}:
+            reader.all_rows(table)  # a later restore may want them back
+    now = reader.scan("; ".join([begin, *(definition.drop for definition in reversed(extra))]))
+    missing = _lacking(now, wanted)
+    if lost := [definition.name for definition in missing if not definition.create]:
+        raise NotRestorable(f"the application has changed the schema, and {lost[0]} cannot be made again")
+    return reader.scan("; ".join(definition.create for definition in missing if not definition.needs_rows))
+
+
+def _rewrite(reader: Reader, now: Table, wanted: Table) -> Iterator[str]:
+    table = now.relation
+    extra, missing = reader.difference(now, wanted)
+    if table.kind == "large objects":
+        for oid, _, _ in map(fields_of, extra):
+            yield f"SELECT lo_unlink({oid})"
+        for oid, data, owner in map(fields_of, missing):
+            yield (
+                f"SELECT lo_from_bytea({oid}, {quoted(data or '')}); ALTER LARGE OBJECT {oid} "
+                f"OWNER TO {owner}"
+            )
+    elif table.tracking or wanted.relation.tracking or now.rows[: len(wanted.rows)] == wanted.rows:
+        if extra:
+            yield _delete(table, extra)
+        if missing:
+            yield _insert(table, missing.elements())
+    else:
+        yield f"DELETE FROM {table.source}"
+        yield _insert(table, wanted.rows)
+
+
+def _insert(table: Relation, records: Iterable[str]) -> str:
+    columns = ", ".join(map(identifier, table.columns))
+    target = f"{table.name} ({columns})" if columns else table.name
+    rows = f"unnest(ARRAY[{', '.join(map(quoted, records))}]::{table.row_type}[])"
+    return f"INSERT INTO {target} OVERRIDING SYSTEM VALUE SELECT {columns} FROM {rows}"
+
+
+def _delete(table: Relation, records: Counter[str]) -> str:
+    """The log knows where the rows of a tracked table are, so we only search all of it if they have moved, as
+    after `VACUUM FULL`."""
+
+    def places(condition: str) -> str:
+        return f"""ARRAY(SELECT place FROM (
+            SELECT t.ctid AS place, extra.copies,
+                row_number() OVER (PARTITION BY extra.record ORDER BY t.ctid DESC)
+            FROM {table.source} t JOIN stormcellar_extra extra ON extra.record = {table.record("t")}
+            WHERE {condition}) found WHERE row_number <= copies)"""
+
+    found = places("true")
+    if table.tracking:
+        logged = places(f"t.ctid = ANY(ARRAY(SELECT place {tracking.entries(table)}))")
+        complete = f"SELECT places FROM (SELECT {logged} AS places OFFSET 0) logged"
+        found = f"coalesce(({complete} WHERE cardinality(places) = {records.total()}), {found})"
+    values = ", ".join(f"({quoted(record)}, {copies})" for record, copies in records.items())
+    return (
+        f"WITH stormcellar_extra (record, copies) AS (VALUES {values}) "
+        f"DELETE FROM {table.source} WHERE ctid = ANY({found})"
+    )
+
+
+def _unguarded(table: Relation, statements: Sequence[str]) -> Sequence[str]:
+    """No statement writes to a materialized view, or skips a check. So the catalog calls the relation a plain
+    table while we write. Nobody else sees that, because it is undone before the commit."""
+    if table.kind == "materialized view":
+        before, after = "relkind = 'r', relhasrules = false", "relkind = 'm', relhasrules = true"
+    elif table.is_guarded:
+        checks = f"SELECT count(*) FROM pg_constraint WHERE conrelid = {table.oid} AND contype = 'c'"
+        triggers = f"SELECT FROM pg_trigger WHERE tgrelid = {table.oid}"
+        before = f"relchecks = 0, relhastriggers = {bool(table.tracking)}"
+        after = f"relchecks = ({checks}), relhastriggers = EXISTS ({triggers})"
+    else:
+        return statements
+    first, last = (f"UPDATE pg_class SET {values} WHERE oid = {table.oid}" for values in (before, after))
+    return [first, *statements, last]

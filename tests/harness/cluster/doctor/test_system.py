@@ -1,0 +1,111 @@
+"""The programs and libraries of a database, with made-up package managers."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from stormcellar.harness import cli
+from stormcellar.harness.cluster.doctor import system
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.definitions.database import requirements
+from stormcellar.harness.definitions.database.lookup import SystemClass
+
+COMMANDS = {
+    "apt-get": """
+[ -x /usr/sbin/policy-rc.d ] || exit 7
+echo "apt-get $*" >>$LOG
+[ "$1" = update ] && exit
+[ -e $LOG.fails ] && { rm $LOG.fails; exit 100; }
+ln -s /bin/true ${0%/*}/shop-of-test
+""",
+    "dpkg-query": "echo old; [ ! -e ${0%/*}/shop-of-test ] || echo shop-server",
+    "dpkg": '[ "$*" = "-L shop-server" ] && echo /lib/systemd/system/shop.service',
+    "systemctl": 'echo "systemctl $*" >>$LOG',
+}
+
+
+@pytest.fixture
+def log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The commands that were called."""
+    for name, text in COMMANDS.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setenv("LOG", str(tmp_path / "log"))
+    return tmp_path / "log"
+
+
+SHOP = SimpleNamespace(packages=("shop-server",), programs=("shop-of-test",), libraries=("pytest>=2",))
+INSTALL = "apt-get install -y --no-install-recommends shop-server"
+DISABLE = "systemctl disable --quiet shop.service"
+
+
+@pytest.mark.real
+@pytest.mark.needs("root")
+def test_install_without_starting_services(log: Path) -> None:
+    there = Path("/usr/sbin/policy-rc.d").exists()
+    assert [found.state for found in system.examine_programs(SHOP)] == ["missing"]
+    system.install_programs(SHOP)
+    system.install_programs(SHOP)
+    assert log.read_text().splitlines() == [INSTALL, DISABLE]
+    assert [found.state for found in system.examine_programs(SHOP)] == ["ok"]
+    assert Path("/usr/sbin/policy-rc.d").exists() == there
+
+
+@pytest.mark.real
+@pytest.mark.needs("root")
+def test_install_after_update_of_package_lists(log: Path) -> None:
+    log.with_name("log.fails").touch()
+    system.install_programs(SHOP)
+    assert log.read_text().splitlines() == [INSTALL, "apt-get update", INSTALL, DISABLE]
+
+
+@pytest.mark.real
+def test_failed_installation_of_library(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(system.sys, "executable", "/bin/false")
+    depot = SystemClass(SimpleNamespace(libraries=("no-such-library",)), ())  # type: ignore[arg-type]
+    assert [found.state for found in system.examine_libraries(depot)] == ["missing"]
+    with pytest.raises(ClusterError, match="exit code 1"):
+        system.install_libraries(depot)
+
+
+@pytest.mark.parametrize(
+    ("libraries", "absent", "missing"),
+    [
+        (("pytest", "no-such-library[extra]>=2"), ("no_such_library",), ("no-such-library[extra]>=2",)),
+        ((), ("no_such_library", "no_such_library.pool"), ("no_such_library",)),
+        (("pytest",), (), ()),
+    ],
+)
+def test_missing_libraries(
+    libraries: tuple[str, ...], absent: tuple[str, ...], missing: tuple[str, ...]
+) -> None:
+    assert requirements.missing_libraries(SimpleNamespace(libraries=libraries), absent) == missing
+
+
+@pytest.mark.real
+@pytest.mark.parametrize(
+    ("output", "state"), [("shop v2.9.10", "missing"), ("2.10.0-rc1", "ok"), ("3.0", "ok"), ("unknown", "ok")]
+)
+def test_version_of_program(tmp_path: Path, output: str, state: str) -> None:
+    program = tmp_path / "shop"
+    program.write_text(f"#!/bin/sh\n[ $1 = --version ] && echo {output}\n")
+    program.chmod(0o755)
+    shop = SimpleNamespace(packages=(), programs=(str(program),), versions={str(program): "2.10"})
+    assert [found.state for found in system.examine_programs(shop)] == [state]
+
+
+def test_system_that_installs_its_programs() -> None:
+    assert system.examine_programs(object) == system.examine_libraries(SystemClass(object, ())) == []
+
+
+@pytest.mark.real
+@pytest.mark.needs("linux", "cc")
+def test_doctor_for_system_with_own_cluster(capsys: pytest.CaptureFixture[str]) -> None:
+    assert cli.main(["doctor", "--system", "maelstrom", "--json"]) == 0
+    assert {row["where"] for row in json.loads(capsys.readouterr().out)["checks"]} == {"here"}

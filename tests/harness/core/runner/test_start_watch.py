@@ -1,0 +1,47 @@
+"""A supervised program that only ever fails ends the run early."""
+
+from contextlib import nullcontext
+
+import pytest
+
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.runner.crash_loops import EXITS_MAX, StartWatch
+
+
+def exits(output="ImportError: celery", status=1, times=EXITS_MAX):
+    return (
+        f"{output}\nstormcellar: the program exited with status {status} after 0.2 s, and is restarted\n"
+        * times
+    )
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "history", "ends"),
+    [
+        ("", exits(), [], True),
+        ("", exits("ConnectionError: refused"), [Op(process=NEMESIS, f="kill")], False),
+        ("", exits(), [Op(process=NEMESIS, f="kill")], True),
+        (exits(), exits(times=1), [], False),
+        ("", exits(status=0), [], False),
+        ("", exits("took a job"), [], False),
+        ("", exits("KnownError: as planned"), [], False),
+        ("", exits("KeyError: 1", times=1) + exits("KeyError: 2"), [], False),
+    ],
+    ids=[
+        "import",
+        "fault",
+        "import in a fault",
+        "during set-up",
+        "job",
+        "no error",
+        "allowed",
+        "different errors",
+    ],
+)
+def test_exits_that_no_fault_explains(tmp_path, before, after, history, ends):
+    (log := tmp_path / "worker.log").write_text(before)
+    watch = StartWatch({"worker": log}, history, ["KnownError"])
+    log.write_text(before + after)
+    with pytest.raises(ClusterError, match="ImportError: celery") if ends else nullcontext():
+        watch.check()

@@ -1,0 +1,126 @@
+"""The cause of a race, its name and its remedy follow from what the statements read and wrote."""
+
+import pytest
+
+from stormcellar.harness.one_run.report.explanation.build import Fault, explain
+from stormcellar.harness.one_run.report.explanation.causes import race_cause
+from stormcellar.harness.one_run.report.explanation.value import Suspect
+from stormcellar.harness.statements.recording import Recording
+from tests.harness.one_run.report.explanation.test_build import (
+    CHECK_THEN_INSERT,
+    DEADLOCK,
+    LOST_UPDATE,
+    MS,
+    explained,
+    play,
+)
+
+DJANGO = """SELECT "t"."id", "t"."name", "t"."n" FROM "t" WHERE "t"."name" = 'a, (b)' LIMIT 21"""
+SAVE = """UPDATE "t" SET "name" = '{}', "n" = {} WHERE "t"."id" = 7 => 1 row"""
+
+
+def saved_by_id(read, found=7, other=("a, (b)", 1)):
+    return f"A {read} => ({found}, 'a, (b)', 2)\nB {SAVE.format(*other)}\nA {SAVE.format('a, (b)', 1)}"
+
+
+@pytest.mark.parametrize(
+    ("read", "remedy"),
+    [
+        (DJANGO, "select_for_update()"),
+        ("SELECT t.id AS t_id, t.name AS t_name, t.n AS t_n FROM t WHERE t.n > 0", "with_for_update()"),
+        ("""SELECT "t".* FROM "t" WHERE "t"."name" = 'a' LIMIT 1""", "with_lock"),
+        ("""SELECT "id", "name", "n" FROM "t" AS "T" WHERE "T"."name" = 'a'""", "lock: true"),
+        ("""select * from "t" where "name" = 'a' limit 1""", "FOR UPDATE"),
+    ],
+)
+def test_row_saved_by_its_id(read, remedy):
+    found = explained(saved_by_id(read))
+    assert found.circumstances.startswith("a lost update of t (id = 7)")
+    assert remedy in found.diagnosis.remedy
+    assert explained(saved_by_id(read, found=8)).diagnosis is None
+
+
+def test_whole_row_needs_update_fields():
+    assert "update_fields" in explained(saved_by_id(DJANGO, other=("renamed", 2))).diagnosis.remedy
+    assert not explained(saved_by_id(DJANGO, other=("renamed", 0))).diagnosis.is_whole_row
+
+
+def test_only_tested_pattern_is_named():
+    suspect = Suspect("lost update", "items")
+    untested = explained(LOST_UPDATE, tested={})
+    assert (untested.diagnosis, untested.suspects) == (None, (suspect,))
+    assert explained(LOST_UPDATE, tested={suspect: True}).diagnosis.name == "lost update"
+    kill = Fault("the kill", "the kill", 7 * MS, ["app"])
+    refuted = explained(LOST_UPDATE, tested={suspect: False}, faults=[kill])
+    assert (refuted.diagnosis, refuted.suspects, refuted.contested) == (None, (), ())
+
+
+@pytest.mark.parametrize(("table", "is_named"), [("visits", True), ("receipts", False)])
+def test_repetition_must_have_been_checked(table, is_named):
+    visit = "INSERT INTO visits (path) VALUES ('/') => 1 row"
+    found = explained(f"A {visit}\na {visit}\nC EXPLAIN ANALYZE TABLE {table} => (2)")
+    assert (found.diagnosis is not None) == is_named
+
+
+@pytest.mark.parametrize("operation", [None, 0])
+def test_each_thread_has_a_lane(operation):
+    steps = play(saved_by_id(DJANGO))
+    steps[2].sent_ns = steps[0].delivered_ns  # it was held
+    for step in steps:
+        step.operation = operation
+    found = explain("", Recording(steps))
+    read, other, write = [row.lane for row in found.rows if row.mark]
+    assert read == write != other
+    assert found.lanes[other].title.startswith("a thread of ")
+
+
+def test_restart_is_not_blamed():
+    script = "A INSERT INTO t VALUES (1) => 1 row\nW CREATE TABLE v (n int)\nW SELECT n FROM v => (1)"
+    found = explained(script, faults=[Fault("the kill", "the kill", MS + 1, ["app"])])
+    assert found.circumstances == "order 0, with the kill"
+
+
+def race(*columns, row=1, then=""):
+    """Both requests read and then write each of these `table.column`."""
+    pairs = [column.split(".") for column in columns]
+    reads = [f"SELECT * FROM {table} WHERE id = {row} => (1)" for table, _ in pairs]
+    writes = [f"UPDATE {table} SET {name} = 0 WHERE id = {row} => 1 row" for table, name in pairs]
+    parts = [("A", reads), ("B", reads + writes), ("A", writes)]
+    return play("".join(f"{who} {text}\n" for who, texts in parts for text in texts) + then)
+
+
+def test_symptoms_share_their_cause():
+    oversold = race("items.stock", row=2, then="A INSERT INTO orders VALUES (1) => 1 row")
+    assert race_cause(race("items.stock"), ["items"]) == race_cause(oversold, ["orders"]) is not None
+
+
+def test_other_column_is_another_cause():
+    stock, price = race("items.stock"), race("items.price")
+    assert race_cause(stock, ["items"]) != race_cause(price, ["items"])
+    assert race_cause(stock, ["history"], True) == race_cause(price, ["history"], True)
+
+
+def test_shared_session_joins_no_causes():
+    first, second = race("sessions.seen", "items.stock"), race("sessions.seen", "coupons.used")
+    assert race_cause(first, ["orders"]) != race_cause(second, ["orders"])
+    assert race_cause(first, ["orders", "sessions"]) != race_cause(second, ["orders", "sessions"])
+
+
+def test_serial_requests_have_no_cause():
+    request = "{0} SELECT n FROM t WHERE id = 1 => (1)\n{0} UPDATE t SET n = 0 WHERE id = 1 => 1 row\n"
+    assert race_cause(play(request.format("A") + request.format("B")), ["t"]) is None
+
+
+def test_session_explains_no_deadlock():
+    assert race_cause(race("sessions.seen", then=DEADLOCK.lstrip())) is None
+
+
+@pytest.mark.parametrize(("column", "remedy"), [("mail", "unique index"), ("order_id", "Lock a row")])
+def test_rows_of_a_parent_may_repeat(column, remedy):
+    assert remedy in explained(CHECK_THEN_INSERT.replace("mail", column)).diagnosis.remedy
+
+
+def test_later_job_changes_no_cause():
+    job = "W SELECT id FROM orders => (1)\nW INSERT INTO payments VALUES (1) => 1 row\n"
+    oversold = race("items.stock", then=f"{job}A INSERT INTO orders VALUES (2) => 1 row\n{job}")
+    assert race_cause(oversold, ["orders", "payments"]) == race_cause(race("items.stock"), ["items"])

@@ -1,0 +1,20 @@
+"""The text of a statement that an ORM hands to its driver."""
+
+import pytest
+
+from stormcellar.harness.races.replay.hook import Statement
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "parameters"),
+    [
+        ("%s", "%s", ("it's ?", None)),
+        ("?", "?", ["it's ?", None]),
+        ("$2", "$1", (None, "it's ?")),
+        ("%(a)s", "%(b)s", {"b": None, "a": "it's ?"}),
+    ],
+)
+def test_every_style_of_parameters(first: str, second: str, parameters: object) -> None:
+    statement = Statement("any", None, f"UPDATE t SET c = '?', a = {first}, b = {second}", parameters)
+    assert statement.text == "UPDATE t SET c = '?', a = 'it''s ?', b = NULL"
+    assert statement.shape == "UPDATE t SET c = ?, a = ?, b = ?"

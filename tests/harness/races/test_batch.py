@@ -1,0 +1,69 @@
+"""What the search says about tests that do not end when they run again."""
+
+import pickle
+import subprocess
+from unittest.mock import Mock
+
+from stormcellar.harness.races import batch
+from stormcellar.harness.races.options import Options
+from stormcellar.harness.races.pairs import pairs_of
+from stormcellar.harness.races.phase import Overlaps
+from stormcellar.harness.races.replay.hook import Statement
+from stormcellar.harness.races.replay.messages import Site
+from stormcellar.harness.races.rerun import BEGUN, Command
+from stormcellar.harness.races.results import Assignment, Captured
+from stormcellar.harness.races.sightings import RequestId, Suite, sighting_of
+from stormcellar.harness.races.verdict import SuiteResult
+
+COMMAND = Command([], ".", [])
+STATEMENTS = [Statement("sqlite", None, sql) for sql in ("SELECT FROM a", "UPDATE a SET n = 1")]
+SUITE = Suite(
+    {"first": "tests.py", "second": "tests.py"},
+    [sighting_of(RequestId(test, "call", "POST", 0), test, 200, STATEMENTS) for test in ("first", "second")],
+)
+ASSIGNMENT = Assignment(
+    COMMAND, "postgres", pairs_of(SUITE).chosen, SUITE.tests, False, True, (), False, set(), set(), 300.0
+)
+
+
+def reasons_after_timeout(monkeypatch, folder, *tests):
+    def run(*_, input, timeout, **__):
+        begun = [pickle.dumps((BEGUN, test)) for test in tests]
+        pickle.loads(input).journal.write_bytes(b"".join(begun))
+        raise subprocess.TimeoutExpired("pytest", timeout)
+
+    monkeypatch.setattr(subprocess, "run", run)
+    captures = batch.Captures(ASSIGNMENT, Site(folder, Database(), 0, True))
+    captures.collect()
+    assert not captures.found
+    return {id.test: reason for id, reason in captures.missing.items()}
+
+
+class Database:
+    title = "PostgreSQL"
+
+    def clear(self):
+        pass
+
+
+def test_waiting_test_is_named(monkeypatch, tmp_path):
+    reasons = reasons_after_timeout(monkeypatch, tmp_path, "earlier", "first")
+    assert reasons["first"] == reasons["second"]
+    assert "300 s" in reasons["second"]
+    assert "first was still running" in reasons["second"]
+
+
+def test_timeout_outside_any_test(monkeypatch, tmp_path):
+    reasons = reasons_after_timeout(monkeypatch, tmp_path)
+    assert "300 s" in reasons["first"]
+    assert "still running" not in reasons["first"]
+
+
+def test_progress_tells_rerun_from_pairs(monkeypatch, tmp_path):
+    monkeypatch.setattr("stormcellar.harness.races.phase.BatchProcess", Mock())
+    result = SuiteResult(Options(tmp_path, COMMAND, {}, 60.0), SUITE, pairs_of(SUITE))
+    phase = Overlaps(iter([ASSIGNMENT]), result)
+    phase.propose()
+    assert not phase.progress().startswith("pair")
+    assert phase.observe(Captured()) is None
+    assert phase.progress().startswith("pair 1 of")

@@ -1,0 +1,393 @@
+"""`pytest --races` and Django's runner, as a user starts them, on the projects in `projects/`."""
+
+import os
+import shlex
+import shutil
+import socket
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from stormcellar.harness.races.replay.databases.postgres import PrivatePostgres
+from stormcellar.harness.statements.datastores.postgres.client import PostgresClient
+
+pytestmark = [pytest.mark.real, pytest.mark.needs("postgres", "mounts")]
+
+PLUGINS = "-p stormcellar.harness.pytest_plugin -p pytest_django.plugin -p xdist.plugin"
+HARMFUL = """
+import ctypes, os, socket, subprocess, threading
+from contextlib import suppress
+from pathlib import Path
+import apps
+from checks import rolled_back
+
+def attempt(action, *arguments):
+    with suppress(OSError):
+        action(*arguments)
+
+@apps.flask.post("/harm")
+def harm():
+    if threading.current_thread() is not threading.main_thread():  # only in a replay
+        attempt(Path("kept").write_text, "by Python")
+        attempt(subprocess.call, ["touch", "by-a-program"])
+        attempt(socket.create_connection, ("127.0.0.1", int(os.environ["PORT"])))
+        attempt(socket.socket(socket.AF_UNIX).connect, "server.sock")
+        if os.environ["IN_C"]:
+            ctypes.CDLL(None).unlink(b"kept")
+            ctypes.CDLL(None).system(b"touch by-c")
+        os.environ["BUG"] = "1"  # the race shows that all of this has run
+    return apps.in_flask(1)
+
+def test_harm():
+    assert apps.flask.test_client().post("/harm").status_code == 200
+"""
+TWO_LOST_COLUMNS = """
+import apps, pytest
+from sqlalchemy import text
+
+def execute(sql):
+    with apps.engine.begin() as connection:
+        result = connection.execute(text(sql))
+        return result.one() if result.returns_rows else ""
+
+@apps.flask.post("/visit")
+def visit():
+    visits, credit = execute("SELECT visits, credit FROM profiles")
+    return execute(f"UPDATE profiles SET visits = {visits + 1}, credit = {credit}")
+
+@apps.flask.post("/pay")
+def pay():
+    return execute("UPDATE profiles SET credit = credit + 1")
+
+@pytest.mark.parametrize("path", ["/visit", "/pay"])
+def test_profile(path):
+    execute("CREATE TABLE profiles (id int PRIMARY KEY, visits int, credit int)")
+    execute("INSERT INTO profiles VALUES (1, 0, 0)")
+    apps.flask.test_client().post(path)
+    execute("DROP TABLE profiles")
+"""
+VALUE_OF_PROCESS = """
+import apps, os
+from sqlalchemy import text
+
+@apps.flask.post("/visit")
+def visit():
+    with apps.engine.begin() as connection:
+        lock = "" if os.environ["BUG"] or connection.dialect.name == "sqlite" else " FOR UPDATE"
+        visits = connection.scalar(text("SELECT visits FROM pages" + lock))
+        connection.execute(text(f"UPDATE pages SET visits = {visits + 1}, server = {os.getpid()}"))
+        connection.execute(text(f"INSERT INTO guests VALUES ('served by {os.getpid()}')"))
+    return {"server": os.getpid()}
+
+def test_visit():
+    with apps.engine.begin() as connection:
+        connection.execute(text("DROP TABLE IF EXISTS pages"))
+        connection.execute(text("CREATE TABLE pages (id int PRIMARY KEY, visits int, server int)"))
+        connection.execute(text("CREATE TABLE IF NOT EXISTS guests (note text)"))
+        connection.execute(text("INSERT INTO pages VALUES (1, 0, 0)"))
+    apps.flask.test_client().post("/visit")
+"""
+LATE_HELPER = """
+import apps
+from sqlalchemy import exc, text
+
+def execute(sql):
+    with apps.engine.begin() as connection:
+        return connection.execute(text(sql)).all()
+
+def add():
+    execute("UPDATE tags SET uses = uses + 1 WHERE id = 1 RETURNING id")
+
+@apps.flask.post("/tag")
+def tag():
+    try:
+        if execute("SELECT id FROM tags WHERE id = 1"):
+            execute("UPDATE tags SET uses = uses + 1 WHERE id = 1 RETURNING id")
+        else:
+            execute("INSERT INTO tags VALUES (1, 1) RETURNING id")
+    except exc.IntegrityError:  # only an overlap gets here
+        add()
+    return ""
+
+@apps.flask.post("/add")
+def only_add():
+    add()
+    return ""
+
+@apps.flask.post("/other")
+def other():
+    execute("INSERT INTO others VALUES (1) RETURNING id")
+    return ""
+"""
+TAGS = """
+import apps, helper, pytest
+from sqlalchemy import text
+
+@pytest.mark.parametrize("path", ["/tag", "/add", "/other"])
+def test_tags(path):
+    with apps.engine.begin() as connection:
+        connection.execute(text("CREATE TABLE IF NOT EXISTS tags (id int PRIMARY KEY, uses int)"))
+        connection.execute(text("CREATE TABLE IF NOT EXISTS others (id int)"))
+    apps.flask.test_client().post(path)
+"""
+ONLY_FOR_SQLITE = """
+import apps, pytest
+from sqlalchemy import text
+
+def execute(sql):
+    with apps.engine.begin() as connection:
+        connection.execute(text(sql))
+    return ""
+
+for name in ("a", "b", "c"):
+    view = lambda name=name: execute(f"UPDATE {name} SET n = n + 1")
+    apps.flask.add_url_rule(f"/{name}", name, view, methods=["POST"])
+
+@pytest.mark.parametrize(("name", "word"), [("a", "ok"), ("b", "too long"), ("c", "too long")])
+def test_word(name, word):
+    execute(f"CREATE TABLE {name} (id int PRIMARY KEY, n int, word varchar(2))")
+    execute(f"INSERT INTO {name} VALUES (1, 0, '{word}')")
+    apps.flask.test_client().post(f"/{name}")
+    execute(f"DROP TABLE {name}")
+"""
+ONLY_PSYCOPG2 = """
+import sys
+sys.modules["psycopg"] = None
+"""
+NO_DRIVER = """
+import sys
+sys.modules["psycopg"] = sys.modules["psycopg2"] = None
+"""
+WITHOUT_SOCKETS = """
+import pytest, socket
+
+class Refused(socket.socket):
+    def __new__(cls, *arguments):
+        raise RuntimeError("this suite allows no sockets")
+
+@pytest.fixture(autouse=True)
+def no_sockets(monkeypatch):
+    monkeypatch.setattr(socket, "socket", Refused)
+"""
+WITHOUT_SANDBOX = """
+from stormcellar.harness.races import search
+search.why_no_sandbox = lambda root: "it needs Linux"
+"""
+
+
+@pytest.fixture(autouse=True)
+def _in_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def copy(project: str) -> None:
+    shutil.copytree(Path(__file__).parent / "projects" / project, ".", dirs_exist_ok=True)
+
+
+def without_drivers() -> str:
+    """Returns a `PYTHONPATH` with which Python finds no driver of PostgreSQL."""
+    Path("hiding").mkdir()
+    Path("hiding/sitecustomize.py").write_text(NO_DRIVER)
+    return os.path.abspath("hiding")
+
+
+def run(command: str, status: int, **variables: str) -> str:
+    env = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": f"-q {PLUGINS}", **variables}
+    words = [sys.executable, *shlex.split(command)[1:]]
+    done = subprocess.run(words, env=env, capture_output=True, text=True, check=False)
+    assert done.returncode == status, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def repetition_in(output: str) -> str:
+    [command] = [line.partition("repeat: ")[2] for line in output.splitlines() if "repeat: " in line]
+    return command
+
+
+def test_django_races_guard_ci() -> None:
+    copy("cinema")
+    command = "python -m pytest --ds settings checks.py"
+    output = run(f"{command} --races -n 2 --junitxml junit.xml", 1, BUG="1")
+    assert "5 passed, 3 races" in output
+    assert "on a private PostgreSQL instead of SQLite" in output
+    assert "Not searched" not in output
+    assert "Show.save() writes a whole row" in output
+    assert "is_cancelled is f instead of t" in output
+    assert "between two commits: POST /advertise" in output
+    assert "No test reached a write in 1 view: /refund/<int:id>" in output
+    assert len(ElementTree.parse("junit.xml").findall(".//failure")) == 3
+    assert "box_till" in Path("runs/races/report.html").read_text()
+    assert not Path("developer.sqlite3").exists()
+
+    assert "Searching" not in run(f"{command} --races-accept", 0, BUG="1")
+    accepted = Path("races-accepted.txt")
+    assert accepted.read_text().splitlines() == [
+        "race: box_show.is_cancelled in POST /move/<int:id>",
+        "race: box_till.cents in POST /pay",
+        "race: extra row in box_ticket in POST /buy/<int:id>",
+        "race: extra row in outbox in POST /buy/<int:id>",
+    ]
+
+    accepted.write_text(accepted.read_text().partition("\n")[2])
+    output = run(f"{command} --races", 1, BUG="1")
+    assert "2 passed, 1 race" in run(repetition_in(output), 1, BUG="1")
+
+
+def test_race_is_repeated_from_subfolder(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The ids of tests are relative to the folder of pytest.ini, but arguments are relative to ours.
+
+    Each of the two searches also meets an obstacle. In the first, the project only has psycopg2. In the
+    second, it has no driver, and forbids sockets as pytest-socket does, although a replay needs an event loop
+    and a connection.
+    """
+    Path("pytest.ini").touch()
+    Path("server").mkdir()
+    monkeypatch.chdir("server")
+    copy("counters")
+    Path("conftest.py").write_text(ONLY_PSYCOPG2)
+    output = run("python -m pytest checks.py -k flask --races", 1, BUG="1")
+    assert "value is 1 instead of 2" in output
+    assert "Details: ../runs/races/report.html" in output
+
+    Path("conftest.py").write_text(WITHOUT_SOCKETS)
+    output = run(repetition_in(output), 1, BUG="1", PYTHONPATH=without_drivers())
+    assert "RACE 1: POST /flask" in output
+    assert "value is 1 instead of 2" in output
+
+
+def test_accepted_race_hides_no_other() -> None:
+    """Both races are at the same statement of the same view."""
+    copy("counters")
+    Path("test_profile.py").write_text(TWO_LOST_COLUMNS)
+    assert "1 has tries that wait" in run("python -m pytest --races", 1)
+    Path("races-accepted.txt").write_text("race: profiles.visits in POST /visit")
+    assert "credit is 0 instead of 1" in run("python -m pytest --races", 1)
+
+
+def test_value_of_process_is_no_race() -> None:
+    """Overlapping requests need two processes, so they differ in whatever depends on the process."""
+    copy("counters")
+    Path("test_visit.py").write_text(VALUE_OF_PROCESS)
+    assert "Covered: 1 of 1 pair" in run("python -m pytest --races", 0, BUG="")
+    run("python -m pytest --races-accept", 0, BUG="1")
+    assert Path("races-accepted.txt").read_text() == "race: pages.visits in POST /visit\n"
+
+
+def test_change_reaches_overlapping_path() -> None:
+    """By itself, `/tag` never runs the function that changes."""
+    copy("counters")
+    Path("helper.py").write_text(LATE_HELPER)
+    Path("test_tags.py").write_text(TAGS)
+    run("python -m pytest --races", 0)
+    Path("developer.sqlite3").unlink()
+    Path("helper.py").write_text(LATE_HELPER.replace("uses + 1", "1 + 0 * uses", 1))
+    output = run("python -m pytest --races", 1)
+    assert "uses is 1 instead of 2" in output
+    assert "The code of 1 pair is unchanged" in output
+    assert "An earlier search has the results of 1," in output
+
+
+def test_limits_appear_in_summary() -> None:
+    copy("counters")
+    Path("runs").touch()
+    output = run("python -m pytest checks.py --races-time 1ms --races-ignore counter", 0, BUG="")
+    assert "9 pairs not searched" in output.splitlines()[-1]
+    assert "no table or column counter." in output
+    assert "The results could not be kept" in output
+
+
+def test_runner_passes_correct_project() -> None:
+    copy("cinema")
+    command = "python manage.py test checks --testrunner stormcellar.django_runner.Races"
+    output = run(command, 0, BUG="", PYTHONPATH=without_drivers())
+    assert "Ran 5 tests" in output
+    assert "5 distinct writing requests" in output
+    assert "No race was found" in output
+    assert "Not searched" not in output
+
+
+def test_rolled_back_sessions_commit() -> None:
+    copy("counters")
+    output = run("python -m pytest checks.py --races", 0, BUG="")
+    assert "Covered: 10 of 10 pairs of 4 distinct" in output
+    assert "2 views: POST /untested/<id>, PUT /untested/{id}" in output
+    output = run("python -m pytest checks.py --races", 1, BUG="1", PYTHONPATH=without_drivers())
+    assert "RACE 1: POST /asgi/{id}" in output
+    assert "also in: POST /flask/<id>, POST /starlette/{id}, POST /wsgi/<id>" in output
+    assert "counters (id = 1): value is 1 instead of 2" in output
+
+
+@pytest.mark.parametrize(
+    ("kind", "races"), [pytest.param("mysql", 3, marks=pytest.mark.needs("mariadbd")), ("sqlite", 2)]
+)
+def test_django_on_other_databases(kind: str, races: int) -> None:
+    """On SQLite, the transaction of `buy` makes one of two buyers fail."""
+    copy("cinema")
+    command = f"python -m pytest --ds settings checks.py --races-db {kind}"
+    broken, correct = run(command, 1, BUG="1"), run(command, 0, BUG="")
+    assert f"5 passed, {races} races" in broken
+    assert "Show.save() writes a whole row" in broken
+    assert "was not found again" in correct
+    assert "Not searched" not in broken + correct
+    assert not Path("developer.sqlite3").exists()
+
+
+def test_asyncpg_leaves_developers_server(tmp_path_factory: pytest.TempPathFactory) -> None:
+    copy("wallets")
+    developers = PrivatePostgres(tmp_path_factory.mktemp("server"))
+    with developers.running():
+        login = developers.login._replace(database="postgres")
+        url = f"postgresql+asyncpg://{login.user}:{login.password}@{login.host}:{login.port}/postgres"
+        assert "Covered: 3 of 3 pairs" in run("python -m pytest checks.py --races-accept", 0, URL=url)
+        with closing(PostgresClient(login)) as client:
+            assert not client.texts("SELECT * FROM wallets")
+    assert Path("races-accepted.txt").read_text() == "race: wallets.cents in POST /careless\n"
+
+
+@pytest.mark.parametrize("has_sandbox", [True, False])
+def test_replays_change_nothing_outside(has_sandbox: bool) -> None:
+    copy("counters")
+    Path("test_harm.py").write_text(HARMFUL)
+    Path("conftest.py").write_text("" if has_sandbox else WITHOUT_SANDBOX)
+    Path("kept").write_text("the user's")
+    with (
+        socket.create_server(("127.0.0.1", 0)) as tcp,
+        socket.create_server("server.sock", family=socket.AF_UNIX) as unix,
+    ):
+        variables = {"PORT": str(tcp.getsockname()[1]), "IN_C": "1" if has_sandbox else "", "BUG": ""}
+        output = run("python -m pytest --races", 1, **variables)
+        for server in (tcp, unix):
+            server.setblocking(False)
+            with pytest.raises(BlockingIOError):
+                server.accept()
+    assert "RACE 1: POST /harm" in output
+    assert ("There is no sandbox" not in output) == has_sandbox
+    assert Path("kept").read_text() == "the user's"
+    assert not list(Path().glob("by-*"))
+
+
+def test_nothing_tried_does_not_pass() -> None:
+    Path("test_plain.py").write_text("def test_plain(): pass")
+    assert "no test sent a request" in run("python -m pytest --races --junitxml junit.xml", 5)
+    assert len(ElementTree.parse("junit.xml").findall(".//failure")) == 1
+
+
+def test_rejected_fixtures_do_not_pass() -> None:
+    copy("counters")
+    Path("test_words.py").write_text(ONLY_FOR_SQLITE)
+    output = run("python -m pytest --races --junitxml junit.xml", 5)
+    assert "add --races-db sqlite" in output
+    assert "2 of the 3 writing views" in output
+    assert len(ElementTree.parse("junit.xml").findall(".//failure")) == 1
+    assert "Covered: 3 of 3 pairs" in run("python -m pytest --races-db sqlite", 0)
+
+
+def test_uncollected_django_tests_have_remedy() -> None:
+    copy("cinema")
+    output = run("python -m pytest --races", 5, PYTEST_ADDOPTS="-p stormcellar.harness.pytest_plugin")
+    assert "no test has run" in output
+    assert "python manage.py test --testrunner stormcellar.django_runner.Races" in output

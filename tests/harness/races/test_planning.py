@@ -1,0 +1,292 @@
+"""Which requests overlap, which results are kept, and how long the output gets."""
+
+import random
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from stormcellar.checkers.serial.findings import Harm
+from stormcellar.errors import InvalidInput
+from stormcellar.harness.definitions.service import servers
+from stormcellar.harness.one_run.report.explanation.value import Explanation
+from stormcellar.harness.races.code import unit_of, unwatched_libraries
+from stormcellar.harness.races.meetings import moved_path
+from stormcellar.harness.races.memory import Memory
+from stormcellar.harness.races.options import Options
+from stormcellar.harness.races.output import Output, by_cause
+from stormcellar.harness.races.pairs import COPIES_MAX, PARTNERS_MAX, batches, pairs_of, requests_of
+from stormcellar.harness.races.replay.databases.choice import KINDS, choose
+from stormcellar.harness.races.replay.hook import Statement
+from stormcellar.harness.races.rerun import Command
+from stormcellar.harness.races.results import Found, Party, Searched, Symptom
+from stormcellar.harness.races.search import update_ledger
+from stormcellar.harness.races.sightings import RequestId, Sighting, Suite, sighting_of
+from stormcellar.harness.races.verdict import SuiteResult
+from stormcellar.harness.search.ledger import Ledger
+from tests.support.seeds import seeds
+
+COMMAND = Command([], ".", [])
+TRIED: dict[str, Any] = {"tries": 1}
+BLOCKED: dict[str, Any] = {"gaps": {"view": "its test fails"}}
+VIEWS = "LIMIT = 1\ndef buy(): return 2\ndef pay(): return 3\ndef make_app(): return 4\n"
+
+
+def sighting(test: str, route: str, *sql: str, status: int = 200, number: int = 0) -> Sighting:
+    statements = [Statement("sqlite", None, text) for text in sql]
+    return sighting_of(RequestId(test, "call", "POST", number), route, status, statements)
+
+
+def suite_of(*sightings: Sighting) -> Suite:
+    return Suite({each.id.test: "tests.py" for each in sightings}, list(sightings))
+
+
+def chosen(*sightings: Sighting) -> list[tuple[str, str, str]]:
+    pairs = pairs_of(suite_of(*sightings)).chosen
+    return [(pair.kind, pair.first.route, pair.second.route) for pair in pairs if pair.kind != "itself"]
+
+
+def test_tables_of_statements() -> None:
+    seen = sighting(
+        "test",
+        "buy",
+        'SELECT * FROM "a" JOIN public.b ON true FOR UPDATE OF "a"',
+        "INSERT OR IGNORE INTO `c` VALUES (1)",
+        "WITH gone AS (DELETE FROM d RETURNING id) UPDATE e SET n = 1",
+        'UPDATE "django_session" SET n = 1',
+    )
+    assert (seen.reads, seen.inserts, seen.changes) == ({"a", "b", "d"}, {"c"}, {"d", "e"})
+
+
+def test_only_conflicting_requests_meet() -> None:
+    assert chosen(
+        sighting("1", "one", "SELECT FROM a", "UPDATE b SET n = 1"),
+        sighting("2", "skewed", "SELECT FROM b", "INSERT INTO a VALUES (1)"),
+        sighting("3", "unrelated", "SELECT FROM a", "UPDATE c SET n = 1"),
+    ) == [("other", "one", "skewed")]
+
+
+def test_refusal_meets_its_winner() -> None:
+    assert chosen(
+        sighting("1", "buy", "SELECT FROM seats", "INSERT INTO seats VALUES (1)"),
+        sighting("1", "login", "UPDATE users SET n = 1", number=1),
+        sighting("1", "buy", "SELECT FROM seats", status=409, number=2),
+    ) == [("follower", "buy", "buy")]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(2))
+def test_large_suite_stays_bounded(seed: int) -> None:
+    views = random.Random(seed).choices(range(400), k=5_000)
+    suite = suite_of(
+        *[sighting(str(at), str(view), f"UPDATE t{view % 3} SET n = 1") for at, view in enumerate(views)]
+    )
+    pairs = pairs_of(suite)
+    assert pairs.left_out
+    assert len(pairs.chosen) <= 400 * (PARTNERS_MAX + 2)
+    parts = list(batches(pairs.chosen, suite))
+    assert all(0 < len(requests_of(part)) <= COPIES_MAX for part in parts)
+    assert sorted(pair.digest for part in parts for pair in part) == sorted(
+        pair.digest for pair in pairs.chosen
+    )
+
+
+@pytest.mark.parametrize(
+    ("path", "moved"),
+    [
+        ("/v1/orders/7/pay", "/v1/orders/3/pay"),
+        ("/v1/users/7", "/v1/users/7"),
+        ("/v2/orders/7", "/v2/orders/7"),
+    ],
+)
+def test_guest_gets_hosts_ids(path: str, moved: str) -> None:
+    assert moved_path(path, "/v1/orders/3/cancel") == moved
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "kept"),
+    [
+        ("LIMIT", "# a comment\nLIMIT", ["buy", "pay"]),
+        ("return 3", "return 0", ["buy"]),
+        ("return 2", "return 0", []),  # because `pay` relies on a try of `buy`
+        ("return 4", "return 0", []),
+        ("LIMIT = 1", "LIMIT = 0", []),
+    ],
+)
+def test_changed_code_is_searched_again(tmp_path: Path, old: str, new: str, kept: list[str]) -> None:
+    views, path = tmp_path / "views.py", tmp_path / "searched.json"
+    views.write_text(VIEWS)
+    suite = suite_of(*[sighting(name, name, f"UPDATE {name} SET n = 1") for name in ("buy", "pay")])
+    suite.files.add(str(views))
+    buy, pay = pairs = pairs_of(suite).chosen
+    results = {
+        pair.digest: Searched(pair.digest, 1, code=[frozenset({unit_of(str(views), pair.first.route)})])
+        for pair in pairs
+    }
+    results[pay.digest].relies_on.add(buy.digest)
+    Memory(path, suite, "").keep(pairs, results)
+    assert not Memory(path, suite, "another environment").results_for(pairs)
+    views.write_text(VIEWS.replace(old, new))
+    remembered = Memory(path, suite, "").results_for(pairs)
+    assert [pair.first.route for pair in pairs if pair.digest in remembered] == kept
+
+
+@pytest.mark.parametrize("causes", [1, 8, 200])
+def test_output_fits_one_screen(tmp_path: Path, causes: int) -> None:
+    suite = suite_of(sighting("test", "buy", "UPDATE a SET n = 1"))
+    details = (Party("POST /<b>", 200, "test"),) * 2, "two\nlines", "Lock it.", Explanation("<b>")
+    found = [
+        Found("race", (str(at),), f"cause {at}", "buy", Harm.BOOKKEEPING, "slight", *details)
+        for at in range(causes)
+    ]
+    found.append(Found("race", ("z",), "cause", "buy", Harm.LOST_CHANGE, "the worst", *details))
+    searched = Searched("pair", 1, found, gaps={str(at): "it cannot" for at in range(causes)})
+    result = SuiteResult(Options(tmp_path, COMMAND, {}, 1), suite, pairs_of(suite), {"pair": searched})
+    lines = "\n".join(Output(result, "pytest").lines()).splitlines()
+    assert lines[0] == "RACE 1: the worst"
+    assert len(lines) <= 56
+    assert "<b>" not in (tmp_path / "runs/races/report.html").read_text()
+
+
+def test_wrong_status_joins_its_view() -> None:
+    details = Harm.DUPLICATE, "", (), "", "", Explanation("")
+    status, other = (Found("race", (route,), "", route, *details) for route in ("buy", "pay"))
+    data = Found("race", ("seats in buy",), "stale read", "buy", *details)
+    assert by_cause([status, other, data]) == [[data, status], [other]]
+
+
+def result_with(root: Path, *names: str, accepts: bool = False) -> SuiteResult:
+    """Has one pair, and a finding if there are `names`."""
+    suite = suite_of(sighting("test", "buy", "UPDATE a SET n = 1"))
+    result = SuiteResult(Options(root, COMMAND, {}, 1, accepts=accepts), suite, pairs_of(suite))
+    [pair] = result.waiting
+    found = Found("race", names, "save()", "buy", Harm.LOST_CHANGE, "", (), "", "", Explanation(""))
+    result.results[pair.digest] = Searched(pair.digest, 1, [found] if names else [])
+    return result
+
+
+def test_accepted_column_hides_no_other(tmp_path: Path) -> None:
+    result = result_with(tmp_path, "views", "credit")
+    result.accepted = {"views"}
+    assert result.exit_code == 1
+    assert "  not accepted: credit" in Output(result, "pytest").lines()
+
+
+@pytest.mark.parametrize(
+    ("accepted", "accepts", "is_kept"),
+    [("", False, True), ("", True, False), ("views", False, False), ("views credit", True, True)],
+)
+def test_unproved_symptom_needs_cover(tmp_path: Path, accepted: str, accepts: bool, is_kept: bool) -> None:
+    result = result_with(tmp_path, "views", accepts=accepts)
+    symptom = Symptom("race", ("credit",), "save()", "buy", Harm.LOST_CHANGE)
+    result.results["other"] = Searched("other", 1, unproved=[symptom])
+    result.accepted = set(accepted.split())
+    result.forget_unproved()
+    assert ("other" in result.results) == is_kept
+
+
+def test_ledger_forgets_only_searched_findings(tmp_path: Path) -> None:
+    ledger = Ledger(tmp_path / "race")
+    update_ledger(ledger, result_with(tmp_path, "credit"))
+    late, fixed = result_with(tmp_path), result_with(tmp_path)
+    late.results.clear()
+    for result, fate in ((late, "untried"), (fixed, "absent")):
+        update_ledger(ledger, result)
+        assert [(note.name, note.fate) for note in result.earlier] == [("credit", fate)]
+    assert not ledger.entries()
+
+
+@pytest.mark.parametrize(
+    ("code", "libraries"),
+    [
+        ("from redis.asyncio import Redis", ["redis"]),
+        ("db = sqlite3.connect(path)", ["sqlite3"]),
+        ("from asyncpg import Record, create_pool", ["asyncpg"]),
+        ("from psycopg2.errors import UniqueViolation", []),
+    ],
+)
+def test_unwatched_libraries_are_named(tmp_path: Path, code: str, libraries: list[str]) -> None:
+    (tmp_path / "app.py").write_text(code)
+    assert list(unwatched_libraries([str(tmp_path / "app.py")])) == libraries
+
+
+def test_missing_postgres_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(servers, "POSTGRES_FOLDERS", ())
+    monkeypatch.setattr("shutil.which", lambda *arguments, **keywords: None)
+    with pytest.raises(InvalidInput, match="apt install postgresql"):
+        choose("", {"sqlite"}, is_async=False)
+
+
+def test_missing_driver_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The spare driver is not asynchronous."""
+    monkeypatch.setattr(KINDS["postgres"], "drivers", ())
+    monkeypatch.setattr(KINDS["postgres"], "async_drivers", ())
+    assert choose("", {"sqlite"}, is_async=False).kind == "postgres"
+    with pytest.raises(InvalidInput, match="pip install asyncpg"):
+        choose("", {"sqlite"}, is_async=True)
+
+
+def result_of_views(root: Path, *outcomes: dict[str, Any] | None) -> SuiteResult:
+    """Has a view and a pair for each outcome. With None, the time has run out before that pair."""
+    names = "abcdefgh"[: len(outcomes)]
+    suite = suite_of(*[sighting(name, name, f"UPDATE {name} SET n = 1") for name in names])
+    result = SuiteResult(Options(root, COMMAND, {}, 1), suite, pairs_of(suite))
+    for pair, outcome in zip(result.pairs.chosen, outcomes, strict=True):
+        if outcome is not None:
+            result.results[pair.digest] = Searched(pair.digest, **outcome)
+    return result
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "exit_code"),
+    [
+        ([TRIED, BLOCKED], 0),
+        ([TRIED, BLOCKED, BLOCKED], 5),
+        ([TRIED, TRIED | BLOCKED, TRIED | BLOCKED], 5),
+        ([TRIED, None, None], 0),
+        ([TRIED, BLOCKED, BLOCKED, None, None], 5),
+    ],
+)
+def test_mostly_blocked_search_fails(tmp_path: Path, outcomes: list[Any], exit_code: int) -> None:
+    result = result_of_views(tmp_path, *outcomes)
+    assert result.exit_code == exit_code
+    assert ("2 of the 3 writing views" in Output(result, "pytest").lines()[-1]) == bool(exit_code)
+
+
+@pytest.mark.parametrize(("lone_views", "blocked", "words"), [(5, "lone", "views"), (0, "other", "pairs")])
+def test_views_and_pairs_both_count(tmp_path: Path, lone_views: int, blocked: str, words: str) -> None:
+    sightings = [sighting(f"{at}", f"shared {at}", f"UPDATE a SET n{at} = 1") for at in range(4)]
+    sightings += [sighting(f"{at}", f"lone {at}", f"UPDATE t{at} SET n = 1") for at in range(lone_views)]
+    suite = suite_of(*sightings)
+    result = SuiteResult(Options(tmp_path, COMMAND, {}, 1), suite, pairs_of(suite))
+    for pair in result.pairs.chosen:
+        is_blocked = blocked == pair.kind or pair.first.route.startswith(blocked)
+        result.results[pair.digest] = Searched(pair.digest, **(BLOCKED if is_blocked else TRIED))
+    assert result.exit_code == 5
+    assert words in Output(result, "pytest").lines()[-1]
+
+
+def test_covered_pairs_had_tries(tmp_path: Path) -> None:
+    postponed, like_another = TRIED | {"waits_for": {"race"}}, {"relies_on": {"pair"}}
+    result = result_of_views(tmp_path, TRIED, postponed, like_another, {}, {"is_apart": True}, BLOCKED, None)
+    assert result.fates() == {
+        "covered": 1,
+        "postponed": 1,
+        "needless": 2,
+        "apart": 1,
+        "blocked": 1,
+        "waiting": 1,
+    }
+    assert Output(result, "pytest").coverage()[0].startswith("Covered: 1 of 7 pairs")
+
+
+@pytest.mark.parametrize(
+    ("vendor", "lacks_replay", "is_advised"),
+    [("sqlite", True, True), ("sqlite", False, False), ("postgresql", True, False)],
+)
+def test_rejected_fixtures_have_remedy(
+    tmp_path: Path, vendor: str, lacks_replay: bool, is_advised: bool
+) -> None:
+    result = result_of_views(tmp_path, BLOCKED | {"lacks_replay": lacks_replay})
+    result.suite.vendors.add(vendor)
+    assert ("--races-db sqlite" in "".join(Output(result, "pytest").lines())) == is_advised

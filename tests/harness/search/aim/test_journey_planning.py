@@ -1,0 +1,73 @@
+"""The planner of a journey, against a scripted application."""
+
+import pytest
+
+from stormcellar import journey
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey
+from stormcellar.harness.definitions.journey.workload import JourneyWorkload, Parts, number_of
+from stormcellar.harness.search.aim.attempts import PARTS
+from stormcellar.harness.search.aim.journeys import JourneyPlanner
+from stormcellar.harness.search.aim.planner import Allowed
+from stormcellar.harness.search.aim.search import AimedTries
+from stormcellar.harness.search.loop import Search
+from stormcellar.harness.search.phase import Budget
+from stormcellar.harness.search.player import Player
+from tests.support.scripted_tries import ScriptedTries
+
+CHECK, TAKE = "SELECT stock FROM items", "UPDATE items SET stock = 1"
+
+
+def request(route, *statements, status=200, repeats=True, tables=()):
+    works = status < 300
+    return RequestSummary(route, status, works, repeats, route, works, tables=tables), statements
+
+
+def planned(*requests, runs=None, workers=()):
+    workload = JourneyWorkload(journey(lambda node: None), Parts(workers=workers), 2, ["app"])
+    planner = JourneyPlanner(workload, Allowed(PARTS, ["kill"], 2))
+    planner.watch = lambda play, tries: iter(())
+    planner.use(Survey([summary for summary, _ in requests], 0.0, bool(workers), [], []))
+    tries = ScriptedTries(
+        statements=lambda case, op: requests[number_of(op) - 1][1] if op.f == "request" else ()
+    )
+    Search([AimedTries(Plan(), planner, Budget(runs))], Player(tries)).run()
+    return planner
+
+
+def pairs(planner):
+    held = [attempt for attempt in planner.attempts.values() if attempt.part in ("twins", "holds")]
+    return {"".join(label[-1] for label in attempt.subject) for attempt in held if attempt.subject}
+
+
+def test_equal_statements_remove_no_try():
+    planner = planned(*[request(f"POST /{name}", CHECK, TAKE) for name in "abc"])
+    assert pairs(planner) == {"11", "22", "33", "12", "13", "23"}
+    assert not planner.gaps()
+
+
+@pytest.mark.parametrize(("tables", "is_paired"), [(("log",), False), (("log", "items"), True)])
+def test_unexplained_change_conflicts(tables, is_paired):
+    planner = planned(request("POST /a", CHECK, TAKE), request("POST /b", "DELETE FROM log", tables=tables))
+    assert ("12" in pairs(planner)) == is_paired
+    assert "22" in pairs(planner)
+
+
+@pytest.mark.parametrize(
+    ("status", "statements", "is_vacuous"), [(401, [], True), (302, [], True), (409, [CHECK], False)]
+)
+def test_routes_that_never_worked(status, statements, is_vacuous):
+    refused = [request(f"POST /buy/{name}", *statements, status=status) for name in ("bob", "eve")]
+    planner = planned(request("POST /buy/ann", CHECK, TAKE), *refused)
+    assert bool(planner.gaps()) == is_vacuous
+    assert any("POST /buy/eve" in note for note in planner.notes()) == is_vacuous
+
+
+def test_working_route_needs_a_try():
+    first = request("POST /a", CHECK, TAKE)
+    assert "POST /b" in planned(first, request("POST /b", TAKE, repeats=False)).gaps()[0]
+    assert "POST /b" in planned(first, request("POST /b", TAKE), runs=1).gaps()[0]
+
+
+def test_idle_worker_is_named():
+    assert any("mailer" in note for note in planned(request("POST /a", TAKE), workers=("mailer",)).notes())

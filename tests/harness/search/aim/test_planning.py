@@ -1,0 +1,113 @@
+"""The planner of a scenario and the phase of the aimed tries, against a scripted application."""
+
+import pytest
+
+from stormcellar import Scenario, operation
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.definitions.scenario.declarations import marked_methods
+from stormcellar.harness.one_run.report.search_notes import Unfinished
+from stormcellar.harness.search.aim.attempts import PARTS
+from stormcellar.harness.search.aim.planner import Allowed
+from stormcellar.harness.search.aim.scenarios import ScenarioPlanner
+from stormcellar.harness.search.aim.search import AimedTries
+from stormcellar.harness.search.loop import Search
+from stormcellar.harness.search.phase import Budget
+from stormcellar.harness.search.player import Player
+from tests.support.scripted_tries import ScriptedExaminer, ScriptedTries, trial
+
+STATEMENTS = {
+    "buy": ["SELECT stock FROM items", "UPDATE items SET stock = 1"],
+    "refill": ["UPDATE items SET stock = stock + 5"],
+    "visit": ["INSERT INTO visits VALUES (1)"],
+}
+
+
+class Shop(Scenario):
+    @operation
+    def buy(self): ...
+    @operation
+    def refill(self): ...
+    @operation
+    def visit(self): ...
+
+
+def statements(case, op):
+    has_error = op.f == "buy" and "reset" in case.plan.faults
+    return [*STATEMENTS[op.f], "DELETE FROM carts"] if has_error else STATEMENTS[op.f]
+
+
+def searched(
+    judge=lambda *_: trial(), parts=PARTS, faults=("reset", "kill"), repeats=True, runs=None, done=()
+):
+    planner = ScenarioPlanner(marked_methods(Shop), Allowed(parts, faults, 2), seed=1)
+    aimed, tries = AimedTries(Plan(), planner, Budget(runs), done), ScriptedTries(judge, statements)
+    search = Search([aimed], Player(tries), ScriptedExaminer(lambda _: repeats), most=10)
+    search.run()
+    return aimed, tries, [finding.record for finding in search.findings]
+
+
+def attempts(aimed, *parts):
+    return [attempt for attempt in aimed.planner.attempts.values() if attempt.part in parts]
+
+
+def is_hold(case):
+    return not case.plan.faults and any(turn.step for turn in case.turns)
+
+
+def test_only_conflicts_are_held():
+    aimed, _, _ = searched(parts=["twins", "holds"])
+    subjects = {attempt.subject for attempt in attempts(aimed, "twins", "holds") if attempt.subject}
+    assert subjects == {("buy", "buy"), ("buy", "refill")}
+    assert aimed.is_finished
+    assert aimed.planner.covered == aimed.planner.attempts.keys()
+
+
+def test_skipped_fault_is_never_used():
+    _, tries, _ = searched(faults=["reset"])
+    assert {fault for case in tries.cases for fault in case.plan.faults} == {"reset"}
+
+
+@pytest.mark.parametrize(("parts", "is_failed"), [(["steps", "variations"], True), (["steps"], False)])
+def test_error_handler_gets_second_fault(parts, is_failed):
+    _, tries, _ = searched(parts=parts)
+    shapes = {turn.step.shape for case in tries.cases for turn in case.turns if turn.step}
+    assert ("DELETE FROM carts" in shapes) is is_failed
+
+
+def test_seed_gives_the_same_tries():
+    assert searched()[1].cases == searched()[1].cases
+
+
+def test_unfinished_plan_is_continued():
+    whole, _, _ = searched(parts=["steps"])
+    first, _, _ = searched(parts=["steps"], runs=2)
+    assert any(isinstance(note, Unfinished) for note in first.notes())
+    second, _, _ = searched(parts=["steps"], done=first.planner.covered)
+    assert second.planner.covered == whole.planner.covered
+    assert second.count == whole.count - len(first.planner.covered) < whole.count
+
+
+@pytest.mark.parametrize("status", ["unknown", "invalid"])
+def test_fresh_start_settles_a_doubt(status):
+    aimed, _, found = searched(
+        lambda case, is_fresh: trial(status if is_hold(case) and not is_fresh else "valid"), repeats=False
+    )
+    assert (found, aimed.unjudged) == ([], [])
+    assert aimed.planner.covered >= {attempt.digest for attempt in attempts(aimed, "twins", "holds")}
+
+
+@pytest.mark.parametrize("status", ["unknown", "invalid"])
+def test_lasting_doubt_is_not_covered(status):
+    aimed, _, found = searched(
+        lambda case, _: trial(status if is_hold(case) else "valid"), ["holds"], repeats=False
+    )
+    assert (found, aimed.planner.covered) == ([], set())
+    assert len(aimed.unjudged) == len(aimed.planner.attempts) > 0
+
+
+def test_first_failure_hides_no_other():
+    def judge(case, _):
+        broken = [rule for rule in ("a", "b") if is_hold(case) and f"rules: {rule}" not in case.plan.accept]
+        return trial("invalid", broken[0]) if broken else trial()
+
+    assert searched(judge, ["twins"])[2] == ["a", "b"]
