@@ -39,7 +39,7 @@ ending, and `{kind}` for `lists` or `registers`."""
 HARNESS: Final = f"{shlex.quote(sys.executable)} -m stormcellar.harness check"
 
 
-class Step(NamedTuple):
+class ClientEvent(NamedTuple):
     """One event of a client: it asks for the transaction, or it has the answer."""
 
     client: int
@@ -82,7 +82,7 @@ def _measured(command: str, name: Path, kind: str) -> str:
     return usage.exceeded or f"{usage.cpu_s:.1f} ({usage.memory_mb / 1000:.1f}) {usage.exit_code}"
 
 
-def history(kind: str, size: int, is_torn: bool = False, seed: int = 1) -> list[Step]:
+def history(kind: str, size: int, is_torn: bool = False, seed: int = 1) -> list[ClientEvent]:
     """A strictly serializable history. With `is_torn`, a transaction in its middle sees one write of another,
     and not the other one."""
     random = Random(seed)
@@ -90,7 +90,7 @@ def history(kind: str, size: int, is_torn: bool = False, seed: int = 1) -> list[
     keys, writes = list(range(1, KEYS + 1)), [0] * KEYS
     weights = [2.0**-place for place in range(KEYS)]
     outstanding: dict[int, list[tuple[str, int, Any]]] = {}
-    steps: list[Step] = []
+    steps: list[ClientEvent] = []
     write = "append" if kind == "lists" else "w"
 
     def execute(places: list[tuple[int, bool]]) -> list[tuple[str, int, Any]]:
@@ -108,7 +108,7 @@ def history(kind: str, size: int, is_torn: bool = False, seed: int = 1) -> list[
         return done
 
     def alone(accesses: list[tuple[str, int, Any]]) -> None:
-        steps.extend((Step(CLIENTS, "invoke", _asked(accesses)), Step(CLIENTS, "ok", accesses)))
+        steps.extend((ClientEvent(CLIENTS, "invoke", _asked(accesses)), ClientEvent(CLIENTS, "ok", accesses)))
 
     begun = 0
     while begun < size or outstanding:
@@ -121,23 +121,23 @@ def history(kind: str, size: int, is_torn: bool = False, seed: int = 1) -> list[
             alone([("r", x, seen[0]), ("r", y, seen[1])])
         client = random.randrange(CLIENTS)
         if client in outstanding:
-            steps.append(Step(client, "ok", outstanding.pop(client)))
+            steps.append(ClientEvent(client, "ok", outstanding.pop(client)))
         elif begun < size:
             places = random.choices(range(KEYS), weights, k=random.randint(1, 4))
             done = execute([(place, random.random() < 0.5) for place in places])
-            steps.append(Step(client, "invoke", _asked(done)))
+            steps.append(ClientEvent(client, "invoke", _asked(done)))
             outstanding[client] = done
             begun += 1
     return steps
 
 
-def from_old_copy(size: int, seed: int = 1) -> list[Step]:
+def from_old_copy(size: int, seed: int = 1) -> list[ClientEvent]:
     """Transactions over lists, one after another. After a tenth of them, their reads come from a replica that
     is cut off."""
     random = Random(seed)
     lists: dict[int, list[int]] = {key: [] for key in range(REPLICA_KEYS)}
     copy = lists
-    steps: list[Step] = []
+    steps: list[ClientEvent] = []
     for number in range(size):
         if number == size // 10:
             copy = {key: list(elements) for key, elements in lists.items()}
@@ -149,11 +149,11 @@ def from_old_copy(size: int, seed: int = 1) -> list[Step]:
             if verb == "append":
                 lists[key].append(element)
         client = number % CLIENTS
-        steps += [Step(client, "invoke", _asked(done)), Step(client, "ok", done)]
+        steps += [ClientEvent(client, "invoke", _asked(done)), ClientEvent(client, "ok", done)]
     return steps
 
 
-WORK: Final[tuple[tuple[str, str, str, Callable[[int], list[Step]]], ...]] = (
+WORK: Final[tuple[tuple[str, str, str, Callable[[int], list[ClientEvent]]], ...]] = (
     ("lists", "lists", "edn", partial(history, "lists")),
     ("lists, one fractured read", "lists", "edn", partial(history, "lists", is_torn=True)),
     ("lists, a replica cut off", "lists", "edn", from_old_copy),
@@ -170,7 +170,7 @@ def _asked(done: list[tuple[str, int, Any]]) -> list[tuple[str, int, Any]]:
     return [(verb, key, None if verb == "r" else value) for verb, key, value in done]
 
 
-def edn(steps: list[Step]) -> Iterator[str]:
+def edn(steps: list[ClientEvent]) -> Iterator[str]:
     """Jepsen's form, which Elle reads."""
     for index, (client, type_, accesses) in enumerate(steps):
         value = " ".join(
@@ -183,7 +183,7 @@ def edn(steps: list[Step]) -> Iterator[str]:
         )
 
 
-def plume(steps: list[Step]) -> Iterator[str]:
+def plume(steps: list[ClientEvent]) -> Iterator[str]:
     """Plume's form, which AWDIT reads: no times, and each key begins as 0."""
     answers = (step for step in steps if step.type == "ok")
     for number, (client, _, accesses) in enumerate(answers):

@@ -30,7 +30,7 @@ from stormcellar.checkers.shapes import (
     demand_answer,
     demand_value,
 )
-from stormcellar.checkers.transactions.probe import Finding, invalid
+from stormcellar.checkers.transactions.probe import AnomalyWitness, invalid
 from stormcellar.checkers.verdict import Status, Verdict
 
 
@@ -59,7 +59,7 @@ class Bank:
         reads = succeeded(operations, "read")
         first: dict[str | None, tuple[OpPair, int | Fraction]] = {}
         totals = []
-        wrong: list[Finding] = []
+        wrong: list[AnomalyWitness] = []
         for read in reads:
             balances = _balances(read)
             totals.append(sum(balance for balance in balances if balance is not None))
@@ -67,7 +67,7 @@ class Bank:
                 read.key, (read, totals[-1] if self._total is None else self._total)
             )
             if reason := self._defect(balances, total):
-                wrong.append(Finding("G-single", f"at event {read.end} {reason}", (start, read)))
+                wrong.append(AnomalyWitness("G-single", f"at event {read.end} {reason}", (start, read)))
         details: dict[str, Any] = {"reads": len(reads), "wrong": len(wrong), "totals": [*map(_plain, totals)]}
         if not reads:
             return Verdict(self.name, Status.VACUOUS, "no client read the balances", details)

@@ -40,13 +40,16 @@ from stormcellar.checkers.models import frozen, show
 from stormcellar.checkers.operations import counted, refuse_others, some
 from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 CHANGES: Final = ("add", "remove")
 ANSWERS: Final = ("read", COPIES)
 NEVER: Final = 1 << 62
 
 
-class Step(NamedTuple):
+class CartOperation(NamedTuple):
     """An operation, and the `items` that it adds or removes, or returned: those of any copy. `siblings`: the
     number of values that a read returned. `equal`: all copies were."""
 
@@ -95,7 +98,7 @@ def analyze_carts(history: Sequence[Op]) -> CartAnalysis:
     """Operations and HistoryErrors: see `cart_steps`."""
     steps = cart_steps(history)
     over = max([step.operation.end or 0 for step in steps if step.operation.f in CHANGES], default=-1)
-    carts: dict[str | None, list[Step]] = defaultdict(list)
+    carts: dict[str | None, list[CartOperation]] = defaultdict(list)
     for step in steps:
         carts[step.operation.key].append(step)
     found = [_analyze(cart, over) for cart in carts.values()]
@@ -104,13 +107,13 @@ def analyze_carts(history: Sequence[Op]) -> CartAnalysis:
     return CartAnalysis(*joined)
 
 
-def _analyze(steps: Sequence[Step], over: int) -> CartAnalysis:
+def _analyze(steps: Sequence[CartOperation], over: int) -> CartAnalysis:
     """Of one cart. `over`: the end of all changes. The last `copies` after it show the final items, or else
     the last read."""
     adds = {item: step for step in steps if step.operation.f == "add" for item in step.items}
     removals = [step for step in steps if step.operation.f == "remove"]
     answers = [step for step in steps if step.operation.f in ANSWERS and step.operation.outcome == "ok"]
-    shown: dict[Any, Step] = {}
+    shown: dict[Any, CartOperation] = {}
     for answer in sorted(answers, key=attrgetter("end")):
         shown.update(dict.fromkeys(answer.items - shown.keys(), answer))
     acknowledged = {item: add for item, add in adds.items() if add.operation.outcome == "ok"}
@@ -139,7 +142,7 @@ def _analyze(steps: Sequence[Step], over: int) -> CartAnalysis:
     )
 
 
-def _is_real(add: Step | None, read: Step) -> bool:
+def _is_real(add: CartOperation | None, read: CartOperation) -> bool:
     return add is not None and add.operation.outcome != "fail" and add.operation.start < read.end
 
 
@@ -238,7 +241,10 @@ def out_of_order(history: Iterable[Op]) -> list[OpPair]:
 
 
 def _judged(
-    reads: Iterable[Step], to_keep: dict[Any, Step], lost: Collection[Any], doubtful: Collection[Any]
+    reads: Iterable[CartOperation],
+    to_keep: dict[Any, CartOperation],
+    lost: Collection[Any],
+    doubtful: Collection[Any],
 ) -> Iterable[CartRead]:
     """By invocation. Items in `doubtful` have a request to remove them, and do not count as read before."""
     done: dict[Any, OpPair] = {}
@@ -284,12 +290,12 @@ def _some_items(changes: Sequence[OpPair]) -> str:
 # Input -------------------------------------------------------------------------------------------------
 
 
-def cart_steps(history: Iterable[Op]) -> list[Step]:
+def cart_steps(history: Iterable[Op]) -> list[CartOperation]:
     """By invocation: `add` and `remove` of an item or {"item": item}, `read` with the completion [items] or
     {"items": [items], ...}, and `copies` {node: [items], or a string for a copy that could not be read}.
     HistoryError for other operations and values, an item that is added to a cart twice, and a mix of numbers
     and strings."""
-    found: list[Step] = []
+    found: list[CartOperation] = []
     added: set[tuple[str | None, Any]] = set()
     kinds: dict[type, Any] = {}
     operations = pair(history)
@@ -313,23 +319,23 @@ def cart_steps(history: Iterable[Op]) -> list[Step]:
     return found
 
 
-def _step(operation: OpPair) -> Step:
+def _step(operation: OpPair) -> CartOperation:
     if operation.f in CHANGES:
-        return Step(operation, _items([_item(operation)]))
+        return CartOperation(operation, _items([_item(operation)]))
     if operation.outcome != "ok":
-        return Step(operation, frozenset())
+        return CartOperation(operation, frozenset())
     answer = operation.answer
     if operation.f == "read":
         value = answer if isinstance(answer, dict) and "items" in answer else {"items": answer}
         siblings = value.get("values", 1)
         if isinstance(siblings, bool) or not isinstance(siblings, int):
             raise HistoryError(f"values is the number of siblings, not {show(frozen(siblings))}")
-        return Step(operation, _items(value["items"]), siblings)
+        return CartOperation(operation, _items(value["items"]), siblings)
     if not isinstance(answer, dict):
         raise HistoryError(f"copies are {{node: [items]}}, not {show(frozen(answer))}")
     copies = {held if isinstance(held, str) else _items(held) for held in answer.values()}
     items = frozenset().union(*[held for held in copies if not isinstance(held, str)])
-    return Step(operation, items, equal=len(copies) < 2)
+    return CartOperation(operation, items, equal=len(copies) < 2)
 
 
 def _items(value: Any) -> frozenset[Any]:

@@ -14,7 +14,7 @@ from typing import Any, Final
 from docs.hooks import commands
 from stormcellar import Scenario, Service, operation
 from stormcellar.harness import pytest_plugin
-from stormcellar.harness.api.options import Options, RunOptions, read_arguments
+from stormcellar.harness.api.options import RunKeywords, RunOptions, read_arguments
 from stormcellar.harness.api.plugin.clusters import PlaceOptions
 from stormcellar.harness.api.plugin.fixtures import SEARCH_FLAGS
 from stormcellar.harness.api.request import DEFAULT_RUNS
@@ -95,7 +95,7 @@ def _keyword_rows() -> Iterator[Sequence[str]]:
 
 def _place_rows() -> Iterator[Sequence[str]]:
     yield "keyword", "default", "meaning", "in `chaos_run`", "`harness run`"
-    for keyword in Options.__annotations__:
+    for keyword in RunKeywords.__annotations__:
         if keyword not in RunOptions.__annotations__:
             in_fixture = "yes" if keyword in PlaceOptions.__annotations__ else "no"
             yield f"`{keyword}`", _default(keyword), _meaning(keyword), in_fixture, _flag(keyword)

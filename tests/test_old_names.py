@@ -5,7 +5,7 @@ from importlib import import_module
 import pytest
 
 from stormcellar import old_names
-from stormcellar.harness.api.options import Options, read_arguments
+from stormcellar.harness.api.options import RunKeywords, read_arguments
 from stormcellar.old_names import ROOT
 
 
@@ -40,4 +40,4 @@ def test_old_attribute_is_new(module):
 @pytest.mark.parametrize(("old", "new"), old_names.KEYWORDS.items())
 def test_old_keyword_is_new(old, new):
     assert read_arguments(None, None, {old: "2m"}) == read_arguments(None, None, {new: 120})
-    assert {old, new} <= Options.__annotations__.keys()
+    assert {old, new} <= RunKeywords.__annotations__.keys()

@@ -40,11 +40,14 @@ from stormcellar.checkers.formats.source import COBRA, IN_MEMORY, Source, opened
 from stormcellar.checkers.history import NEMESIS, HistoryError, Op
 from stormcellar.checkers.limits import Room
 from stormcellar.checkers.models import FailedCas
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 __all__ = [
     "Format",
+    "LoadedHistory",
     "Origin",
-    "Recording",
     "detect_format",
     "encode_line",
     "independence",
@@ -117,7 +120,7 @@ def origins_of(files: Iterable[str]) -> list[Origin]:
     ]
 
 
-class Recording(NamedTuple):
+class LoadedHistory(NamedTuple):
     """A history, and how its file was read. `independent`: the reason why values were taken for pairs of a
     key and a value, if `load_history` had to find that out. `sorted_by`: the field by which the events had to
     be sorted. `skipped`: the number of objects between them that were no operations. `unused`: the fields
@@ -178,7 +181,7 @@ def load_history(
     room: Room | None = None,
     fields: Mapping[str, str] = {},
     shape: Shape = "merged",
-) -> Recording:
+) -> LoadedHistory:
     """Reads a file, the history in the directory of a run, or the standard input (`-`). The arguments are
     those of `read_history`, and `room`, the memory that there is for the check. `fields` maps the names of
     fields as `--field` does, and `shape` says what becomes of Porcupine's records."""
@@ -192,7 +195,7 @@ def load_history(
     with opened(path, room) as source, _without_garbage_collector():
         begin = source.head.strip() if allow_torn_tail else None
         if begin == "":
-            return Recording([], form or Format.JSONL, None)
+            return LoadedHistory([], form or Format.JSONL, None)
         if form is None:
             form = Format.JSONL if begin == "{" else _format_of(source)
         if form in (Format.JSONL, Format.EDN):
@@ -226,7 +229,7 @@ def load_history(
 
 def _load_clients(
     clients: Sequence[Path], form: Format | None, builder: Builder, fields: CallFields, room: Room | None
-) -> Recording:
+) -> LoadedHistory:
     """Reads the clients of a report of etcd as one history."""
     report = clients[0].parent
     if form not in (None, Format.CALLS):
@@ -253,7 +256,7 @@ def _left_out(clients: Sequence[Path]) -> list[str]:
     return [f"other clients' calls were left out; check {report} to judge all together"] * bool(others)
 
 
-def _recording(name: str, builder: Builder, form: Format, remarks: list[str]) -> Recording:
+def _recording(name: str, builder: Builder, form: Format, remarks: list[str]) -> LoadedHistory:
     unused = tuple(sorted(builder.fields.unused))
     values = [field for field in unused if plain(field) in USUAL_VALUES]
     if values and all(op.value is None for op in builder.history if op.process != NEMESIS):
@@ -271,7 +274,7 @@ def _recording(name: str, builder: Builder, form: Format, remarks: list[str]) ->
         history, sorted_by = in_order(builder.history)
     except HistoryError as error:
         raise HistoryError(f"{name}: {error}") from None
-    return Recording(history, form, builder.reason, sorted_by, builder.notes, unused, tuple(remarks))
+    return LoadedHistory(history, form, builder.reason, sorted_by, builder.notes, unused, tuple(remarks))
 
 
 @contextmanager

@@ -14,6 +14,9 @@ from msgspec import Struct, ValidationError, convert
 
 from stormcellar.checkers.history import HistoryError, Op
 from stormcellar.checkers.models.model import ILLEGAL, Illegal, Map, Model, State, Value, frozen, show
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 REVOKE: Final = "leaseRevoke"
 ORDERED: Final = frozenset({"range", "txn", REVOKE})
@@ -80,7 +83,7 @@ class _Answer(Struct):
     Txn: _TxnAnswer | None = None
 
 
-class Request(Struct):
+class EtcdRequest(Struct):
     """The value of an operation."""
 
     Range: _Keys | None = None
@@ -89,7 +92,7 @@ class Request(Struct):
     Answer: _Answer | None = None
 
 
-def _lacking(f: str, request: Request) -> str | None:
+def _lacking(f: str, request: EtcdRequest) -> str | None:
     """A clause that names a field that this kind of operation needs, if one is missing."""
     answer = request.Answer
     if f == REVOKE and request.LeaseRevoke is None:
@@ -189,7 +192,7 @@ class Etcd(Model):
 
     def malformed(self, f: str, value: Value) -> str | None:
         try:
-            wrong = _lacking(f, convert(value, Request))
+            wrong = _lacking(f, convert(value, EtcdRequest))
         except ValidationError as error:
             wrong = str(error)
         if wrong is None:

@@ -12,6 +12,9 @@ from stormcellar.checkers.serial.facts import Experiment
 from stormcellar.checkers.serial.model import Difference
 from stormcellar.checkers.serial.times import TIME
 from stormcellar.checkers.serial.values import Mismatch
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 LINES_MAX: Final = 4
 SHOWN_MAX: Final = 3
@@ -32,7 +35,7 @@ class Harm(IntEnum):
     LESSER = 7
 
 
-class Finding(Struct, frozen=True):
+class SerialAnomaly(Struct, frozen=True):
     """`kind` is `data` for lasting wrong data, `response` for a wrong response, `error` for a new server
     error, and `other` for a lesser difference, which only fails a strict test.
 
@@ -53,7 +56,7 @@ class Finding(Struct, frozen=True):
 class Judged(Struct, frozen=True):
     """The try equals a serial order, apart from these `findings`, the worst first."""
 
-    findings: tuple[Finding, ...] = ()
+    findings: tuple[SerialAnomaly, ...] = ()
 
 
 class Undecided(Struct, frozen=True):
@@ -76,20 +79,22 @@ def names_of(differences: Iterable[Difference]) -> list[str]:
 
 def about_rows(
     family: str, claim: str, differences: Sequence[Difference], lines: list[str], harm: Harm
-) -> Finding:
+) -> SerialAnomaly:
     columns = names_of(differences)
     what = ", ".join(columns)
     whole_rows_first = sorted(differences, key=lambda difference: difference.kind == "other")
     tables = list(dict.fromkeys(difference.table for difference in whole_rows_first))
     if harm is Harm.LESSER:
-        return Finding("other", f"{family}: {what}", f"{claim}: {what}", lines, tables, family, columns)
-    return Finding("data", f"{family}: {what}", f"{claim}: {what}", lines, tables, family, columns, harm)
+        return SerialAnomaly("other", f"{family}: {what}", f"{claim}: {what}", lines, tables, family, columns)
+    return SerialAnomaly(
+        "data", f"{family}: {what}", f"{claim}: {what}", lines, tables, family, columns, harm
+    )
 
 
-def about_replies(family: str, routes: str, sentence: str, lines: list[str], harm: Harm) -> Finding:
+def about_replies(family: str, routes: str, sentence: str, lines: list[str], harm: Harm) -> SerialAnomaly:
     kinds: dict[Harm, Literal["error", "other"]] = {Harm.SINGLE_ERROR: "error", Harm.LESSER: "other"}
     name = f"{family}: {routes}"
-    return Finding(kinds.get(harm, "response"), name, sentence, lines, family=family, harm=harm)
+    return SerialAnomaly(kinds.get(harm, "response"), name, sentence, lines, family=family, harm=harm)
 
 
 def listed(differences: Sequence[Difference], generated: Collection[tuple[str, str]] = ()) -> list[str]:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome
-from stormcellar.checkers.serial.findings import Finding, Judged, Needs, Undecided
+from stormcellar.checkers.serial.findings import Judged, Needs, SerialAnomaly, Undecided
 from stormcellar.checkers.serial.model import Difference
 from stormcellar.checkers.serial.references import QUICK, Missing, References
 from stormcellar.checkers.serial.replies import Replies
@@ -57,7 +57,7 @@ def has_serial_data(facts: Facts, of_jobs: Collection[str] | None = None) -> boo
     return False
 
 
-def _findings(facts: Facts, play: Callable[[Experiment], Outcome] | None) -> list[Finding]:
+def _findings(facts: Facts, play: Callable[[Experiment], Outcome] | None) -> list[SerialAnomaly]:
     references = References(facts, play)
     rows = Rows(facts, references)
     replies = Replies(facts, references, rows)

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Facts, Reply, Span
 from stormcellar.checkers.serial.findings import (
-    Finding,
     Harm,
+    SerialAnomaly,
     about_replies,
     about_rows,
     describe_mismatches,
@@ -57,7 +57,7 @@ class Replies:
                     found.append(span)
         return found
 
-    def new_errors(self, nearest: Reference) -> Iterator[Finding]:
+    def new_errors(self, nearest: Reference) -> Iterator[SerialAnomaly]:
         """A 503 that leaves no trace is a refusal."""
         for span, reply in self._got.items():
             if not reply.is_error or span in self.timed_out():
@@ -71,7 +71,7 @@ class Replies:
             sentence = f"{route} got {got}, which it gets in no order of the requests"
             yield about_replies(got, route, sentence, self._serial_statuses(), Harm.SINGLE_ERROR)
 
-    def differences(self, nearest: Reference) -> list[Finding]:
+    def differences(self, nearest: Reference) -> list[SerialAnomaly]:
         """The data are those of the `nearest` order."""
         if not any(self.distance(nearest)):
             return []
@@ -80,7 +80,7 @@ class Replies:
             return [self._of_statuses(nearest, spans)]
         return [self._of_bodies(nearest)]
 
-    def stale_reads(self, nearest: Reference) -> Iterator[Finding]:
+    def stale_reads(self, nearest: Reference) -> Iterator[SerialAnomaly]:
         """A read may differ from those after the serial orders just because two new rows have swapped their
         ids. So it is only stale if it also differs when the try's own rows meet the caches of each order."""
         for position, reply in self._references.got.reads.items():
@@ -117,7 +117,7 @@ class Replies:
                     found.append(span)
         return found
 
-    def _of_statuses(self, nearest: Reference, spans: Sequence[Span]) -> Finding:
+    def _of_statuses(self, nearest: Reference, spans: Sequence[Span]) -> SerialAnomaly:
         racing, lines = self._rows.racing, self._serial_statuses()
         winners = [span for span in spans if self._has_won(span, nearest.replies_to(span)[0])]
         for span in winners:
@@ -158,7 +158,7 @@ class Replies:
 
     # Bodies ------------------------------------------------------------------------------------------
 
-    def _of_bodies(self, nearest: Reference) -> Finding:
+    def _of_bodies(self, nearest: Reference) -> SerialAnomaly:
         """A response fails the test if it has a single value that is wrong in every order with these data,
         such as a number that another client got, too. A mixture of two orders is a lesser difference, and so
         is the true state of some moment in between."""

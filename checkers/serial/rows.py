@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.serial import excuses
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
-from stormcellar.checkers.serial.findings import LINES_MAX, Finding, Harm, Undecided, about_rows, listed
+from stormcellar.checkers.serial.findings import LINES_MAX, Harm, SerialAnomaly, Undecided, about_rows, listed
 from stormcellar.checkers.serial.model import Difference, Sample, has_written
 from stormcellar.checkers.serial.references import ROUNDS, Reference, References
 from stormcellar.checkers.serial.renaming import Renaming
@@ -35,7 +35,7 @@ class Compared(NamedTuple):
     """The differences that count, and the `lesser` ones that a crash explains."""
 
     wrong: list[Difference]
-    lesser: list[Finding]
+    lesser: list[SerialAnomaly]
     renaming: Renaming
 
     @property
@@ -66,13 +66,13 @@ class Rows:
         statuses = sum(reference.status_of(span) != reply.status for span, reply in replies.items())
         return compared.size, statuses, sum(bool(difference.key) for difference in compared.wrong)
 
-    def of_race(self, nearest: Reference) -> Finding:
+    def of_race(self, nearest: Reference) -> SerialAnomaly:
         if len(self._facts.spans) == 1:
             return self._finding("race", "no order of the request and its job gives this result", nearest)
         self._check_pace(nearest)
         return self._finding("race", "no order of the requests gives this result", nearest)
 
-    def of_crash(self, nearest: Reference) -> list[Finding]:
+    def of_crash(self, nearest: Reference) -> list[SerialAnomaly]:
         """A request must have happened once or not at all, and once if its client was told so."""
         compared = self.compare(nearest)
         if not compared.wrong:
@@ -210,7 +210,7 @@ class Rows:
     def _unanswered(self) -> list[Span]:
         return [span for span, reply in self._references.replies.items() if reply.is_error]
 
-    def _finding(self, family: str, claim: str, nearest: Reference) -> Finding:
+    def _finding(self, family: str, claim: str, nearest: Reference) -> SerialAnomaly:
         wrong = self.compare(nearest).wrong
         self.check_repeatable(nearest, wrong)
         later = list(self._consequences(nearest))
@@ -268,7 +268,7 @@ class Rows:
         once = self._references.nearest(lambda: self._references.whole, lambda own: (compare(own).size,))
         return once, compare(once)
 
-    def _repeated_by_retry(self) -> list[Finding]:
+    def _repeated_by_retry(self) -> list[SerialAnomaly]:
         """A second effect is only a finding if the application ignores a repeated request without a crash."""
         if not self._unanswered:
             return []

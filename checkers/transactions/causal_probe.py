@@ -11,7 +11,7 @@ from stormcellar.checkers.causal import Causal
 from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import refuse_others, succeeded
-from stormcellar.checkers.transactions.probe import Finding, invalid
+from stormcellar.checkers.transactions.probe import AnomalyWitness, invalid
 from stormcellar.checkers.verdict import Status, Verdict
 
 READ_INIT: Final = "read-init"
@@ -72,7 +72,7 @@ def _shown(read: OpPair) -> set[Value]:
     return set(value)
 
 
-def _gaps(operations: list[OpPair]) -> list[Finding]:
+def _gaps(operations: list[OpPair]) -> list[AnomalyWitness]:
     """The reads that lack a write which ended before another one that they show began."""
     writes = {frozen(operation.invoke.value): operation for operation in operations if operation.f == "write"}
     done = [(write.end or 0, value) for value, write in writes.items() if write.outcome == "ok"]
@@ -93,5 +93,5 @@ def _gaps(operations: list[OpPair]) -> list[Finding]:
                 f"process {read.process} read {show(frozen(later.invoke.value))} without "
                 f"{show(missing[0])}, whose write had ended before the other one began"
             )
-            findings.append(Finding("G-single-realtime", text, (first, later, read)))
+            findings.append(AnomalyWitness("G-single-realtime", text, (first, later, read)))
     return findings

@@ -9,7 +9,7 @@ from typing import Any, Final
 from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import refuse_others, succeeded
-from stormcellar.checkers.transactions.probe import Finding, anomalies, invalid
+from stormcellar.checkers.transactions.probe import AnomalyWitness, anomalies, invalid
 from stormcellar.checkers.verdict import Status, Verdict
 
 
@@ -38,7 +38,9 @@ class DirtyReads:
         reads = succeeded(operations, "read")
         last = succeeded(operations, "strong-read")
         findings = [*_aborted(reads + last, writes), *_lost(writes, reads, last)]
-        fractured = [Finding("fractured-read", "", (read,)) for read in reads if len(set(_values(read))) > 1]
+        fractured = [
+            AnomalyWitness("fractured-read", "", (read,)) for read in reads if len(set(_values(read))) > 1
+        ]
         details: dict[str, Any] = {"reads": len(reads) + len(last)}
         if findings:
             verdict = invalid(self.name, findings, details)
@@ -65,15 +67,17 @@ def _values(read: OpPair) -> tuple[Value, ...]:
     return () if value is None else (value,)
 
 
-def _aborted(reads: Iterable[OpPair], writes: dict[Value, OpPair]) -> Iterable[Finding]:
+def _aborted(reads: Iterable[OpPair], writes: dict[Value, OpPair]) -> Iterable[AnomalyWitness]:
     for read in reads:
         failed = [value for value in _values(read) if value in writes and writes[value].outcome == "fail"]
         if failed:
             text = f"process {read.process} read {show(failed[0])}, whose write failed"
-            yield Finding("G1a", text, (writes[failed[0]], read))
+            yield AnomalyWitness("G1a", text, (writes[failed[0]], read))
 
 
-def _lost(writes: dict[Value, OpPair], reads: Iterable[OpPair], last: Iterable[OpPair]) -> Iterable[Finding]:
+def _lost(
+    writes: dict[Value, OpPair], reads: Iterable[OpPair], last: Iterable[OpPair]
+) -> Iterable[AnomalyWitness]:
     """The strong reads without a record that had been acknowledged or read before."""
     known = {value: write for value, write in writes.items() if write.outcome == "ok"}
     for read in reads:
@@ -84,5 +88,7 @@ def _lost(writes: dict[Value, OpPair], reads: Iterable[OpPair], last: Iterable[O
             if value not in shown and (proof.end or 0) < strong.start:
                 did = "written" if proof.f == "write" else "read"
                 text = f"process {strong.process} did not find {show(value)}, which process "
-                yield Finding("G-single-realtime", f"{text}{proof.process} had {did} before", (proof, strong))
+                yield AnomalyWitness(
+                    "G-single-realtime", f"{text}{proof.process} had {did} before", (proof, strong)
+                )
                 break

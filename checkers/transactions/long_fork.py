@@ -13,7 +13,7 @@ from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.models.transactions import READS, WRITES
 from stormcellar.checkers.operations import refuse_others
-from stormcellar.checkers.transactions.probe import Finding, invalid
+from stormcellar.checkers.transactions.probe import AnomalyWitness, invalid
 from stormcellar.checkers.verdict import Status, Verdict
 
 
@@ -95,7 +95,7 @@ def _refuse_second_writes(operations: Iterable[OpPair]) -> None:
                 written.add(key)
 
 
-def _forks(reads: list[tuple[OpPair, Seen]]) -> list[Finding]:
+def _forks(reads: list[tuple[OpPair, Seen]]) -> list[AnomalyWitness]:
     """One shortest cycle of each group of keys whose writes were seen in opposite orders."""
     keys = {key: number for number, key in enumerate(dict.fromkeys(key for _, seen in reads for key in seen))}
     graph = Graph(len(keys) + len(reads))
@@ -115,11 +115,11 @@ def _forks(reads: list[tuple[OpPair, Seen]]) -> list[Finding]:
     return findings
 
 
-def _fork(operations: list[OpPair], edges: list[Edge], names: list[Value]) -> Finding:
+def _fork(operations: list[OpPair], edges: list[Edge], names: list[Value]) -> AnomalyWitness:
     """`edges` lead from a key to the read that saw it, and from there to one that it did not see."""
     orders = [
         f"process {read.process} saw the write of key {show(names[seen.tail][1])} without that of key "
         f"{show(names[unseen.head][1])}"
         for read, seen, unseen in zip(operations, edges[::2], edges[1::2], strict=True)
     ]
-    return Finding("G-nonadjacent", f"a long fork: {', but '.join(orders)}", operations)
+    return AnomalyWitness("G-nonadjacent", f"a long fork: {', but '.join(orders)}", operations)

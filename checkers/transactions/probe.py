@@ -10,9 +10,12 @@ from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.operations import counterexample
 from stormcellar.checkers.transactions.models import forbidding, weakest
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
-class Finding(NamedTuple):
+class AnomalyWitness(NamedTuple):
     """An occurrence of one of `ANOMALIES`, with the `operations` that prove it."""
 
     anomaly: str
@@ -20,12 +23,12 @@ class Finding(NamedTuple):
     operations: Sequence[OpPair]
 
 
-def anomalies(findings: Iterable[Finding]) -> dict[str, int]:
+def anomalies(findings: Iterable[AnomalyWitness]) -> dict[str, int]:
     """The number of findings by anomaly."""
     return dict(Counter(finding.anomaly for finding in findings))
 
 
-def invalid(checker: str, findings: Sequence[Finding], details: dict[str, Any]) -> Verdict:
+def invalid(checker: str, findings: Sequence[AnomalyWitness], details: dict[str, Any]) -> Verdict:
     """The verdict that explains the first finding. Adds to `details`: `anomalies`, `breaks` (the weakest
     models that forbid the first one), `explanation` and `operations`."""
     anomaly, explanation, operations = findings[0]

@@ -8,7 +8,7 @@ from typing import Final
 from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.models import show
 from stormcellar.checkers.operations import refuse_others
-from stormcellar.checkers.transactions.probe import Finding, invalid
+from stormcellar.checkers.transactions.probe import AnomalyWitness, invalid
 from stormcellar.checkers.verdict import Status, Verdict
 
 
@@ -44,9 +44,9 @@ class WriteSkew:
 _INSERT: Final = "insert"
 
 
-def _skew(key: str | None, done: list[OpPair]) -> Finding:
+def _skew(key: str | None, done: list[OpPair]) -> AnomalyWitness:
     rows = " and ".join(show(insert.invoke.value) for insert in done[:2])
     explanation = (
         f"{len(done)} inserts of key {show(key)} succeeded ({rows}), and neither saw the other's row"
     )
-    return Finding("G2", explanation, done)
+    return AnomalyWitness("G2", explanation, done)

@@ -26,7 +26,7 @@ from stormcellar.old_names import keep_attributes
 keep_attributes(__name__)
 
 
-class Memory:
+class SearchMemory:
     """The files of one test in `runs/failures/`. `notes` say what has become of an unfinished plan."""
 
     def __init__(self, caller: Caller, plan: Plan, given: Mapping[str, Any], definition: Definition) -> None:

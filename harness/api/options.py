@@ -23,7 +23,9 @@ from stormcellar.harness.definitions.service.description import Service
 from stormcellar.harness.one_run.assembly.catalog import FAULTS
 from stormcellar.harness.one_run.assembly.definition import Definition, is_own_client
 from stormcellar.harness.search.aim.attempts import PARTS
-from stormcellar.old_names import KEYWORDS, current_keywords
+from stormcellar.old_names import KEYWORDS, current_keywords, keep_attributes
+
+keep_attributes(__name__)
 
 Time = float | str
 """Seconds, or a text such as `"500ms"` or `"2m"`."""
@@ -118,7 +120,7 @@ class RunOptions(_OldOptions, total=False):
     `runs` or `search_time`."""
 
 
-class Options(RunOptions, total=False):
+class RunKeywords(RunOptions, total=False):
     """All keyword arguments of `run`."""
 
     cluster: str
@@ -205,7 +207,7 @@ def _settings(options: Mapping[str, Any], written: Collection[str]) -> dict[str,
     """`written` are the keywords as the user has spelt them, so that an error can name those."""
     for option in options:
         if option.replace("_", "-") not in FIELDS:
-            known = ", ".join(name for name in Options.__annotations__ if name not in KEYWORDS)
+            known = ", ".join(name for name in RunKeywords.__annotations__ if name not in KEYWORDS)
             raise PlanError(f"there is no argument {option!r}; there are {known}")
     try:
         old = {KEYWORDS[name]: name for name in written if name in KEYWORDS}

@@ -11,6 +11,9 @@ from typing import Any, Final
 from stormcellar.harness.api.options import seconds_of
 from stormcellar.harness.core.plan.plan import SEARCHED, SIMULATED, Plan, PlanError
 from stormcellar.harness.search.phase import Budget
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 SWITCHES: Final = ("only_earlier", "accept_all")
 OF_SEARCH: Final = ("runs", "search_time", "jobs", "dask", "keep_going", *SWITCHES)
@@ -23,7 +26,7 @@ AIMED_S: Final = 25.0
 
 
 @dataclass(frozen=True)
-class Request:
+class SearchRequest:
     """`aimed` and `random` are the budgets of those phases, and `random` is None for a test without random
     runs. The other fields are keywords of `run`."""
 
@@ -34,7 +37,9 @@ class Request:
     accept_all: bool = False
 
 
-def request_of(plan: Plan, asked: Mapping[str, Any], has_seed: bool, has_random_runs: bool) -> Request | None:
+def request_of(
+    plan: Plan, asked: Mapping[str, Any], has_seed: bool, has_random_runs: bool
+) -> SearchRequest | None:
     """Returns None for a single run. A test without random runs is always searched, unless it repeats a
     schedule. Raises `PlanError`."""
     asked = {name: value for name, value in asked.items() if not (name in SWITCHES and value is False)}
@@ -59,7 +64,9 @@ def request_of(plan: Plan, asked: Mapping[str, Any], has_seed: bool, has_random_
     else:  # the last run has the test's own settings
         others = None if runs is None else runs - 1
         aimed, random = Budget(others, seconds / 2, aimed_jobs), Budget(others, seconds, jobs, dask)
-    return Request(aimed, random, asked.get("keep_going"), "only_earlier" in asked, "accept_all" in asked)
+    return SearchRequest(
+        aimed, random, asked.get("keep_going"), "only_earlier" in asked, "accept_all" in asked
+    )
 
 
 def _check(asked: Mapping[str, Any], has_random_runs: bool) -> None:

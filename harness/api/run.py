@@ -17,7 +17,7 @@ import trio
 from stormcellar.harness.api import handover
 from stormcellar.harness.api.caller import Caller, current_caller
 from stormcellar.harness.api.examiner import RecordingExaminer, shrunk
-from stormcellar.harness.api.options import Operations, Options, System, read_arguments, seconds_of
+from stormcellar.harness.api.options import Operations, RunKeywords, System, read_arguments, seconds_of
 from stormcellar.harness.api.request import OF_SEARCH, request_of
 from stormcellar.harness.api.result import SHRINK_S, Result, with_notes
 from stormcellar.harness.api.search import RecordedSearch, searched_near
@@ -38,7 +38,7 @@ CLOCK_FAULTS: Final = ("clock", "strobe", "drift")
 
 
 def run(
-    system: System | None = None, operations: Operations | None = None, **options: Unpack[Options]
+    system: System | None = None, operations: Operations | None = None, **options: Unpack[RunKeywords]
 ) -> Result:
     """Starts a system, runs clients against it while faults are injected, and checks the history.
 

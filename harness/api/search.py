@@ -21,8 +21,8 @@ from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Cause, Status, Verdict, worst
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.api.examiner import RecordingExaminer
-from stormcellar.harness.api.memory import Memory
-from stormcellar.harness.api.request import Request
+from stormcellar.harness.api.memory import SearchMemory
+from stormcellar.harness.api.request import SearchRequest
 from stormcellar.harness.api.result import Result, with_notes
 from stormcellar.harness.api.search_page import with_search_page
 from stormcellar.harness.core.interfaces import progress
@@ -106,14 +106,19 @@ class RecordedSearch:
     results in `folder`."""
 
     def __init__(
-        self, own: Plan, given: Mapping[str, Any], request: Request, examiner: RecordingExaminer, folder: Path
+        self,
+        own: Plan,
+        given: Mapping[str, Any],
+        request: SearchRequest,
+        examiner: RecordingExaminer,
+        folder: Path,
     ) -> None:
         """Raises `InvalidInput`."""
         definition, caller = examiner.definition, examiner.caller
         self._own = own = msgspec.structs.replace(own, test=caller.test, call=caller.calls)
         self._request = request
         self._examiner = replace(examiner, name_of=self._name_of)
-        self._memory = Memory(caller, own, given, definition)
+        self._memory = SearchMemory(caller, own, given, definition)
         self._planner = planner_for(own, definition, "faults" in given)
         self._check_request()
         # A search with a seed of its own must be the same each time, so it uses nothing of earlier ones.

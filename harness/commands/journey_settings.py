@@ -14,7 +14,7 @@ import msgspec
 import stormcellar
 from stormcellar.duration import positive_seconds
 from stormcellar.harness.core.plan.plan import PlanError
-from stormcellar.harness.definitions.journey.declaration import Options
+from stormcellar.harness.definitions.journey.declaration import JourneyOptions
 from stormcellar.harness.definitions.service.description import READY_S, Service
 
 APP: Final = "app"
@@ -93,10 +93,12 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True, rename="kebab"):
             outside=[int(name) if str(name).isdecimal() else name for name in self.outside],
         )
 
-    def options(self, cwd: Path) -> Options:
+    def options(self, cwd: Path) -> JourneyOptions:
         """Raises ValueError."""
         settle_s = None if self.settle is None else positive_seconds("--settle", self.settle)
-        return Options(tuple(self.ignore), tuple(self.compare), cwd / self.accepted, settle_s, self.strict)
+        return JourneyOptions(
+            tuple(self.ignore), tuple(self.compare), cwd / self.accepted, settle_s, self.strict
+        )
 
 
 FIELDS: Final = Settings.__struct_encode_fields__

@@ -16,10 +16,10 @@ from stormcellar.checkers.serial.judge import judge
 from stormcellar.checkers.serial.references import ROUNDS
 from stormcellar.harness.core.interleaving.traffic import WAITED_NS, Traffic
 from stormcellar.harness.definitions.journey.experiments import Experiments, Left
-from stormcellar.harness.definitions.journey.messages import Request, Response, listed
+from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response, listed
 from stormcellar.harness.definitions.journey.recording import Stop
 from stormcellar.harness.definitions.journey.stage import Stage, reply_of
-from stormcellar.harness.definitions.journey.survey import Recording, Survey
+from stormcellar.harness.definitions.journey.survey import RecordedJourney, Survey
 from stormcellar.harness.races.causes import Played
 from stormcellar.harness.races.meetings import Meeting, Meetings, Unsteady
 from stormcellar.harness.races.replay.replays import Flight
@@ -42,17 +42,19 @@ class Bench:
             for alone in self.requests
         )
         stops = [
-            Stop(Request("REPLAY", str(position), (), b""), alone.flight.status, meeting.contents)
+            Stop(RecordedRequest("REPLAY", str(position), (), b""), alone.flight.status, meeting.contents)
             for position, alone in enumerate(self.requests)
         ]
-        recording = Recording(stops, meeting.contents, self._known, Habits(), Survey([], 0.0, False, [], []))
+        recording = RecordedJourney(
+            stops, meeting.contents, self._known, Habits(), Survey([], 0.0, False, [], [])
+        )
         self._experiments = Experiments(self._stage, recording)
         self._left = Left(meeting.contents, 0.0)
         self._waits_s: dict[str, float] = {}
         self._repeats_waits = False
         self._takes_new_workers = False
 
-    def send(self, request: Request) -> Response:
+    def send(self, request: RecordedRequest) -> Response:
         alone = self.requests[int(request.target)]
         if self._takes_new_workers:
             self._replays.retire(alone.flight.replay.capture.address)

@@ -10,14 +10,14 @@ from typing import Final, NamedTuple
 
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Facts
-from stormcellar.checkers.serial.findings import Finding, Harm
+from stormcellar.checkers.serial.findings import Harm, SerialAnomaly
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.times import TIME, seconds_of
 from stormcellar.harness.one_run.analysis.node_errors import short_path
 from stormcellar.harness.one_run.report.explanation import remedies
 from stormcellar.harness.one_run.report.explanation.build import Fault, explain
 from stormcellar.harness.one_run.report.explanation.causes import StaleRead, stale_reads
-from stormcellar.harness.one_run.report.explanation.scene import Request, Scene
+from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene
 from stormcellar.harness.one_run.report.explanation.value import Explanation
 from stormcellar.harness.races.meetings import Alone
 from stormcellar.harness.races.replay.replays import Flight
@@ -44,7 +44,7 @@ class Played(NamedTuple):
 class Blamed:
     """Its `symptom` is cheap, because most findings repeat an earlier one. Only `explained` does the rest."""
 
-    def __init__(self, finding: Finding, played: Played) -> None:
+    def __init__(self, finding: SerialAnomaly, played: Played) -> None:
         self.harm, self.kind = finding.harm, _kind_of(finding, played.facts)
         self._finding, self._played = finding, played
         self._stale = _stale_read(finding, played) if self.kind == "race" else None
@@ -140,7 +140,7 @@ class Blamed:
         return differences[0] if differences else "; ".join(self._finding.lines)
 
 
-def _kind_of(finding: Finding, facts: Facts) -> Kind:
+def _kind_of(finding: SerialAnomaly, facts: Facts) -> Kind:
     if finding.kind == "other":
         return "lesser"
     if facts.crash is not None:
@@ -148,7 +148,7 @@ def _kind_of(finding: Finding, facts: Facts) -> Kind:
     return "error" if finding.kind == "error" else "race"
 
 
-def _stale_read(finding: Finding, played: Played) -> StaleRead | None:
+def _stale_read(finding: SerialAnomaly, played: Played) -> StaleRead | None:
     """The likeliest one: it has missed more than a timestamp, its reader then writes that table, and the
     table has wrong data. Both requests of a lost update have read too early, but only the later write does
     the harm."""
@@ -186,13 +186,13 @@ def _only_renews_times(change: Change) -> bool:
     return change.kind == "changed" and all(TIME.fullmatch(change.before[column] or "") for column in written)
 
 
-def _explanation(finding: Finding, played: Played) -> Explanation:
+def _explanation(finding: SerialAnomaly, played: Played) -> Explanation:
     requests = []
     for span, flight in zip(played.facts.spans, played.flights, strict=True):
         outcome = f"got {flight.status or 'no response'}"
         times = flight.began_ns, flight.ended_ns
         title, name = f"request {span.position + 1}", flight.replay.request.title
-        requests.append(Request(flight.operation, title, *times, outcome, name=name))
+        requests.append(RequestAttempt(flight.operation, title, *times, outcome, name=name))
     first = played.flights[0]
     faults = [] if first.ended else [Fault("the kill of app", "the kill of app", first.ended_ns, ["app"])]
     recording = Recording(played.steps, start_ns=first.began_ns)

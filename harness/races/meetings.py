@@ -18,7 +18,7 @@ from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.facts import READS
 from stormcellar.checkers.serial.model import has_written
-from stormcellar.harness.definitions.journey.messages import Request
+from stormcellar.harness.definitions.journey.messages import RecordedRequest
 from stormcellar.harness.definitions.journey.stage import Contents
 from stormcellar.harness.races.code import is_own_file, unit_of
 from stormcellar.harness.races.pairs import Pair
@@ -187,7 +187,7 @@ class Meetings:
         self._at_home[sighting.id] = Meeting(contents, second, second)
         return ""
 
-    def _visit(self, host: Alone, guest: Alone, request: Request) -> Meeting | None:
+    def _visit(self, host: Alone, guest: Alone, request: RecordedRequest) -> Meeting | None:
         """The guest only brings its sessions, because mixing more could give rows that the application
         cannot."""
         ours, theirs = host.flight.replay.capture, guest.flight.replay.capture
@@ -257,7 +257,7 @@ class Meetings:
 
 def _visits(
     first: Alone, second: Alone, has_rows: Callable[[Alone, Alone], bool]
-) -> Iterator[tuple[Alone, Alone, Request]]:
+) -> Iterator[tuple[Alone, Alone, RecordedRequest]]:
     """Each guest goes to its host's objects, first with its own login and then with the host's."""
     for borrows_login in (False, True):
         for host, guest in ((first, second), (second, first)):
@@ -285,7 +285,7 @@ def moved_path(path: str, other: str) -> str:
     return "/".join(parts)
 
 
-def _login_of(request: Request) -> list[tuple[str, str]]:
+def _login_of(request: RecordedRequest) -> list[tuple[str, str]]:
     return [(name, value) for name, value in request.headers if _LOGIN.search(name) and value]
 
 

@@ -153,15 +153,21 @@ MODULES = {
 """The new name of each module or package that has moved, by its old name. If the package around a module has
 moved as well, the key has that package's new name, which is what `from package import module` looks for."""
 ATTRIBUTES = {
+    "checkers.carts": {"Step": "checkers.carts:CartOperation"},
+    "checkers.formats": {"Recording": "checkers.formats:LoadedHistory"},
     "checkers.history": {"History": "checkers.history:PairedHistory", "Operation": "checkers.history:OpPair"},
+    "checkers.linear.draw.orders": {"Step": "checkers.linear.draw.orders:LinearizedCall"},
+    "checkers.linear.fast_paths.decision": {"Finding": "checkers.linear.fast_paths.decision:Impossibility"},
     "checkers.linear.search": {"Search": "checkers.linear.search:MemoizedSearch"},
+    "checkers.models.revisions": {"Request": "checkers.models.revisions:EtcdRequest"},
     "checkers.operations": {"values_of": "checkers.older_functions"},
     "checkers.serial.changes": {
         "READS": "checkers.serial.facts",
         "Contents": "harness.definitions.journey.stage",
     },
+    "checkers.serial.findings": {"Finding": "checkers.serial.findings:SerialAnomaly"},
     "checkers.serial.judge": {
-        "Finding": "checkers.serial.findings",
+        "Finding": "checkers.serial.findings:SerialAnomaly",
         "LINES_MAX": "checkers.serial.findings",
         "NEXT_SECOND_S": "harness.definitions.journey.experiments",
         "SESSIONS": "checkers.serial.excuses",
@@ -174,6 +180,7 @@ ATTRIBUTES = {
         ),
         "checkers.op_errors",
     ),
+    "checkers.transactions.probe": {"Finding": "checkers.transactions.probe:AnomalyWitness"},
     "harness.one_run.analysis.analyze": {"save": "harness.one_run.report.save"},
     "harness.bundled_store.calls": {"as_caller": "harness.core.interfaces.store_rules"},
     "harness.bundled_store.space": {"USUAL": "harness.bundled_store.older_settings"},
@@ -183,6 +190,7 @@ ATTRIBUTES = {
         "of_file": "harness.cluster.containers.running_project",
         "running_project": "harness.cluster.containers.running_project",
     },
+    "harness.cluster.doctor.checks": {"Finding": "harness.cluster.doctor.checks:CheckOutcome"},
     "harness.cluster.membership": dict.fromkeys(
         (
             *("ASK_S", "CALM_S", "OWNER_LIMIT_S", "PAUSE_S", "ROLES", "SERVE_LIMIT_S"),
@@ -234,6 +242,8 @@ ATTRIBUTES = {
         "AimedSearch": "harness.search.aim.search:AimedTries",
         "THREADS": "harness.search.aim.planners",
     },
+    "harness.api.options": {"Options": "harness.api.options:RunKeywords"},
+    "harness.api.request": {"Request": "harness.api.request:SearchRequest"},
     "harness.api.search": {
         **dict.fromkeys(("AIMED_S", "DEFAULT_RUNS", "DEFAULT_S"), "harness.api.request"),
         "STEP_FAULTS": "harness.search.aim.planners",
@@ -241,15 +251,18 @@ ATTRIBUTES = {
     },
     "harness.search.aim.coverage": {"FORMAT": "harness.search.aim.unfinished"},
     "harness.api.memory": {
+        "Memory": "harness.api.memory:SearchMemory",
         "OTHER_SEEDS": "harness.search.reuse",
         "append_lines": "harness.search.accepted_names:append_names",
     },
     "harness.definitions.journey.declaration": {
+        "Options": "harness.definitions.journey.declaration:JourneyOptions",
         "HOLDS_S": "harness.definitions.journey.session",
         "HasState": "harness.definitions.journey.workload",
         "Parts": "harness.definitions.journey.workload",
     },
     "harness.definitions.journey.messages": {
+        "Request": "harness.definitions.journey.messages:RecordedRequest",
         "OF_CONNECTION": "harness.definitions.journey.proxy",
         "TIMEOUT_S": "harness.definitions.journey.transports",
     },
@@ -259,11 +272,19 @@ ATTRIBUTES = {
         "Survey": "harness.definitions.journey.survey",
         "WATCH_S": "harness.definitions.journey.survey",
     },
+    "harness.definitions.journey.survey": {"Recording": "harness.definitions.journey.survey:RecordedJourney"},
     "harness.definitions.journey.workload": {
         "NAME": "harness.definitions.journey.checker",
         "survey_in": "harness.definitions.journey.checker",
     },
+    "harness.one_run.report.counterexample": {
+        "Step": "harness.one_run.report.counterexample:LabeledOperation"
+    },
+    "harness.one_run.report.explanation.scene": {
+        "Request": "harness.one_run.report.explanation.scene:RequestAttempt"
+    },
     "harness.one_run.tries": {"Kept": "harness.core.interfaces.cluster:Rewinds"},
+    "harness.simulator.inside.options": {"Options": "harness.simulator.inside.options:SocketOptions"},
     "harness.simulator.maelstrom.operations": {
         "Operation": "harness.simulator.maelstrom.operations:RequestKind"
     },
@@ -271,6 +292,9 @@ ATTRIBUTES = {
     "harness.api.plugin.fixtures": {
         "ChaosCluster": "harness.api.options:Placed",
         "ChaosRun": "harness.api.result:Result",
+    },
+    "harness.definitions.scenario.performer": {
+        "Request": "harness.definitions.scenario.performer:MethodCall"
     },
     "harness.definitions.service.arguments": {"time_limit": "duration:positive_seconds"},
     "harness.search.shrink.older_classes": {
@@ -293,6 +317,7 @@ ATTRIBUTES = {
     "harness.simulator.native.launcher": dict.fromkeys(
         ("ELF_64", "GO_MARK", "PT_INTERP"), "harness.simulator.native.binaries"
     ),
+    "harness.simulator.native.page": {"Request": "harness.simulator.native.page:ThreadRequest"},
     "harness.simulator.programs.cluster": dict.fromkeys(
         ("CLIENTS_MODULE", "WORKLOAD_MODULES"), "harness.simulator.programs.starts"
     ),

@@ -9,7 +9,7 @@ import pytest
 
 from docs.includes import ROOT, pages, with_tables
 from stormcellar import Service, journey
-from stormcellar.harness.api.options import Options
+from stormcellar.harness.api.options import RunKeywords
 from stormcellar.old_names import KEYWORDS
 
 PAGE = (ROOT / "docs/reference/options.md").read_text().partition("## The pytest plugin")[0]
@@ -31,7 +31,7 @@ def test_outdated_table_is_replaced() -> None:
 
 def test_each_keyword_stands_once() -> None:
     listed = re.findall(r"^\| `(\w+)` \|", PAGE, re.MULTILINE)
-    assert sorted(listed) == sorted(Options.__annotations__.keys() - KEYWORDS.keys())
+    assert sorted(listed) == sorted(RunKeywords.__annotations__.keys() - KEYWORDS.keys())
 
 
 @pytest.mark.parametrize(

@@ -14,12 +14,15 @@ from typing import Final, NamedTuple
 
 from stormcellar.checkers.linear.problem import Call
 from stormcellar.checkers.models import ILLEGAL, Model, State
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 CONFIGURATIONS_MAX: Final = 20_000
 ORDERS_MAX: Final = 4
 
 
-class Step(NamedTuple):
+class LinearizedCall(NamedTuple):
     """A call, by number, and the state after it."""
 
     call: int
@@ -31,7 +34,7 @@ class Order(NamedTuple):
     length, the first of `stuck`: the calls that could come next by real time but are illegal in that state.
     """
 
-    steps: tuple[Step, ...]
+    steps: tuple[LinearizedCall, ...]
     at: int
     stuck: tuple[int, ...]
 
@@ -180,11 +183,11 @@ class _Graph:
         at = len(steps)
         child = self.children[node][number]
         assert child is not None
-        steps.append(Step(number, self.states[child]))
+        steps.append(LinearizedCall(number, self.states[child]))
         while (onward := self.onward[child]) is not None:
             child = self.children[child][onward]
             assert child is not None
-            steps.append(Step(onward, self.states[child]))
+            steps.append(LinearizedCall(onward, self.states[child]))
         return Order(tuple(steps), at, self._stuck(child))
 
     def _before(self, number: int, node: int) -> Order:
@@ -192,11 +195,11 @@ class _Graph:
         others = [stuck for stuck in self._stuck(node) if stuck != number]
         return Order(tuple(steps), len(steps), (number, *others))
 
-    def _path(self, node: int) -> list[Step]:
+    def _path(self, node: int) -> list[LinearizedCall]:
         steps = []
         while node > 0:
             parent, number = self.parents[node]
-            steps.append(Step(number, self.states[node]))
+            steps.append(LinearizedCall(number, self.states[node]))
             node = parent
         return steps[::-1]
 

@@ -16,7 +16,13 @@ import msgspec
 from stormcellar.checkers.faults import FaultTimeline
 from stormcellar.checkers.history import HistoryError, Op, OpPair, Type, duration, pair
 from stormcellar.checkers.linear.describe import describe_event
-from stormcellar.checkers.linear.draw.orders import CONFIGURATIONS_MAX, Order, Partial, Step, partial_orders
+from stormcellar.checkers.linear.draw.orders import (
+    CONFIGURATIONS_MAX,
+    LinearizedCall,
+    Order,
+    Partial,
+    partial_orders,
+)
 from stormcellar.checkers.linear.draw.text import named, refusal, sentence
 from stormcellar.checkers.linear.problem import Call, calls_of
 from stormcellar.checkers.models import ILLEGAL, MODELS, Model, State, frozen, show
@@ -338,7 +344,7 @@ def _record(operation: OpPair, model: Model, faults: FaultTimeline) -> Operation
     return msgspec.convert(describe_event(call, faults), OperationRecord)
 
 
-def _replayed(order: Iterable[tuple[int, OperationRecord]], model: Model) -> tuple[Step, ...]:
+def _replayed(order: Iterable[tuple[int, OperationRecord]], model: Model) -> tuple[LinearizedCall, ...]:
     """The steps up to the first illegal one."""
     steps = []
     state = model.initial
@@ -347,7 +353,7 @@ def _replayed(order: Iterable[tuple[int, OperationRecord]], model: Model) -> tup
         state = ILLEGAL if call is None else model.step(state, call.f, call.value)
         if state is ILLEGAL:
             break
-        steps.append(Step(number, state))
+        steps.append(LinearizedCall(number, state))
     return tuple(steps)
 
 

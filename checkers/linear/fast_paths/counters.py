@@ -15,7 +15,7 @@ from itertools import islice
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.linear.fast_paths.decision import Decision, Effort, Finding, Method, TooHard
+from stormcellar.checkers.linear.fast_paths.decision import Decision, Effort, Impossibility, Method, TooHard
 from stormcellar.checkers.linear.fast_paths.subset_sums import Item, subsets
 from stormcellar.checkers.linear.problem import Call, by_end, by_start
 from stormcellar.checkers.models import ILLEGAL, Model, State
@@ -241,7 +241,7 @@ def _open_calls(required: Sequence[Call]) -> list[list[int]]:
     return found
 
 
-def _finding(blocked: Call, calls: Sequence[Call], model: Model) -> Finding:
+def _finding(blocked: Call, calls: Sequence[Call], model: Model) -> Impossibility:
     needed = model.needs(blocked.f, blocked.value)
     others = [call for call in calls if call.start != blocked.start]
     before = sorted((call for call in others if call.deadline < blocked.start), key=by_end)
@@ -252,9 +252,11 @@ def _finding(blocked: Call, calls: Sequence[Call], model: Model) -> Finding:
     additions = [call for call in before if _amount(call, model)][-1:]
     answers = [call for call in before if model.needs(call.f, call.value) is not ILLEGAL][-1:]
     if needed is not ILLEGAL and needed < least:
-        return Finding(f"but the additions acknowledged before it add up to {least} at least", additions)
+        return Impossibility(
+            f"but the additions acknowledged before it add up to {least} at least", additions
+        )
     if needed is not ILLEGAL and needed > most:
-        return Finding(f"but all additions until then add up to {most} at most", additions)
+        return Impossibility(f"but all additions until then add up to {most} at most", additions)
     if answers and needed is not ILLEGAL and all(_amount(call, model) >= 0 for call in calls):
         found: State = model.needs(answers[0].f, answers[0].value)
         shown = found + _amount(answers[0], model)
@@ -262,7 +264,7 @@ def _finding(blocked: Call, calls: Sequence[Call], model: Model) -> Finding:
         added = sum(_amount(call, model) for call in since)
         if needed < shown + added:
             then = f", and acknowledged additions have added {added} since" if added else ""
-            return Finding(f"but it had already been {shown}{then}", [*answers, *since[-1:]])
+            return Impossibility(f"but it had already been {shown}{then}", [*answers, *since[-1:]])
     unknown = sum(call.end is None for call in others)
     clause = f"which no choice among the {unknown} additions of unknown outcome explains"
-    return Finding(f"{clause}, given the earlier answers", [*additions, *answers])
+    return Impossibility(f"{clause}, given the earlier answers", [*additions, *answers])

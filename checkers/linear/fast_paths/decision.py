@@ -9,6 +9,9 @@ from typing import NamedTuple
 
 from stormcellar.checkers.linear.problem import Call
 from stormcellar.checkers.models import ILLEGAL, Illegal, Model, State
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
 class Decision(NamedTuple):
@@ -22,7 +25,7 @@ class Decision(NamedTuple):
     method: Method | None = None
 
 
-class Finding(NamedTuple):
+class Impossibility(NamedTuple):
     """Why a call is impossible, as a clause that follows the call, and the calls that it refers to."""
 
     clause: str
@@ -34,7 +37,7 @@ class Method(NamedTuple):
     `decide` finds the first impossible completion. `describe` gets that call and the history up to it."""
 
     decide: FastPath
-    describe: Callable[[Call, Sequence[Call], Model], Finding]
+    describe: Callable[[Call, Sequence[Call], Model], Impossibility]
 
 
 class TooHard(Exception):

@@ -18,7 +18,7 @@ from typing import Final
 from stormcellar.checkers.linear.fast_paths.decision import (
     Decision,
     Effort,
-    Finding,
+    Impossibility,
     Method,
     TooHard,
     with_unconstrained,
@@ -245,16 +245,16 @@ def _may_put(call: Call, seen: Sighting) -> bool:
     return any(None in (value, seen.value) or value == seen.value for value in puts)
 
 
-def _finding(blocked: Call, calls: Sequence[Call], model: Model) -> Finding:
+def _finding(blocked: Call, calls: Sequence[Call], model: Model) -> Impossibility:
     revision = _revision(blocked)
     others = [call for call in calls if call.end is not None and call.f in ORDERED and call is not blocked]
     before = [call for call in others if call.deadline < blocked.start]
     newest = max(before, key=_revision, default=None)
     if newest is not None and _revision(newest) > revision - _is_change(blocked):
-        return Finding(f"but revision {_revision(newest)} had been returned before it began", [newest])
+        return Impossibility(f"but revision {_revision(newest)} had been returned before it began", [newest])
     twins = [call for call in others if _revision(call) == revision and _is_change(call)]
     if twins and _is_change(blocked):
-        return Finding("but another write made that revision", twins[:1])
+        return Impossibility("but another write made that revision", twins[:1])
     keys = sorted({key for call in calls for key, _, _ in writes_of(call.value)})
     own = {seen.key: seen for seen in sightings(blocked.f, blocked.value, keys) if seen.is_judged}
     for call in reversed(others):
@@ -262,7 +262,9 @@ def _finding(blocked: Call, calls: Sequence[Call], model: Model) -> Finding:
             seen = own.get(other.key)
             if seen and other.is_judged and 0 < seen.changed < other.changed <= seen.revision:
                 last = f"{show(seen.key)} last changed at revision {seen.changed}"
-                return Finding(f"and saw {last}, but another call saw its change at {other.changed}", [call])
+                return Impossibility(
+                    f"and saw {last}, but another call saw its change at {other.changed}", [call]
+                )
     unknown = sum(call.end is None for call in calls)
     clause = f"which no order of the {unknown} writes of unknown outcome explains, given the other responses"
-    return Finding(clause, [] if newest is None else [newest])
+    return Impossibility(clause, [] if newest is None else [newest])

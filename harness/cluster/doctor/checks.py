@@ -12,6 +12,9 @@ from stormcellar.harness.cluster.doctor.probe import Facts
 from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.harness.hosts.agent.command import PACKAGES
 from stormcellar.harness.hosts.agent.undo import LOG
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 SPACE_MIB_MIN: Final = 512
 MEMORY_MIB_MIN: Final = 256
@@ -22,7 +25,7 @@ PYTHON_MIN: Final = (3, 8)
 Kernel = Literal["any", "own", "shared"]
 
 
-class Finding(NamedTuple):
+class CheckOutcome(NamedTuple):
     """`remedy`: a command or an advice, unless it is `ok`."""
 
     ok: bool
@@ -37,7 +40,7 @@ class Check(NamedTuple):
 
     name: str
     probes: tuple[str, ...]
-    read: Callable[[Facts], Finding]
+    read: Callable[[Facts], CheckOutcome]
     need: HostNeed | None = None
     kernel: Kernel = "any"
     deep: bool = False
@@ -50,109 +53,113 @@ class Check(NamedTuple):
         return self.required and (self.need is None or self.need in needs)
 
 
-def _python(facts: Facts) -> Finding:
+def _python(facts: Facts) -> CheckOutcome:
     text = facts.probes["python"].output
     if not facts.probes["python"].ok:
-        return Finding(False, "python3 is missing", "apt-get install python3")
+        return CheckOutcome(False, "python3 is missing", "apt-get install python3")
     version = text.removeprefix("Python ")
     numbers = tuple([int(part) for part in version.split(".")[:2] if part.isdigit()])
     wanted = ".".join(map(str, PYTHON_MIN))
     if numbers < PYTHON_MIN:
-        return Finding(False, f"python3 is {version}, and {wanted} is needed", "apt-get install python3")
-    return Finding(True, version)
+        return CheckOutcome(False, f"python3 is {version}, and {wanted} is needed", "apt-get install python3")
+    return CheckOutcome(True, version)
 
 
-def _store(facts: Facts) -> Finding:
+def _store(facts: Facts) -> CheckOutcome:
     there = facts.probes["interpreter"].output.split()
     suffix = facts.probes["modules"].output
     if suffix == facts.suffix:
-        return Finding(True, "its python3 is like ours, so the store can be sent")
+        return CheckOutcome(True, "its python3 is like ours, so the store can be sent")
     if there:
-        return Finding(True, f"{there[0]} is there")
-    return Finding(
+        return CheckOutcome(True, f"{there[0]} is there")
+    return CheckOutcome(
         False,
         f"its python3 is another one than ours, {facts.suffix}, so the store cannot be sent",
         "run the harness with such a Python, or install stormcellar in /opt/stormcellar there",
     )
 
 
-def _hand(facts: Facts) -> Finding:
+def _hand(facts: Facts) -> CheckOutcome:
     probe = facts.probes["hand"]
     if not probe.ok:
-        return Finding(True, "not there yet: a run sends it")
+        return CheckOutcome(True, "not there yet: a run sends it")
     same = probe.output.split()[0] == facts.sha256
-    return Finding(True, "the same as ours" if same else "another version: a run replaces it")
+    return CheckOutcome(True, "the same as ours" if same else "another version: a run replaces it")
 
 
-def _program(probe: str, program: str) -> Callable[[Facts], Finding]:
-    def read(facts: Facts) -> Finding:
+def _program(probe: str, program: str) -> Callable[[Facts], CheckOutcome]:
+    def read(facts: Facts) -> CheckOutcome:
         found = facts.probes[probe]
-        return Finding(True, found.output) if found.ok else _missing(program)
+        return CheckOutcome(True, found.output) if found.ok else _missing(program)
 
     return read
 
 
-def _tried(name: str, worked: str, broken: str, remedy: str, *programs: str) -> Callable[[Facts], Finding]:
+def _tried(
+    name: str, worked: str, broken: str, remedy: str, *programs: str
+) -> Callable[[Facts], CheckOutcome]:
     """Reads a probe that tries a feature by means of `programs`, after it has printed their paths."""
 
-    def read(facts: Facts) -> Finding:
+    def read(facts: Facts) -> CheckOutcome:
         probe = facts.probes[name]
         if probe.ok:
-            return Finding(True, worked)
+            return CheckOutcome(True, worked)
         for program in programs:
             if f"/{program}" not in probe.output:
                 return _missing(program)
-        return Finding(False, f"{broken}: {_last(probe.output)}", remedy)
+        return CheckOutcome(False, f"{broken}: {_last(probe.output)}", remedy)
 
     return read
 
 
-def _loop(facts: Facts) -> Finding:
+def _loop(facts: Facts) -> CheckOutcome:
     if facts.probes["loop"].ok and not facts.probes["ext4"].ok:
-        return Finding(False, "the kernel has no ext4", "modprobe ext4")
+        return CheckOutcome(False, "the kernel has no ext4", "modprobe ext4")
     return _free_loop(facts)
 
 
-def _space(facts: Facts) -> Finding:
+def _space(facts: Facts) -> CheckOutcome:
     words = _last(facts.probes["space"].output).split()
     free_mib = int(words[3]) // 1024 if len(words) > 3 and words[3].isdigit() else 0
     if free_mib < SPACE_MIB_MIN:
         remedy = f"free {SPACE_MIB_MIN} MiB below /srv"
-        return Finding(False, f"{free_mib} MiB are free in /srv", remedy)
-    return Finding(True, f"{free_mib:,} MiB free in /srv")
+        return CheckOutcome(False, f"{free_mib} MiB are free in /srv", remedy)
+    return CheckOutcome(True, f"{free_mib:,} MiB free in /srv")
 
 
-def _memory(facts: Facts) -> Finding:
+def _memory(facts: Facts) -> CheckOutcome:
     text = facts.probes["memory"].output
     free_mib = int(text) // 1024 if text.isdigit() else 0
     if free_mib < MEMORY_MIB_MIN:
         remedy = f"give it more, or end something: {MEMORY_MIB_MIN} MiB are needed"
-        return Finding(False, f"{free_mib} MiB of memory are available", remedy)
-    return Finding(True, f"{free_mib:,} MiB available")
+        return CheckOutcome(False, f"{free_mib} MiB of memory are available", remedy)
+    return CheckOutcome(True, f"{free_mib:,} MiB available")
 
 
-def _clock(facts: Facts) -> Finding:
+def _clock(facts: Facts) -> CheckOutcome:
     if facts.offset is None:
-        return Finding(True, "not measured: its date shows no nanoseconds")
+        return CheckOutcome(True, "not measured: its date shows no nanoseconds")
     seconds, uncertainty_s = facts.offset
     off = f"{seconds * 1000:+,.0f} ms against ours, within {uncertainty_s * 1000:,.0f} ms"
     if abs(seconds) - uncertainty_s > OFFSET_S_MAX:
-        return Finding(False, f"its clock is {off}", "harness heal, if a run left it so, or date -s there")
-    return Finding(True, off)
+        return CheckOutcome(
+            False, f"its clock is {off}", "harness heal, if a run left it so, or date -s there"
+        )
+    return CheckOutcome(True, off)
 
 
-def _time_daemons(facts: Facts) -> Finding:
+def _time_daemons(facts: Facts) -> CheckOutcome:
     words = facts.probes["time-daemons"].output.split()
     daemons = sorted({word for word in words if not word.startswith("/")})
     if not daemons:
-        return Finding(True, "no program sets the clock")
+        return CheckOutcome(True, "no program sets the clock")
     if any(word.startswith("/") for word in words):
-        return Finding(True, f"{', '.join(daemons)}: a fault stops it meanwhile")
+        return CheckOutcome(True, f"{', '.join(daemons)}: a fault stops it meanwhile")
     text = f"{daemons[0]} sets the clock, and there is no systemctl by which a fault could stop it"
-    return Finding(False, text, f"end {daemons[0]} there")
+    return CheckOutcome(False, text, f"end {daemons[0]} there")
 
 
-def _lock(facts: Facts) -> Finding:
+def _lock(facts: Facts) -> CheckOutcome:
     """Another run is active if the kernel shows its lock, or if the process in the lock file is alive."""
     about, boot, inode, *rest = [*facts.probes["lock"].output.splitlines(), "", "", ""]
     words = [line.split() for line in rest]
@@ -161,8 +168,8 @@ def _lock(facts: Facts) -> Finding:
     )
     holder = _json(about).get("holder")
     if not locked and not (holder and holder[2] == boot and any(_lives(line, holder[1]) for line in rest)):
-        return Finding(True, "no run is there")
-    return Finding(
+        return CheckOutcome(True, "no run is there")
+    return CheckOutcome(
         False,
         f"it is in use by another run (process {holder[0] if holder else 'that just began'} there)",
         "wait for its end, or end that run: its hosts heal themselves",
@@ -175,7 +182,7 @@ def _lives(line: str, start: int) -> bool:
     return len(after_name) > 19 and after_name[0] not in "ZX" and after_name[19] == str(start)
 
 
-def _leftovers(facts: Facts) -> Finding:
+def _leftovers(facts: Facts) -> CheckOutcome:
     entries: dict[str, str] = {}
     lines = facts.probes["leftovers"].output.splitlines() if facts.probes["leftovers"].ok else []
     for number, line in enumerate(lines[:-1], 1):  # the last was cut off, so never begun, or is our own
@@ -186,12 +193,12 @@ def _leftovers(facts: Facts) -> Finding:
             entries[str(text["n"])] = str(text.get("kind"))
         else:
             remedy = "see what may be left there, then harness heal --set-aside"
-            return Finding(False, f"line {number} of {STATE_DIR}/{LOG} makes no sense", remedy)
+            return CheckOutcome(False, f"line {number} of {STATE_DIR}/{LOG} makes no sense", remedy)
     if not entries:
-        return Finding(True, "no leftovers of earlier runs")
+        return CheckOutcome(True, "no leftovers of earlier runs")
     kinds = ", ".join(sorted(set(entries.values())))
     count = f"{len(entries)} entries" if len(entries) > 1 else "an entry"
-    return Finding(True, f"{count} of an earlier run ({kinds}): harness heal undoes it, or the next run")
+    return CheckOutcome(True, f"{count} of an earlier run ({kinds}): harness heal undoes it, or the next run")
 
 
 _modules = _tried(
@@ -268,8 +275,8 @@ HOST_CHECKS: Final = (
 )
 
 
-def _missing(program: str) -> Finding:
-    return Finding(False, f"{program} is missing", f"apt-get install {PACKAGES.get(program, program)}")
+def _missing(program: str) -> CheckOutcome:
+    return CheckOutcome(False, f"{program} is missing", f"apt-get install {PACKAGES.get(program, program)}")
 
 
 def _last(output: str) -> str:

@@ -14,7 +14,7 @@ from stormcellar.harness.cluster.agent_bundle import (
     this_machine,
 )
 from stormcellar.harness.cluster.at_once import at_once
-from stormcellar.harness.cluster.doctor.checks import HOST_CHECKS, Check, Finding
+from stormcellar.harness.cluster.doctor.checks import HOST_CHECKS, Check, CheckOutcome
 from stormcellar.harness.cluster.doctor.probe import Facts, ask
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.fault import HostNeed
@@ -43,7 +43,7 @@ class CheckRow(NamedTuple):
     remedy: str = ""
 
 
-def row(where: str, check: str, finding: Finding, needed: bool) -> CheckRow:
+def row(where: str, check: str, finding: CheckOutcome, needed: bool) -> CheckRow:
     state: State = "ok" if finding.ok else "missing" if needed else "not needed"
     return CheckRow(where, check, state, finding.detail, "" if finding.ok else finding.remedy)
 
@@ -64,7 +64,7 @@ async def examine(
     sharing = sharing_a_kernel({node: machine.boot for node, machine in machines.items()})
     for node in machines:
         host = connections[node].host
-        rows.append(row(node, "login", Finding(True, f"{host.user}@{host.address}:{host.port}"), True))
+        rows.append(row(node, "login", CheckOutcome(True, f"{host.user}@{host.address}:{host.port}"), True))
         rows.append(row(node, "machine", alone(node, machines, this_machine()), True))
         shared = node in sharing
         digest = current_bundle().sha256 if deep else ""
@@ -77,7 +77,7 @@ async def examine(
     return sorted(rows, key=lambda row: order.index(row.where))
 
 
-def cannot_enter(error: RemoteError, host: Host) -> Finding:
+def cannot_enter(error: RemoteError, host: Host) -> CheckOutcome:
     """The reason why a host cannot be examined, and the remedy."""
     text = error.reason if isinstance(error, CommandNotRun) else str(error).removeprefix(f"{error.host}: ")
     for gate in host.jump_hosts:
@@ -99,7 +99,7 @@ def cannot_enter(error: RemoteError, host: Host) -> Finding:
             remedy = f"as root there: chsh -s /bin/sh {host.user}"
         case _:
             remedy = f"ssh {login} shows the problem"
-    return Finding(False, text, remedy)
+    return CheckOutcome(False, text, remedy)
 
 
 def _ssh_options(host: Host) -> str:
@@ -110,23 +110,25 @@ def _ssh_options(host: Host) -> str:
     return f"-o ProxyCommand={shlex.quote(host.proxy_command)} " if host.proxy_command else ""
 
 
-def alone(node: str, machines: Mapping[str, Machine], ours: Machine | None) -> Finding:
+def alone(node: str, machines: Mapping[str, Machine], ours: Machine | None) -> CheckOutcome:
     """Whether faults on the host affect neither another host nor this machine."""
     machine = machines[node]
     if machine == NOWHERE:
-        return Finding(False, "its kernel cannot be identified", "use a Linux host with /proc")
+        return CheckOutcome(False, "its kernel cannot be identified", "use a Linux host with /proc")
     if machine == ours:
         remedy = "use harness run --cluster netns, or another host"
-        return Finding(False, "it is the machine that the harness runs on, and would be broken, too", remedy)
+        return CheckOutcome(
+            False, "it is the machine that the harness runs on, and would be broken, too", remedy
+        )
     twin = next((other for other, there in machines.items() if there == machine and other != node), None)
     if twin is not None:
-        return Finding(False, f"it is the same machine as {twin}", "name it once in the hosts file")
+        return CheckOutcome(False, f"it is the same machine as {twin}", "name it once in the hosts file")
     sharing = [other for other, there in machines.items() if there.boot == machine.boot and other != node]
     if ours is not None and ours.boot == machine.boot:
-        return Finding(True, "a namespace of this machine, whose clock is left alone")
+        return CheckOutcome(True, "a namespace of this machine, whose clock is left alone")
     if sharing:
-        return Finding(True, f"shares its kernel with {', '.join(sharing)}, so its clock is left alone")
-    return Finding(True, "a kernel of its own")
+        return CheckOutcome(True, f"shares its kernel with {', '.join(sharing)}, so its clock is left alone")
+    return CheckOutcome(True, "a kernel of its own")
 
 
 async def preflight(needs: frozenset[HostNeed], connections: Mapping[str, Connection]) -> None:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from stormcellar.harness.cluster.c_libraries import check_libraries
-from stormcellar.harness.cluster.doctor.checks import SPACE_MIB_MIN, Finding
+from stormcellar.harness.cluster.doctor.checks import SPACE_MIB_MIN, CheckOutcome
 from stormcellar.harness.cluster.doctor.examine import CheckRow, row
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.definitions.database.install import requirements
@@ -43,7 +43,7 @@ class OwnCheck(NamedTuple):
     name: str
     clusters: frozenset[str]
     look: Callable[[], Any]
-    read: Callable[[Any], Finding]
+    read: Callable[[Any], CheckOutcome]
 
 
 def examine_here(cluster: str) -> list[CheckRow]:
@@ -53,12 +53,14 @@ def examine_here(cluster: str) -> list[CheckRow]:
     ]
 
 
-def _python(version: tuple[int, ...]) -> Finding:
+def _python(version: tuple[int, ...]) -> CheckOutcome:
     words = ".".join(map(str, version))
     if version < PYTHON_MIN:
         wanted = ".".join(map(str, PYTHON_MIN))
-        return Finding(False, f"Python is {words}, and {wanted} is needed", f"apt-get install python{wanted}")
-    return Finding(True, words)
+        return CheckOutcome(
+            False, f"Python is {words}, and {wanted} is needed", f"apt-get install python{wanted}"
+        )
+    return CheckOutcome(True, words)
 
 
 def _is_for_this_system(requirement: str) -> bool:
@@ -81,22 +83,24 @@ def _version(distribution: str) -> str:
         return f"not to be imported: {error}"
 
 
-def _engine(there: str) -> Finding:
+def _engine(there: str) -> CheckOutcome:
     detail = there if there[:1].isdigit() else f"{ENGINE} is {there}; only nodes of the bundled store need it"
-    return Finding(detail == there, detail, "use a Python for which it has a build")
+    return CheckOutcome(detail == there, detail, "use a Python for which it has a build")
 
 
-def _packages(found: Mapping[str, str]) -> Finding:
+def _packages(found: Mapping[str, str]) -> CheckOutcome:
     wrong = [name for name, there in found.items() if not there[:1].isdigit()]
     if wrong:
         remedy = f"{sys.executable} -m pip install --force-reinstall {' '.join(wrong)}"
-        return Finding(False, "; ".join([f"{name} is {found[name]}" for name in wrong]), remedy)
-    return Finding(True, ", ".join([f"{name} {there}" for name, there in found.items()]))
+        return CheckOutcome(False, "; ".join([f"{name} is {found[name]}" for name in wrong]), remedy)
+    return CheckOutcome(True, ", ".join([f"{name} {there}" for name, there in found.items()]))
 
 
-def _space(free_bytes: int) -> Finding:
+def _space(free_bytes: int) -> CheckOutcome:
     words = f"{free_bytes >> 20:,} MiB free here"
-    return Finding(free_bytes >> 20 >= SPACE_MIB_MIN, words, f"free {SPACE_MIB_MIN} MiB, or run elsewhere")
+    return CheckOutcome(
+        free_bytes >> 20 >= SPACE_MIB_MIN, words, f"free {SPACE_MIB_MIN} MiB, or run elsewhere"
+    )
 
 
 def _look_at_memory() -> str:
@@ -104,30 +108,32 @@ def _look_at_memory() -> str:
     return path.read_text() if path.exists() else ""
 
 
-def _memory(output: str) -> Finding:
+def _memory(output: str) -> CheckOutcome:
     match = re.search(r"^MemAvailable:\s*(\d+) kB", output, re.M)
     if match is None:
-        return Finding(True, "unknown on this system")
+        return CheckOutcome(True, "unknown on this system")
     free_mib = int(match[1]) // 1024
-    return Finding(free_mib >= MEMORY_MIB_MIN, f"{free_mib:,} MiB available", "end other programs")
+    return CheckOutcome(free_mib >= MEMORY_MIB_MIN, f"{free_mib:,} MiB available", "end other programs")
 
 
-def _files(limit: int) -> Finding:
+def _files(limit: int) -> CheckOutcome:
     unlimited = limit == resource.RLIM_INFINITY
     words = "any number may be open" if unlimited else f"{limit:,} may be open"
-    return Finding(unlimited or limit >= FILES_MIN, words, f"ulimit -n {4 * FILES_MIN}")
+    return CheckOutcome(unlimited or limit >= FILES_MIN, words, f"ulimit -n {4 * FILES_MIN}")
 
 
-def _root(user: tuple[str, int]) -> Finding:
+def _root(user: tuple[str, int]) -> CheckOutcome:
     system, uid = user
     if system != "linux":
-        return Finding(False, f"this is {system}, and namespaces need Linux", "use a Linux machine or VM")
-    return Finding(uid == 0, "root on Linux" if uid == 0 else "not root", "sudo harness ...")
+        return CheckOutcome(
+            False, f"this is {system}, and namespaces need Linux", "use a Linux machine or VM"
+        )
+    return CheckOutcome(uid == 0, "root on Linux" if uid == 0 else "not root", "sudo harness ...")
 
 
 def _program(program: str, package: str, cluster: str) -> OwnCheck:
-    def read(path: str | None) -> Finding:
-        return Finding(path is not None, path or f"{program} is missing", f"apt-get install {package}")
+    def read(path: str | None) -> CheckOutcome:
+        return CheckOutcome(path is not None, path or f"{program} is missing", f"apt-get install {package}")
 
     clusters = frozenset({cluster}) if cluster else _NOWHERE
     return OwnCheck(program, clusters, lambda: shutil.which(program, path=PATH), read)
@@ -143,13 +149,13 @@ def _look_at_namespaces() -> tuple[int, str]:
     return tried.returncode, tried.stderr
 
 
-def _namespaces(tried: tuple[int, str]) -> Finding:
+def _namespaces(tried: tuple[int, str]) -> CheckOutcome:
     status, output = tried
     if status == 0:
-        return Finding(True, "all kinds were tried out")
+        return CheckOutcome(True, "all kinds were tried out")
     why = " ".join(output.split()) or f"exit status {status}"
     remedy = "be root; in a container, docker run --privileged"
-    return Finding(False, f"namespaces cannot be made: {why}", remedy)
+    return CheckOutcome(False, f"namespaces cannot be made: {why}", remedy)
 
 
 def _look_at_machines() -> str:
@@ -160,8 +166,8 @@ def _look_at_machines() -> str:
     return tried.stderr.strip().removeprefix(f"{LAB_SCRIPT}: ")
 
 
-def _machines(problem: str) -> Finding:
-    return Finding(not problem, problem or "can be started", "vagrant/README.md")
+def _machines(problem: str) -> CheckOutcome:
+    return CheckOutcome(not problem, problem or "can be started", "vagrant/README.md")
 
 
 def _look_at_simulator() -> str:
@@ -175,13 +181,15 @@ def _look_at_simulator() -> str:
     return ""
 
 
-def _simulator(problem: str) -> Finding:
+def _simulator(problem: str) -> CheckOutcome:
     why, _, remedy = problem.rpartition("; ")
-    return Finding(not problem, f"{why}; only the bundled store can be simulated" if why else "works", remedy)
+    return CheckOutcome(
+        not problem, f"{why}; only the bundled store can be simulated" if why else "works", remedy
+    )
 
 
-def _terminal(is_one: bool) -> Finding:
-    return Finding(is_one, "a terminal" if is_one else "no terminal, so there is no live view")
+def _terminal(is_one: bool) -> CheckOutcome:
+    return CheckOutcome(is_one, "a terminal" if is_one else "no terminal, so there is no live view")
 
 
 _NETNS: Final = frozenset({"netns"})

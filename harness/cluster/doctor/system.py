@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from stormcellar.harness.cluster.doctor.checks import Finding
+from stormcellar.harness.cluster.doctor.checks import CheckOutcome
 from stormcellar.harness.cluster.doctor.examine import CheckRow, row
 from stormcellar.harness.cluster.doctor.local_machine import HERE
 from stormcellar.harness.core.interfaces.cluster import ClusterError
@@ -77,7 +77,7 @@ async def examine_hosts(kind: Any, connections: Mapping[str, Connection], instal
                 await connection.run(install, sudo=True, timeout_s=INSTALL_S)
                 missing = await look()
         except RemoteError as error:
-            rows.append(row(node, "programs", Finding(False, str(error)), True))
+            rows.append(row(node, "programs", CheckOutcome(False, str(error)), True))
         else:
             rows.append(_row(node, "programs", programs, missing, requirements.apt_install(kind)))
     return rows
@@ -115,7 +115,7 @@ def _programs(kind: Any) -> Sequence[str]:
 
 def _row(where: str, check: str, named: Sequence[str], missing: Sequence[str], remedy: str) -> CheckRow:
     detail = f"{', '.join(missing)} missing" if missing else ", ".join(named)
-    return row(where, check, Finding(not missing, detail, remedy), True)
+    return row(where, check, CheckOutcome(not missing, detail, remedy), True)
 
 
 def _call(command: Sequence[str]) -> None:

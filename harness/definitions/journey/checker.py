@@ -15,7 +15,7 @@ from stormcellar.checkers.history import Op, pair
 from stormcellar.checkers.notes import LesserDifference, NotJudged
 from stormcellar.checkers.operations import operation_details
 from stormcellar.checkers.serial.facts import Facts
-from stormcellar.checkers.serial.findings import Finding, Harm, Judged, Needs, Undecided
+from stormcellar.checkers.serial.findings import Harm, Judged, Needs, SerialAnomaly, Undecided
 from stormcellar.checkers.serial.judge import judge
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.definitions.journey.survey import Survey
@@ -75,11 +75,11 @@ class LikeOneAtATime:
     def had_name(self, text: str, violation: Verdict) -> bool:
         """Implements `Renaming`."""
         return is_old_name(
-            text.removeprefix(f"{NAME}: "), msgspec.convert(violation.details["finding"], Finding)
+            text.removeprefix(f"{NAME}: "), msgspec.convert(violation.details["finding"], SerialAnomaly)
         )
 
 
-def is_old_name(name: str, found: Finding) -> bool:
+def is_old_name(name: str, found: SerialAnomaly) -> bool:
     """An old name that was cut short also stands for further columns, but only for those of the tables that
     it names. Otherwise a known race in some statistics would accept the loss of money. An old route had no
     query."""
@@ -111,7 +111,7 @@ def routes_in(history: Sequence[Op]) -> frozenset[str]:
     return frozenset(facts["requests"][span["position"]]["route"] for span in facts["spans"])
 
 
-def findings_in(history: Sequence[Op]) -> Sequence[Finding]:
+def findings_in(history: Sequence[Op]) -> Sequence[SerialAnomaly]:
     answer = answer_in(history)
     return answer.findings if isinstance(answer, Judged) else ()
 
@@ -136,7 +136,7 @@ def _of_format_3(stored: dict[str, Any]) -> Judged | Undecided:
     if stored["kind"] == "unjudged":
         return Undecided(stored["sentence"])
     harm = {"data": Harm.LOST_CHANGE, "error": Harm.SINGLE_ERROR, "other": Harm.LESSER}[stored["kind"]]
-    found = msgspec.convert(stored, Finding)
+    found = msgspec.convert(stored, SerialAnomaly)
     return Judged((replace(found, family=found.name.partition(":")[0], harm=harm),))
 
 

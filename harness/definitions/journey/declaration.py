@@ -20,7 +20,7 @@ OWN_PARAMETERS: Final = ("node", "set_up")
 
 
 @dataclass(frozen=True)
-class Options:
+class JourneyOptions:
     """The arguments of `journey`."""
 
     ignore: tuple[str, ...] = ()
@@ -38,7 +38,7 @@ class Journey:
     """The result of `@journey`."""
 
     function: Callable[..., Any]
-    options: Options = Options()
+    options: JourneyOptions = JourneyOptions()
 
     @property
     def name(self) -> str:
@@ -108,7 +108,7 @@ def journey(
             )
         file = None if accepted is None else Path(inspect.getfile(function)).parent / accepted
         return Journey(
-            _reachable(function), Options(tuple(ignore), tuple(compare), file, settle_s, strict, rules)
+            _reachable(function), JourneyOptions(tuple(ignore), tuple(compare), file, settle_s, strict, rules)
         )
 
     return mark if function is None else mark(function)

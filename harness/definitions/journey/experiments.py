@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from stormcellar.checkers.serial.facts import Experiment, Outcome, Reply
 from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.definitions.journey.stage import Contents, Stage
-from stormcellar.harness.definitions.journey.survey import Recording
+from stormcellar.harness.definitions.journey.survey import RecordedJourney
 
 NEXT_SECOND_S: Final = 1.05
 REST_S: Final = 65.0
@@ -27,7 +27,7 @@ class Experiments:
     """`kept` has the outcomes that serve any try. The judge only gets those that it asks for, so they save
     time without changing a verdict. The methods raise `NotRestorable`."""
 
-    def __init__(self, stage: Stage, recording: Recording) -> None:
+    def __init__(self, stage: Stage, recording: RecordedJourney) -> None:
         self.kept: dict[Experiment, Outcome] = {}
         self._stage = stage
         self._recording = recording

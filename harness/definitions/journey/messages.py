@@ -60,7 +60,7 @@ class Response(NamedTuple):
         return content
 
 
-class Request(NamedTuple):
+class RecordedRequest(NamedTuple):
     method: str
     target: str
     headers: Headers

@@ -25,7 +25,7 @@ from stormcellar.harness.definitions.journey.messages import (
     DECODERS,
     NO_PAGE,
     Headers,
-    Request,
+    RecordedRequest,
     Response,
     from_wire,
     listed,
@@ -43,7 +43,7 @@ class Proxy:
     """`forward` gets each request, one at a time. `node` is the service's node at the proxy's address.
     `errors` has the exceptions of `forward`, for which the journey got the status 502."""
 
-    def __init__(self, service: Node, forward: Callable[[Request], Response]) -> None:
+    def __init__(self, service: Node, forward: Callable[[RecordedRequest], Response]) -> None:
         self.errors: list[Exception] = []
         self._service = service
         self._forward = forward
@@ -83,7 +83,7 @@ class Proxy:
                     return
                 parser.start_next_cycle()
 
-    def _exchange(self, request: Request) -> Response:
+    def _exchange(self, request: RecordedRequest) -> Response:
         own, real = self.node.address, self._service.address
         if self._translates:
             request = _translate_request(request, own, real)
@@ -104,7 +104,11 @@ def _refuses_host(service: Node, host: str) -> bool:
 
     def status_for(address: str) -> int | None:
         try:
-            return SocketTransport(service).send(Request("GET", NO_PAGE, (("Host", address),), b"")).status
+            return (
+                SocketTransport(service)
+                .send(RecordedRequest("GET", NO_PAGE, (("Host", address),), b""))
+                .status
+            )
         except OSError:
             return None
 
@@ -112,7 +116,7 @@ def _refuses_host(service: Node, host: str) -> bool:
     return status != HTTPStatus.NOT_FOUND and status != status_for(service.address)
 
 
-def _read_request(connection: socket.socket, parser: h11.Connection) -> Request | None:
+def _read_request(connection: socket.socket, parser: h11.Connection) -> RecordedRequest | None:
     head, body = None, bytearray()
     while not isinstance(event := parser.next_event(), h11.EndOfMessage):
         if isinstance(event, h11.ConnectionClosed):
@@ -128,7 +132,9 @@ def _read_request(connection: socket.socket, parser: h11.Connection) -> Request 
     assert head is not None
     headers = _offering_known_codings(without(from_wire(head.headers.raw_items()), *OF_CONNECTION))
     trailers = from_wire(event.headers.raw_items())
-    return Request(head.method.decode(), head.target.decode("latin-1"), headers, bytes(body), trailers)
+    return RecordedRequest(
+        head.method.decode(), head.target.decode("latin-1"), headers, bytes(body), trailers
+    )
 
 
 def _offering_known_codings(headers: Headers) -> Headers:
@@ -153,7 +159,7 @@ def _serialize(response: Response, parser: h11.Connection) -> bytes:
     return data + parser.send(h11.EndOfMessage(headers=to_wire(response.trailers)))
 
 
-def _translate_request(request: Request, old: str, new: str) -> Request:
+def _translate_request(request: RecordedRequest, old: str, new: str) -> RecordedRequest:
     body = _translate_body(request.body, old, new)
     headers = with_length(_translate_headers(request.headers, old, new), body)
     return request._replace(target=_translate(request.target, old, new), headers=headers, body=body)

@@ -12,7 +12,7 @@ from http import HTTPStatus
 from itertools import takewhile
 from typing import Final, NamedTuple
 
-from stormcellar.harness.definitions.journey.messages import Request, Response, listed
+from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response, listed
 from stormcellar.harness.definitions.journey.stage import FIRST_LOOK_S, Contents, Stage
 from stormcellar.old_names import keep_attributes
 
@@ -29,7 +29,7 @@ class Stop(NamedTuple):
     """A request of the journey, with its status, the contents before it, and the tables that it had changed
     when it was answered."""
 
-    request: Request
+    request: RecordedRequest
     status: int
     before: Contents
     tables: frozenset[str] = frozenset()
@@ -68,7 +68,7 @@ class Recorder:
         finally:
             self._is_setting_up = False
 
-    def forward(self, request: Request) -> Response:
+    def forward(self, request: RecordedRequest) -> Response:
         """Waits only briefly for the jobs of earlier requests, because the client has a timeout."""
         stage = self._stage
         if self._is_setting_up:

@@ -16,7 +16,7 @@ from stormcellar.checkers.serial.judge import completed, has_serial_data
 from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.definitions.journey.experiments import Experiments, Left
 from stormcellar.harness.definitions.journey.stage import Contents, Stage, reply_of
-from stormcellar.harness.definitions.journey.survey import Recording
+from stormcellar.harness.definitions.journey.survey import RecordedJourney
 from stormcellar.harness.definitions.journey.transports import Transport
 
 HOLDS_S: Final = 2.0
@@ -33,7 +33,7 @@ class Setting(NamedTuple):
     last three are as in `Facts`."""
 
     stage: Stage
-    recording: Recording
+    recording: RecordedJourney
     experiments: Experiments
     horizon_s: float = 0.0
     ignored: tuple[str, ...] = ()

@@ -13,7 +13,7 @@ from tempfile import NamedTemporaryFile
 
 from stormcellar.harness.definitions.database.function_session import service_values
 from stormcellar.harness.definitions.database.node import Node
-from stormcellar.harness.definitions.journey.declaration import Journey, Options
+from stormcellar.harness.definitions.journey.declaration import Journey, JourneyOptions
 from stormcellar.harness.definitions.scenario.set_up import UnusableStep
 from stormcellar.harness.hosts.agent.faults.daemons import last_output
 
@@ -34,7 +34,7 @@ class ShellJourney:
     urls: Mapping[str, str]
     _running: list[subprocess.Popen[bytes]] = field(default_factory=list)
 
-    def as_journey(self, name: str, options: Options) -> Journey:
+    def as_journey(self, name: str, options: JourneyOptions) -> Journey:
         def walk(node: Node, set_up: AbstractContextManager[None]) -> None:
             if self.set_up:
                 with set_up:

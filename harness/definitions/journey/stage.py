@@ -15,7 +15,7 @@ from stormcellar.harness.core.interfaces.workload import Steer, steer_nothing
 from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.core.runner.patience import sleep_patiently
 from stormcellar.harness.definitions.fakes.effects import as_text
-from stormcellar.harness.definitions.journey.messages import Request, Response
+from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.definitions.journey.transports import Transport
 from stormcellar.harness.statements.datastores.base import State
 from stormcellar.trace_context import traceparent
@@ -78,7 +78,7 @@ class Stage:
 
     # Requests and jobs -------------------------------------------------------------------------------
 
-    def send(self, request: Request, is_traced: bool = False) -> Reply:
+    def send(self, request: RecordedRequest, is_traced: bool = False) -> Reply:
         """If it `is_traced`, its steps can be told from those of a job in the same process."""
         began_s = time.monotonic()
         try:

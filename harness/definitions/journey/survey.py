@@ -15,6 +15,9 @@ from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.definitions.journey.messages import NO_PAGE
 from stormcellar.harness.definitions.journey.recording import Stop
 from stormcellar.harness.definitions.journey.stage import FIRST_LOOK_S, Contents, Stage
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 WATCH_S: Final = {(True, True): 2.5, (True, False): 1.2, (False, True): 0.3, (False, False): FIRST_LOOK_S}
 """The least time for which a request's jobs are awaited, by whether the service has workers and whether it is
@@ -61,7 +64,7 @@ class Survey(msgspec.Struct, frozen=True):
     rest_s: float = 0.0
 
 
-class Recording(NamedTuple):
+class RecordedJourney(NamedTuple):
     """A journey that is ready for tries. No job is pending in the contents of its `stops`, or at its
     `end`."""
 
@@ -86,7 +89,7 @@ class _Alone(NamedTuple):
     job_s: float
 
 
-def surveyed(stage: Stage, stops: Sequence[Stop], horizon_s: float) -> Recording:
+def surveyed(stage: Stage, stops: Sequence[Stop], horizon_s: float) -> RecordedJourney:
     """Begins right after the journey, whose jobs get `horizon_s`. It sets the stage's `pause_s` and
     `when_idle`, and leaves the contents of the journey's end."""
     least_s = WATCH_S[bool(stage.workers), stage.is_simulated]
@@ -116,7 +119,7 @@ def surveyed(stage: Stage, stops: Sequence[Stop], horizon_s: float) -> Recording
     of_jobs: set[str] = set()
     for play in plays:
         of_jobs.update(change.table for change in play.with_jobs if change not in play.own)
-    return Recording(stops, end, tuple(known), habits, survey, frozenset(of_jobs))
+    return RecordedJourney(stops, end, tuple(known), habits, survey, frozenset(of_jobs))
 
 
 def _may_queue(request: RequestSummary) -> bool:

@@ -11,7 +11,7 @@ import h11
 
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.journey.messages import (
-    Request,
+    RecordedRequest,
     Response,
     from_wire,
     to_wire,
@@ -25,7 +25,7 @@ HEAD_BYTES_MAX: Final = 1 << 20
 
 
 class Transport(Protocol):
-    def send(self, request: Request) -> Response:
+    def send(self, request: RecordedRequest) -> Response:
         """Raises OSError if no complete response arrives."""
 
 
@@ -35,7 +35,7 @@ class SocketTransport:
 
     node: Node
 
-    def send(self, request: Request) -> Response:
+    def send(self, request: RecordedRequest) -> Response:
         parser = h11.Connection(h11.CLIENT, HEAD_BYTES_MAX)
         data = self._serialize(request, parser)
         with socket.create_connection((self.node.host, self.node.port), TIMEOUT_S) as connection:
@@ -46,7 +46,7 @@ class SocketTransport:
             except h11.RemoteProtocolError as error:
                 raise ConnectionError(f"the response was cut off or garbled ({error})") from None
 
-    def _serialize(self, request: Request, parser: h11.Connection) -> bytes:
+    def _serialize(self, request: RecordedRequest, parser: h11.Connection) -> bytes:
         headers = with_length(request.headers, request.body)
         if not any(name.lower() == "host" for name, _ in headers):  # HTTP/1.0 needs none
             headers = (("Host", self.node.address), *headers)

@@ -35,7 +35,7 @@ from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.journey.checker import OWN, PROBE, LikeOneAtATime
 from stormcellar.harness.definitions.journey.declaration import OWN_PARAMETERS, Journey
 from stormcellar.harness.definitions.journey.experiments import NEXT_SECOND_S, Experiments
-from stormcellar.harness.definitions.journey.messages import NO_PAGE, Request
+from stormcellar.harness.definitions.journey.messages import NO_PAGE, RecordedRequest
 from stormcellar.harness.definitions.journey.proxy import Proxy
 from stormcellar.harness.definitions.journey.recording import Recorder
 from stormcellar.harness.definitions.journey.session import Session, Setting
@@ -200,7 +200,7 @@ class JourneyWorkload(Workload):
             stage.release_jobs()
         elif op.f == PROBE:
             self._has_probed = True
-            stage.send(Request("GET", NO_PAGE, (), b""), is_traced=True)
+            stage.send(RecordedRequest("GET", NO_PAGE, (), b""), is_traced=True)
         elif op.f == "compare":
             return (
                 None if self._has_probed else {"facts": msgspec.to_builtins(session.facts(), str_keys=True)}

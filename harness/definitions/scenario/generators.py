@@ -25,7 +25,7 @@ from stormcellar.harness.definitions.scenario.declarations import Declared
 
 CHOICES_OF: Final = "choices of"
 CLIENT_OF: Final = "client of"
-"""See `Request.choices` and `Request.client_of`."""
+"""See `MethodCall.choices` and `MethodCall.client_of`."""
 RETRY_NS: Final = 100_000_000
 RETRY_MAX_NS: Final = 800_000_000
 """The pause before a retry doubles with each attempt, up to this, as a real client's does."""

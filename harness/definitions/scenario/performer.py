@@ -28,6 +28,9 @@ from stormcellar.harness.definitions.scenario.http_statuses import (
 from stormcellar.harness.definitions.scenario.snapshots import Snapshot, is_http_client
 from stormcellar.harness.definitions.scenario.tracebacks import explain_exception, failed_assertion
 from stormcellar.harness.definitions.scenario.unawaited import on_unawaited, watch_coroutines
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 CHOICES: Final = ("choice", "choices", "sample", "randint", "randrange", "random", "uniform")
 """The methods of `random` whose results are recorded."""
@@ -41,7 +44,7 @@ WITHOUT_ASSERTIONS: Final = (
 )
 
 
-class Request(NamedTuple):
+class MethodCall(NamedTuple):
     """One call of a method. `given` has the results of other operations, and the service's nodes and
     placeholders, by parameter."""
 
@@ -116,12 +119,12 @@ class Performer:
     def snapshot(self) -> Snapshot:
         return Snapshot([getattr(self.scenario, "__dict__", {}), self._clients])
 
-    def _namespace(self, request: Request) -> SimpleNamespace:
+    def _namespace(self, request: MethodCall) -> SimpleNamespace:
         other = self._clients[request.client if request.client_of is None else request.client_of]
         is_safe = all(isinstance(it, PLAIN) or is_http_client(it) for it in vars(other).values())
         return other if is_safe else self._clients[request.client]
 
-    def call(self, request: Request, node: Node, context: Context) -> Any:
+    def call(self, request: MethodCall, node: Node, context: Context) -> Any:
         """Returns the method's result, or an awaitable of it for an `async` method. Raises its exceptions,
         and `Undecided` for a failed assertion or a mistake in the test."""
         names = [name for name, declared in self._declared.items() if declared.kind == "operation"]
@@ -144,7 +147,7 @@ class Performer:
         return watched_call(call, request, context)
 
 
-def watched_call(call: partial[Any], request: Request, context: Context) -> Any:
+def watched_call(call: partial[Any], request: MethodCall, context: Context) -> Any:
     """Calls the user's code, and notes its incidents. The result and the exceptions are as for
     `Performer.call`."""
     if not __debug__:
@@ -157,14 +160,14 @@ def watched_call(call: partial[Any], request: Request, context: Context) -> Any:
 
 
 async def _awaited(
-    result: Awaitable[Any], method: Callable[..., Any], request: Request, context: Context
+    result: Awaitable[Any], method: Callable[..., Any], request: MethodCall, context: Context
 ) -> Any:
     with _watched(request, context):
         value = await result
     return _checked(value, method, request, context)
 
 
-def _checked(result: Any, method: Callable[..., Any], request: Request, context: Context) -> Any:
+def _checked(result: Any, method: Callable[..., Any], request: MethodCall, context: Context) -> Any:
     """A rule that returns False has failed, also if that is NumPy's False."""
     if request.id or type(result).__name__ not in ("bool", "bool_") or result:
         return result
@@ -174,7 +177,7 @@ def _checked(result: Any, method: Callable[..., Any], request: Request, context:
 
 
 @contextmanager
-def _watched(request: Request, context: Context) -> Iterator[None]:
+def _watched(request: MethodCall, context: Context) -> Iterator[None]:
     """Notes the incidents of a method's call."""
     unanswered: list[str] = []
     forgotten: list[tuple[str, Place]] = []

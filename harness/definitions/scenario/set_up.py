@@ -16,7 +16,7 @@ from stormcellar.harness.core.runner.client_exceptions import recorded
 from stormcellar.harness.core.runner.client_threads import SET_UP_S
 from stormcellar.harness.definitions.database.event_loops import OtherLoop, needs_other_loop
 from stormcellar.harness.definitions.database.node import Node
-from stormcellar.harness.definitions.scenario.performer import Context, Request, watched_call
+from stormcellar.harness.definitions.scenario.performer import Context, MethodCall, watched_call
 
 
 class UnusableStep(Exception):
@@ -27,7 +27,7 @@ async def run_function(
     title: str, function: Callable[[Node], Any], on_client: Callable[[Callable[[Node], Any]], Awaitable[Any]]
 ) -> None:
     """Like `run_step`, for a function that belongs to no scenario."""
-    request = Request(title, title, 0, {}, is_final=True)
+    request = MethodCall(title, title, 0, {}, is_final=True)
     await run_step(
         title, lambda node, context: watched_call(partial(function, node), request, context), on_client
     )

@@ -42,12 +42,12 @@ from stormcellar.harness.definitions.scenario.generators import (
     is_unanswered,
 )
 from stormcellar.harness.definitions.scenario.history import Journal
-from stormcellar.harness.definitions.scenario.performer import Context, Performer, Request
+from stormcellar.harness.definitions.scenario.performer import Context, MethodCall, Performer
 from stormcellar.harness.definitions.scenario.rules import FirstBroken, Rules
 from stormcellar.harness.definitions.scenario.set_up import run_step
 from stormcellar.harness.definitions.scenario.snapshots import Snapshot
 
-Perform = Callable[[Request, Node, Context], Any]
+Perform = Callable[[MethodCall, Node, Context], Any]
 """A function such as `Performer.call`."""
 
 RESULT_BYTES_MAX: Final = 1000
@@ -122,7 +122,7 @@ class ScenarioWorkload(Workload):
         ]
         for client, name in steps:
             whose = f" of client {client}" if self._methods[name].kind == "set_up_client" else ""
-            call = partial(self._call, Request(name, name, client, {}, is_final=True))
+            call = partial(self._call, MethodCall(name, name, client, {}, is_final=True))
             await run_step(f"the set-up step {self.name}.{name}{whose}", call, partial(on_client, client))
 
     def _steps(self, kind: str) -> list[str]:
@@ -234,13 +234,13 @@ class ScenarioWorkload(Workload):
             earlier[parameter] = journal.operations[id].result
         incidents = self._incidents[op.process] = []
         alike = (op.value or {}).get(CHOICES_OF, ""), (op.value or {}).get(CLIENT_OF)
-        request = Request(op.f, op.key or "", client, earlier, op.final is True, *alike)
+        request = MethodCall(op.f, op.key or "", client, earlier, op.final is True, *alike)
         try:
             return await node.run(partial(self._call_method, request, incidents))
         except Refused as refusal:
             raise Refused(f"{DECLINED_PREFIX}{str(refusal) or 'no reason given'}") from None
 
-    def _call_method(self, request: Request, incidents: list[Incident], node: Node) -> Any:
+    def _call_method(self, request: MethodCall, incidents: list[Incident], node: Node) -> Any:
         """Runs in a client's thread, and returns the value of the completion or an awaitable of it."""
         journal, chosen = self._journal, []
 
@@ -262,7 +262,7 @@ class ScenarioWorkload(Workload):
         result = self._call(request, node, Context(journal.since_now(), note_choice, incidents.append))
         return later(result) if inspect.isawaitable(result) else value_of(result)
 
-    def _call(self, request: Request, node: Node, context: Context) -> Any:
+    def _call(self, request: MethodCall, node: Node, context: Context) -> Any:
         """Adds the nodes and placeholders that the method asks for."""
         if asked := self._methods[request.name].of_service:
             values = service_values.get()()

@@ -19,7 +19,7 @@ from stormcellar.harness.core.interfaces.calls import Refused, Undecided
 from stormcellar.harness.definitions.database.cancellation import current
 from stormcellar.harness.definitions.database.function_session import Function
 from stormcellar.harness.definitions.database.node import Node
-from stormcellar.harness.definitions.scenario.performer import Context, Request
+from stormcellar.harness.definitions.scenario.performer import Context, MethodCall
 from stormcellar.harness.definitions.service.frames import SECRET_FILE, receive, send
 
 _own = threading.local()
@@ -57,7 +57,7 @@ def _call_method(name: str, node: Node, key: str | None, *arguments: Any) -> Any
     return _call(node, ("method", name, key, arguments), None)
 
 
-def perform(request: Request, node: Node, context: Context) -> Any:
+def perform(request: MethodCall, node: Node, context: Context) -> Any:
     """Like `Performer.call`, for a scenario inside the node."""
     return _call(node, ("perform", request, node), context)
 

@@ -20,7 +20,7 @@ from stormcellar.checkers.choice import Choice, choose, others_of, renamed
 from stormcellar.checkers.convergence import Convergence
 from stormcellar.checkers.durability import Durability
 from stormcellar.checkers.faults import FaultTimeline, with_faults, with_forgetting
-from stormcellar.checkers.formats import Format, Origin, Recording, load_history, name_of
+from stormcellar.checkers.formats import Format, LoadedHistory, Origin, load_history, name_of
 from stormcellar.checkers.formats.call_fields import Shape
 from stormcellar.checkers.hints import (
     failed_cas_explains,
@@ -172,7 +172,7 @@ class FileCheck:
         return _with_reading(overruling, recording) if overruling else verdict
 
     def _overruling(
-        self, verdict: Verdict, path: Origin, recording: Recording, limits: Limits
+        self, verdict: Verdict, path: Origin, recording: LoadedHistory, limits: Limits
     ) -> Verdict | None:
         """The verdict of the checkers that a run would use, if it differs from the one so far, and the user
         has not said how to judge."""
@@ -208,7 +208,7 @@ class FileCheck:
     def _judge(
         self,
         history: list[Op],
-        recording: Recording,
+        recording: LoadedHistory,
         progress: Callable[[Progress], None] | None,
         limits: Limits,
     ) -> Verdict:
@@ -368,7 +368,7 @@ class FileCheck:
         return with_faults(Promises(expect=expect, initial=initial).check(history), FaultTimeline(history))
 
 
-def _with_reading(verdict: Verdict, recording: Recording) -> Verdict:
+def _with_reading(verdict: Verdict, recording: LoadedHistory) -> Verdict:
     """The verdict with what a reader of the file may not expect."""
     if recording.independent is not None:
         hint = "values are read as [key value]; --no-independent prevents that"

@@ -32,7 +32,10 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief, one_line
 from stormcellar.harness.one_run.report.checked_file import PANELS_MAX
 from stormcellar.harness.one_run.report.timeline import ASCII, Glyphs
+from stormcellar.old_names import keep_attributes
 from stormcellar.terminal import Text
+
+keep_attributes(__name__)
 
 ROWS_MAX: Final = 24
 BARS_MIN: Final = 16
@@ -40,7 +43,7 @@ FAULTS_MAX: Final = 4
 NAME_CHARS_MAX: Final = 24
 
 
-class Step(OperationRecord, frozen=True):
+class LabeledOperation(OperationRecord, frozen=True):
     """An operation of a counterexample. `text` is its label, if the checker has written one."""
 
     text: str = ""
@@ -70,7 +73,7 @@ class Counterexample(NamedTuple):
     steps. `blocked_at` is the completion that no order of the operations allows."""
 
     verdict: Verdict
-    steps: Sequence[Step]
+    steps: Sequence[LabeledOperation]
     explanation: Sequence[str]
     key: Any
     blocked_at: int | None
@@ -90,13 +93,13 @@ class Counterexample(NamedTuple):
         """The key of a scenario's operation is only its id."""
         return not self.needs_steps and len({step.key for step in self.steps} - {None}) > 1
 
-    def is_blocked(self, step: Step) -> bool:
+    def is_blocked(self, step: LabeledOperation) -> bool:
         return step.last is not None and step.last == self.blocked_at
 
     def other_faults(self) -> list[str]:
         """The situations of nodes that the explanation does not mention."""
         text = " ".join(self.explanation)
-        first: dict[tuple[str | None, str], Step] = {}
+        first: dict[tuple[str | None, str], LabeledOperation] = {}
         for step in self.steps:
             if step.situation and step.situation not in text:
                 first.setdefault((step.server, step.situation), step)
@@ -130,7 +133,9 @@ def counterexamples(verdict: Verdict) -> Iterator[Counterexample]:
     is_repeated = operations and any(part.details.get("operations") == operations for part in verdict.parts)
     if verdict.status is Status.INVALID and not is_repeated:
         try:
-            steps = msgspec.convert(details.get("holders") or details.get("operations", []), list[Step])
+            steps = msgspec.convert(
+                details.get("holders") or details.get("operations", []), list[LabeledOperation]
+            )
         except msgspec.ValidationError:
             steps = []
         if steps:
@@ -164,7 +169,9 @@ def panels(
     return shown
 
 
-def bars(steps: Sequence[Step], blocked_at: int | None, width: int, ascii_only: bool = False) -> list[str]:
+def bars(
+    steps: Sequence[LabeledOperation], blocked_at: int | None, width: int, ascii_only: bool = False
+) -> list[str]:
     """A bar of at most `width` columns for each step; double strokes mark the blocked one."""
     positions = sorted(
         {step.start for step in steps} | {step.last for step in steps if step.last is not None}
@@ -292,11 +299,11 @@ def _name(text: object) -> str:
     return shortened(one_line(text), NAME_CHARS_MAX)
 
 
-def _start(step: Step) -> str:
+def _start(step: LabeledOperation) -> str:
     return f"{step.invoked_ns / 1e9:.3f} s" if step.invoked_ns >= 0 else f"event {step.start}"
 
 
-def _span(step: Step, timed: bool) -> tuple[str, str]:
+def _span(step: LabeledOperation, timed: bool) -> tuple[str, str]:
     """Start and end in seconds, or as positions in a history without times."""
     begin = f"{step.invoked_ns / 1e9:.3f}" if timed else str(step.start)
     if step.last is None:

@@ -13,7 +13,13 @@ from importlib import import_module
 from typing import Any, Final
 from urllib.parse import quote
 
-from stormcellar.harness.definitions.journey.messages import Headers, Request, Response, from_wire, to_wire
+from stormcellar.harness.definitions.journey.messages import (
+    Headers,
+    RecordedRequest,
+    Response,
+    from_wire,
+    to_wire,
+)
 from stormcellar.harness.races.replay import sockets, views
 
 _KEEPS_CONTEXT: Final = "werkzeug.debug.preserve_context"
@@ -25,7 +31,7 @@ class Call(ABC):
     and `status` is the one that the test has got."""
 
     def __init__(self, method: str, path: str, headers: Headers) -> None:
-        self.request = Request(method, path, headers, b"")
+        self.request = RecordedRequest(method, path, headers, b"")
         self.body = b""
         self.status = 500
 
@@ -39,7 +45,7 @@ class Call(ABC):
     def _view(self) -> str: ...
 
     @abstractmethod
-    def replay(self, request: Request) -> Response:
+    def replay(self, request: RecordedRequest) -> Response:
         """Sends it with the path and the headers of `request`. Raises what the application raises."""
 
 
@@ -53,7 +59,7 @@ class WsgiCall(Call):
         super().__init__(environ["REQUEST_METHOD"], environ.get("PATH_INFO", ""), tuple(headers))
         self._app, self._environ = app, dict(environ)
 
-    def replay(self, request: Request) -> Response:
+    def replay(self, request: RecordedRequest) -> Response:
         heads: list[tuple[int, Headers]] = []
         body = io.BytesIO()
 
@@ -72,7 +78,7 @@ class WsgiCall(Call):
     def _view(self) -> str:
         return views.of_wsgi(self._app, self._environ)
 
-    def _environ_of(self, request: Request) -> dict[str, Any]:
+    def _environ_of(self, request: RecordedRequest) -> dict[str, Any]:
         old = {_KEEPS_CONTEXT, *(_variable(name) for name, _ in self.request.headers)}
         environ = {key: value for key, value in self._environ.items() if key not in old}
         environ.update((_variable(name), value) for name, value in request.headers)
@@ -85,10 +91,10 @@ class AsgiCall(Call):
         self._app, self._routed = app, scope
         self._scope = {**scope, "state": dict(scope.get("state", {}))}
 
-    def replay(self, request: Request) -> Response:
+    def replay(self, request: RecordedRequest) -> Response:
         return event_loop().run_until_complete(self._exchange(request))
 
-    async def _exchange(self, request: Request) -> Response:
+    async def _exchange(self, request: RecordedRequest) -> Response:
         unread = [{"type": "http.request", "body": self.body}]
         head: dict[str, Any] = {}
         body, is_complete = bytearray(), asyncio.Event()
@@ -117,7 +123,7 @@ class AsgiCall(Call):
     def _view(self) -> str:
         return views.of_asgi(self._app, self._routed)
 
-    def _scope_of(self, request: Request) -> dict[str, Any]:
+    def _scope_of(self, request: RecordedRequest) -> dict[str, Any]:
         scope = {**self._scope, "headers": to_wire(request.headers), "state": dict(self._scope["state"])}
         if request.target != self.request.target:
             scope.update(path=request.target, raw_path=quote(request.target).encode())
@@ -128,7 +134,7 @@ class DjangoCall(WsgiCall):
     """Its application is the handler of the test's client, which may hold a login of Django REST
     framework."""
 
-    def replay(self, request: Request) -> Response:
+    def replay(self, request: RecordedRequest) -> Response:
         """A forced user is read again, as real authentication would do. Otherwise each request would begin
         with the test's old copy, and even serial orders would lose updates."""
         handler = self._app
@@ -144,7 +150,7 @@ class DjangoCall(WsgiCall):
 
 
 class AsyncDjangoCall(AsgiCall):
-    def replay(self, request: Request) -> Response:
+    def replay(self, request: RecordedRequest) -> Response:
         payload = import_module("django.test.client").FakePayload(self.body)
         handle = import_module("asgiref.sync").async_to_sync(self._app.__call__)
         return _of_django(handle(self._scope_of(request) | {"_body_file": payload}))

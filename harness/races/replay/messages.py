@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from stormcellar.harness.definitions.journey.messages import Request, Response
+from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.races.replay.databases.base import (
     PrivateDatabase,
 )
@@ -32,7 +32,7 @@ class Capture(NamedTuple):
     """A request at which a copy waits, and what it has found in its test. The copy listens at `address`."""
 
     address: str
-    request: Request
+    request: RecordedRequest
     route: str
     status: int
     rows: dict[str, Any]
@@ -44,7 +44,7 @@ class Order(NamedTuple):
     """Tells a worker to replay its request. If it `is_watched`, each statement waits for a word from the
     search. A guest meets the rows of another test."""
 
-    request: Request
+    request: RecordedRequest
     is_guest: bool = False
     is_watched: bool = False
     lists_code: bool = False

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from stormcellar.harness.core.interleaving.naming import Names
 from stormcellar.harness.core.interleaving.turns import StepName
-from stormcellar.harness.definitions.journey.messages import Request
+from stormcellar.harness.definitions.journey.messages import RecordedRequest
 from stormcellar.harness.races.replay.messages import Answered, Capture, Ended, Order, Sent, Site
 from stormcellar.harness.races.replay.side_effects import SideEffects
 from stormcellar.harness.statements.recording import Decoded
@@ -36,7 +36,7 @@ class Replay(NamedTuple):
     """A captured request, perhaps with another path and login."""
 
     capture: Capture
-    request: Request
+    request: RecordedRequest
     is_guest: bool = False
 
 

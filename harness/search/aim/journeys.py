@@ -16,7 +16,7 @@ import msgspec
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.operations import counted
-from stormcellar.checkers.serial.findings import Finding, Harm
+from stormcellar.checkers.serial.findings import Harm, SerialAnomaly
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
@@ -383,7 +383,7 @@ class JourneyPlanner(Planner):
         return advice_on(self._workload.journey, shown, alike)
 
 
-def _finding_of(failed: Tried) -> Finding | None:
+def _finding_of(failed: Tried) -> SerialAnomaly | None:
     """The one that has failed the try. A worse one may be accepted."""
     kinds = failed.trial.reason.kinds if failed.trial.reason else ()
     return next((found for found in findings_in(failed.history) if kinds == (found.name,)), None)

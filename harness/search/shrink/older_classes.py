@@ -10,7 +10,7 @@ from functools import partial
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.one_run.case import Case
-from stormcellar.harness.one_run.report.counterexample import Step
+from stormcellar.harness.one_run.report.counterexample import LabeledOperation
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.shrink import script_passes, time_passes
@@ -42,7 +42,7 @@ class Shrinker:
     definition: Definition = NAMES_ONLY
     is_stopped: Callable[[], bool] = lambda: False
 
-    def smallest(self, case: Case, steps: Sequence[Step]) -> Case | None:
+    def smallest(self, case: Case, steps: Sequence[LabeledOperation]) -> Case | None:
         cause = _parsed(self.cause) if isinstance(self.cause, str) else self.cause
         end_s = self.clock() + self.limit_s
         fails = FailsByChance(

@@ -30,7 +30,11 @@ from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.case import is_without_chance
 from stormcellar.harness.one_run.processor_time import processor_time_s
-from stormcellar.harness.one_run.report.counterexample import Counterexample, Step, counterexamples
+from stormcellar.harness.one_run.report.counterexample import (
+    Counterexample,
+    LabeledOperation,
+    counterexamples,
+)
 from stormcellar.harness.one_run.report.messages import reproduction
 from stormcellar.harness.one_run.run_plan import run_plan
 from stormcellar.harness.one_run.trial import NOT_COMPLETED, Trial, cause_of, play
@@ -161,7 +165,7 @@ def _by_script(
     run: RunDir,
     plan: Plan,
     reason: Reason,
-    steps: Sequence[Step],
+    steps: Sequence[LabeledOperation],
     how: Shrinking,
     is_stopped: Callable[[], bool],
 ) -> RunSummary | None:
@@ -232,7 +236,7 @@ def _by_times(
     run: RunDir,
     plan: Plan,
     reason: Reason,
-    steps: Sequence[Step],
+    steps: Sequence[LabeledOperation],
     how: Shrinking,
     is_stopped: Callable[[], bool],
 ) -> RunSummary | None:

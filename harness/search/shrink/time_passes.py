@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.transactions.accesses import is_transaction
-from stormcellar.harness.one_run.report.counterexample import Step
+from stormcellar.harness.one_run.report.counterexample import LabeledOperation
 from stormcellar.harness.search.shrink.edits import Case, sooner, with_nodes
 from stormcellar.harness.search.shrink.predicates import FailsByChance
 from stormcellar.harness.search.shrink.shrinker import Fails, Pass, first_failing, shrink_case, with_fewer
@@ -25,7 +25,7 @@ BEGINNING_S: Final = 5.0
 
 def smallest(
     case: Case,
-    steps: Sequence[Step],
+    steps: Sequence[LabeledOperation],
     fails: FailsByChance,
     limit_s: float,
     on_round: Callable[[Case], None] = lambda _: None,
@@ -36,7 +36,9 @@ def smallest(
     return None if found is None else shrink_case(found, PASSES, fails, on_round)
 
 
-def _starting_point(case: Case, steps: Sequence[Step], fails: FailsByChance, limit_s: float) -> Case | None:
+def _starting_point(
+    case: Case, steps: Sequence[LabeledOperation], fails: FailsByChance, limit_s: float
+) -> Case | None:
     patiently = dataclasses.replace(fails, least_s=min(BEGINNING_S, limit_s / 24))
     found = first_failing(_races(case, steps), fails) or first_failing(_beginnings(case, steps), patiently)
     if found is None or len(found.operations) <= FEW_OPERATIONS:
@@ -105,10 +107,10 @@ def _without(case: Case, removed: Sequence[Op]) -> Case:
     return Case(case.plan, [op for op in case.operations if op.index not in gone])
 
 
-def _races(case: Case, steps: Sequence[Step]) -> Iterator[Case]:
+def _races(case: Case, steps: Sequence[LabeledOperation]) -> Iterator[Case]:
     """Guesses that the violation is a race, which needs no fault: some overlapping operations of the
     counterexample, now started at the same moment, followed by its last operation."""
-    groups: list[list[Step]] = []
+    groups: list[list[LabeledOperation]] = []
     for step in steps:
         if groups and step.start < max(other.end or other.start for other in groups[-1]):
             groups[-1].append(step)
@@ -122,7 +124,7 @@ def _races(case: Case, steps: Sequence[Step]) -> Iterator[Case]:
             yield Case(case.plan, racing if last is None else [*racing, replace(last, time=AFTER_RACE_NS)])
 
 
-def _beginnings(case: Case, steps: Sequence[Step]) -> Iterator[Case]:
+def _beginnings(case: Case, steps: Sequence[LabeledOperation]) -> Iterator[Case]:
     """The counterexample with the faults before it, then with all operations on its keys, then all until its
     end, then the whole run."""
     last = max([step.end or step.start for step in steps], default=len(case.operations) * 2)

@@ -9,7 +9,7 @@ from operator import attrgetter
 from typing import Any, Literal
 
 from stormcellar.harness.simulator.inside.kernel import is_loopback, kernel
-from stormcellar.harness.simulator.inside.options import BUFFER_BYTES, RCVBUF, Options
+from stormcellar.harness.simulator.inside.options import BUFFER_BYTES, RCVBUF, SocketOptions
 from stormcellar.harness.simulator.inside.origins import origins
 from stormcellar.harness.simulator.inside.polling import ERR, HUP, IN, OUT, READ_HUP
 from stormcellar.harness.simulator.inside.replicas import Shareable
@@ -23,7 +23,7 @@ DATAGRAM_OVERHEAD_BYTES = 768
 DATAGRAMS_MAX_BYTES = 212_992
 TIME_WAIT_NS = 60_000_000_000
 UNBOUND = ("0.0.0.0", 0)
-USUAL_PATIENCE = Options().patience()
+USUAL_PATIENCE = SocketOptions().patience()
 
 State = Literal["new", "listening", "connecting", "refused", "connected", "broken", "datagrams", "closed"]
 """`refused`: a connection failed before it was made. `broken`: it was reset, or timed out, afterwards."""
@@ -48,7 +48,7 @@ class Endpoint(Shareable):
         self.peer: Any = None
         self.port: Any = 0
         """What others connect to: the port that it is bound to, or the absolute path of a local socket."""
-        self.options = Options()
+        self.options = SocketOptions()
         self.received = bytearray()
         self.traceparent = ""
         """The trace context of the last data."""
@@ -157,7 +157,7 @@ class Endpoint(Shareable):
         queued = list(self.arrived) if self.state == "listening" else []
         self._unroute()
         vars(self).update(zip(_PLAIN, plain, strict=True))
-        self.options, self.received = Options(options), bytearray(received)
+        self.options, self.received = SocketOptions(options), bytearray(received)
         if self.state == "listening":
             arrived = [end for end in queued if end.number in arrived]
         self.arrived = deque(arrived)

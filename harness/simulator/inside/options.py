@@ -15,6 +15,9 @@ from typing import Any
 
 from stormcellar.harness.simulator.inside.boundary import refuse
 from stormcellar.harness.simulator.inside.kernel import error
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 SOCKET, TCP, IP, IPV6 = socket.SOL_SOCKET, socket.IPPROTO_TCP, socket.IPPROTO_IP, socket.IPPROTO_IPV6
 # The numbers are those of Linux. This module is also imported on systems whose `socket` lacks the names.
@@ -42,7 +45,7 @@ DEFAULTS: dict[tuple[int, int], Any] = {
 }
 
 
-class Options(dict[tuple[int, int], Any]):
+class SocketOptions(dict[tuple[int, int], Any]):
     """The options that were set, by level and number."""
 
     def __missing__(self, option: tuple[int, int]) -> Any:

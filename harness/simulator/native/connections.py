@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from stormcellar.harness.simulator.inside.endpoints import CREDIT_BYTES, ROOM_BYTES
-from stormcellar.harness.simulator.inside.options import Options
+from stormcellar.harness.simulator.inside.options import SocketOptions
 from stormcellar.harness.simulator.native.page import Page
 from stormcellar.harness.simulator.native.threads import Threads
 from stormcellar.harness.simulator.protocol import actions
@@ -37,7 +37,7 @@ class Connection:
     uncredited: int = 0
     room: int = ROOM_BYTES
     traceparent: str = ""
-    options: Options = field(default_factory=Options)
+    options: SocketOptions = field(default_factory=SocketOptions)
     reader: int = -1
     """The thread that took the last data. It is tried first, as it will probably take the next."""
 

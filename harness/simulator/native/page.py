@@ -7,6 +7,10 @@ import ctypes
 from enum import IntEnum
 from typing import Final
 
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
 NEVER: Final = (1 << 63) - 1
 FIRST_TICKET: Final = -(1 << 62)
 FILES: Final = 1
@@ -22,7 +26,7 @@ Number = ctypes.c_int64
 Semaphore = Number * 8
 
 
-class Request(IntEnum):
+class ThreadRequest(IntEnum):
     """Why a thread has handed the turn to the harness."""
 
     PARK = 0

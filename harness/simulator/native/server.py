@@ -21,7 +21,7 @@ from stormcellar.harness.simulator.inside.boundary import ESCAPES, UNCONTROLLED
 from stormcellar.harness.simulator.native import linux
 from stormcellar.harness.simulator.native.connections import Connections
 from stormcellar.harness.simulator.native.disk import Disk
-from stormcellar.harness.simulator.native.page import FIRST_PID, PIDS_APART, Page, Request
+from stormcellar.harness.simulator.native.page import FIRST_PID, PIDS_APART, Page, ThreadRequest
 from stormcellar.harness.simulator.native.threads import Threads, Unsupported
 from stormcellar.harness.simulator.protocol import Message, ProtocolError, actions, events
 from stormcellar.harness.simulator.protocol.order import Order
@@ -46,7 +46,7 @@ class Server:
         page.first_pid = FIRST_PID + PIDS_APART * order.pid
         self._actions: list[Message] = []
         self._result: Any = None
-        requests: dict[Request, Callable[..., int | None]] = {}
+        requests: dict[ThreadRequest, Callable[..., int | None]] = {}
         self._threads = Threads(page, requests)
         self.process = self._spawn(preload)
         self._threads.begin(self.process.pid)
@@ -55,12 +55,12 @@ class Server:
         self.disk = disk = Disk(page, order.home, order.kept)
         disk.set_state(*order.disk)
         requests |= {
-            Request.LISTEN: connections.listen,
-            Request.OPTION: connections.set_option,
-            Request.SYNC: disk.begin_sync,
-            Request.SYNCED: disk.end_sync,
-            Request.COPIED: disk.count_as_synced,
-            Request.ESCAPE: self._stop_escape,
+            ThreadRequest.LISTEN: connections.listen,
+            ThreadRequest.OPTION: connections.set_option,
+            ThreadRequest.SYNC: disk.begin_sync,
+            ThreadRequest.SYNCED: disk.end_sync,
+            ThreadRequest.COPIED: disk.count_as_synced,
+            ThreadRequest.ESCAPE: self._stop_escape,
         }
         handlers: dict[type, Callable[..., None]] = {
             events.Accepted: connections.accepted,

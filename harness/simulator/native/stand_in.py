@@ -28,7 +28,7 @@ from stormcellar.harness.simulator.inside.scheduler import scheduler
 from stormcellar.harness.simulator.inside.spawning import real_spawn
 from stormcellar.harness.simulator.native import linux
 from stormcellar.harness.simulator.native.binaries import why_uncontrollable
-from stormcellar.harness.simulator.native.page import FIRST_PID, PAGE_FILE, PIDS_APART, Page, Request
+from stormcellar.harness.simulator.native.page import FIRST_PID, PAGE_FILE, PIDS_APART, Page, ThreadRequest
 from stormcellar.harness.simulator.native.threads import Threads, Unsupported
 
 LIBRARIES: Final = ("library.so", "isolation.so")
@@ -122,13 +122,15 @@ class Child:
         page.folder, page.is_child = os.fsencode(disk.scratch), True
         page.boot, page.seed = kernel.boot, int.from_bytes(os.urandom(7))
         page.first_pid = FIRST_PID + PIDS_APART * kernel.pid
-        handlers: dict[Request, Callable[..., int | None]] = {
-            Request.LISTEN: lambda thread, host, port, *_: self._refuse(f"listens on port {port}"),
-            Request.SYNC: lambda thread, path, *_: disk.sync_in_c(os.fsencode(path) or None, True),
-            Request.SYNCED: lambda *_: None,
-            Request.COPIED: lambda thread, path, *_: disk.count_as_synced(os.fsencode(path)),
-            Request.ESCAPE: self._stop_escape,
-            Request.EXEC: lambda thread, path, *_: self._check(path, f"starts {Path(path).name}, which "),
+        handlers: dict[ThreadRequest, Callable[..., int | None]] = {
+            ThreadRequest.LISTEN: lambda thread, host, port, *_: self._refuse(f"listens on port {port}"),
+            ThreadRequest.SYNC: lambda thread, path, *_: disk.sync_in_c(os.fsencode(path) or None, True),
+            ThreadRequest.SYNCED: lambda *_: None,
+            ThreadRequest.COPIED: lambda thread, path, *_: disk.count_as_synced(os.fsencode(path)),
+            ThreadRequest.ESCAPE: self._stop_escape,
+            ThreadRequest.EXEC: lambda thread, path, *_: self._check(
+                path, f"starts {Path(path).name}, which "
+            ),
         }
         self._threads = Threads(page, handlers)
         self._pipes = Pipes()

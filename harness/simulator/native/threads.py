@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from stormcellar.harness.simulator.native import linux
-from stormcellar.harness.simulator.native.page import FILES, FIRST_TICKET, NEVER, Page, Request
+from stormcellar.harness.simulator.native.page import FILES, FIRST_TICKET, NEVER, Page, ThreadRequest
 
 LOOK_S: Final = 0.02
 """The real time after which the harness checks whether the thread that has the turn is still alive."""
@@ -34,7 +34,7 @@ class Unsupported(Exception):
 class Threads:
     """`handlers` answer the requests of threads. Each gets the thread's number, the text and the values."""
 
-    def __init__(self, page: Page, handlers: Mapping[Request, Callable[..., int | None]]) -> None:
+    def __init__(self, page: Page, handlers: Mapping[ThreadRequest, Callable[..., int | None]]) -> None:
         self._page = page
         self._handlers = handlers
         self.turns_left = NEVER
@@ -129,12 +129,12 @@ class Threads:
         """Answers the requests of the thread that has the turn, until it parks or is gone."""
         page, look_s, exits_alone = self._page, LOOK_S, False
         while self._has_request(number, look_s):
-            if (request := page.request) == Request.PARK:
+            if (request := page.request) == ThreadRequest.PARK:
                 return
             text = os.fsdecode(page.text)
-            if request == Request.REFUSE:
+            if request == ThreadRequest.REFUSE:
                 raise Unsupported(text)
-            if request == Request.EXIT:
+            if request == ThreadRequest.EXIT:
                 look_s, exits_alone = EXITING_LOOK_S, bool(page.values[0])
             else:
                 page.values[0] = self._handlers[request](number, text, *page.values) or 0

@@ -7,7 +7,7 @@ import pytest
 
 import stormcellar
 from stormcellar import Client, Database, InvalidInput, Op, Service, Status, Verdict, numbered, run
-from stormcellar.harness.api.options import Options, read_arguments
+from stormcellar.harness.api.options import RunKeywords, read_arguments
 from stormcellar.harness.core.plan.plan import SETTINGS
 from stormcellar.harness.one_run.analysis.promises import checkers_of
 from stormcellar.harness.one_run.assembly import catalog
@@ -135,7 +135,7 @@ def test_checker_decides_the_run(place, operations):
 
 
 def test_run_takes_every_option():
-    assert {name.removesuffix("_s") for name in SETTINGS} - {"system"} <= Options.__annotations__.keys()
+    assert {name.removesuffix("_s") for name in SETTINGS} - {"system"} <= RunKeywords.__annotations__.keys()
 
 
 def test_run_of_the_store():

@@ -9,7 +9,7 @@ from xml.etree.ElementTree import parse
 
 import pytest
 
-from stormcellar.harness.definitions.journey.messages import Request, Response
+from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.definitions.journey.recording import Stop, is_idle_read
 from tests.support.command import LIMIT_S, alive, call_harness, eventually, harness, result_of
 
@@ -138,7 +138,7 @@ def test_unusable_settings_are_refused(tmp_path, words, reason):
 
 def test_only_idle_reads_are_left_out():
     def stop(method, *tables, cookie="ann"):
-        return Stop(Request(method, "/cart", (("Cookie", cookie),), b""), 200, {}, frozenset(tables))
+        return Stop(RecordedRequest(method, "/cart", (("Cookie", cookie),), b""), 200, {}, frozenset(tables))
 
     page, image = Response(200, (), b""), Response(200, (("Content-Type", "image/gif"),), b"")
     assert is_idle_read(stop("GET"), image, [])

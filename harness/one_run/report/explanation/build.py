@@ -12,7 +12,7 @@ from stormcellar.harness.one_run.report.explanation import wording
 from stormcellar.harness.one_run.report.explanation.jobs import jobs_in
 from stormcellar.harness.one_run.report.explanation.lanes import Lanes
 from stormcellar.harness.one_run.report.explanation.patterns import Pattern, find_patterns
-from stormcellar.harness.one_run.report.explanation.scene import Request, Scene, is_blocking, time_of
+from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene, is_blocking, time_of
 from stormcellar.harness.one_run.report.explanation.source import source
 from stormcellar.harness.one_run.report.explanation.value import (
     Diagnosis,
@@ -57,14 +57,14 @@ class Event(NamedTuple):
 
     time_ns: int
     weight: Weight
-    subject: Request | Step | ThreadStop | Fault
+    subject: RequestAttempt | Step | ThreadStop | Fault
     is_end: bool = False
 
 
 def explain(
     headline: str,
     recording: Recording,
-    requests: Sequence[Request] | None = None,
+    requests: Sequence[RequestAttempt] | None = None,
     faults: Sequence[Fault] = (),
     values: Collection[str] = (),
     spoiled: Collection[str] = (),
@@ -81,7 +81,7 @@ def explain(
     return _Builder(recording, requests, faults, values, spoiled, tested).build(headline)
 
 
-def _requests_of(steps: Sequence[Step]) -> list[Request]:
+def _requests_of(steps: Sequence[Step]) -> list[RequestAttempt]:
     by_operation: dict[int, list[Step]] = {}
     for step in steps:
         if step.operation is not None:
@@ -91,7 +91,7 @@ def _requests_of(steps: Sequence[Step]) -> list[Request]:
         asked = next((step for step in own if step.sender == CLIENTS), None)
         title = " ".join(asked.text.split()[:2]) if asked else f"request {operation}"
         end_ns = max(step.delivered_ns or step.sent_ns for step in own)
-        requests.append(Request(operation, title, own[0].sent_ns, end_ns, "ended"))
+        requests.append(RequestAttempt(operation, title, own[0].sent_ns, end_ns, "ended"))
     return requests
 
 
@@ -99,7 +99,7 @@ class _Builder:
     def __init__(
         self,
         recording: Recording,
-        requests: Sequence[Request],
+        requests: Sequence[RequestAttempt],
         faults: Sequence[Fault],
         values: Collection[str],
         spoiled: Collection[str],
@@ -260,7 +260,7 @@ class _Builder:
                 yield Event(request.end_ns, weight, request, is_end=True)
         yield from (Event(fault.time_ns, Weight.ESSENTIAL, fault) for fault in self._faults)
 
-    def _weight_of_request(self, request: Request) -> Weight:
+    def _weight_of_request(self, request: RequestAttempt) -> Weight:
         """Of many attempts, those that never reached the application say nothing new."""
         attempts = [it for it in self._scene.requests.values() if it.lane == request.lane]
         is_busy = any(it.operation == request.operation and it.sender != CLIENTS for it in self._scene.steps)
@@ -272,7 +272,7 @@ class _Builder:
     def _precedes_start(self, event: Event) -> bool:
         """Whether it is the end of a request, and another one begins at that very time."""
         ended, starts = event.subject, [request.start_ns for request in self._scene.requests.values()]
-        return event.is_end and isinstance(ended, Request) and ended.start_ns < event.time_ns in starts
+        return event.is_end and isinstance(ended, RequestAttempt) and ended.start_ns < event.time_ns in starts
 
     def _weight_of_stop(self, stop: ThreadStop) -> Weight:
         """A stop matters if another operation got ahead meanwhile. Without contested rows to show for it, the
@@ -289,7 +289,7 @@ class _Builder:
         time_s, subject = (event.time_ns - self._recording.start_ns) / 1e9, event.subject
         if isinstance(subject, Fault):
             return Row("fault", time_s, None, subject.text)
-        if isinstance(subject, Request):
+        if isinstance(subject, RequestAttempt):
             return self._row_of_request(time_s, subject, event.is_end)
         if isinstance(subject, ThreadStop):
             assert subject.operation is not None
@@ -299,7 +299,7 @@ class _Builder:
             return Row("stop", time_s, lane, text, place=wording.short_place(subject.file, subject.line))
         return self._row_of_step(time_s, subject)
 
-    def _row_of_request(self, time_s: float, request: Request, is_end: bool) -> Row:
+    def _row_of_request(self, time_s: float, request: RequestAttempt, is_end: bool) -> Row:
         call, lane = self._calls.get(request.operation), self._lanes.of_request(request)
         mark: Mark = "struck" if call and self._is_struck(call) else ""
         if is_end:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Hashable, Iterable
 from itertools import combinations
 from string import ascii_uppercase
 
-from stormcellar.harness.one_run.report.explanation.scene import Request, Scene, time_of
+from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene, time_of
 from stormcellar.harness.one_run.report.explanation.value import Lane
 from stormcellar.harness.statements.step import Step
 
@@ -15,7 +15,7 @@ class Lanes:
     """The lanes of these requests and steps, in the order of their first events. Each thread gets a lane
     of its own, and so does each SQL connection of a node that uses several of them in turns."""
 
-    def __init__(self, scene: Scene, requests: Iterable[Request], steps: Collection[Step]) -> None:
+    def __init__(self, scene: Scene, requests: Iterable[RequestAttempt], steps: Collection[Step]) -> None:
         self._scene = scene
         jobs = [step for step in steps if step.operation is None]
         uses: dict[tuple[str, int], list[int]] = {}
@@ -42,7 +42,7 @@ class Lanes:
         self.all = [Lane(_letter(at), self.all[self._positions[key]].title) for at, key in enumerate(keys)]
         self._positions = {key: at for at, key in enumerate(keys)}
 
-    def of_request(self, request: Request) -> int:
+    def of_request(self, request: RequestAttempt) -> int:
         return self._positions[request.lane]
 
     def of_step(self, step: Step) -> int | None:

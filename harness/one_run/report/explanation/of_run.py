@@ -21,7 +21,7 @@ from stormcellar.harness.one_run.report.counterexample import Counterexample, co
 from stormcellar.harness.one_run.report.explanation.build import Fault, explain
 from stormcellar.harness.one_run.report.explanation.of_nodes import of_nodes
 from stormcellar.harness.one_run.report.explanation.patterns import DEADLOCK
-from stormcellar.harness.one_run.report.explanation.scene import Request, time_of
+from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, time_of
 from stormcellar.harness.one_run.report.explanation.value import Explanation, Suspect
 from stormcellar.harness.one_run.report.explanation.weights import mentions, words_of
 from stormcellar.harness.one_run.report.explanation.wording import enumerated
@@ -99,7 +99,7 @@ def bookkeeping_of(verdict: Verdict) -> list[str]:
     return list(verdict.details.get("bookkeeping", ()))
 
 
-def _named_by_path(request: Request, steps: Sequence[Step]) -> Request:
+def _named_by_path(request: RequestAttempt, steps: Sequence[Step]) -> RequestAttempt:
     """Names it by its method and path. Its title keeps the number, to which the finding's lines refer."""
     asked = next((it for it in steps if (it.operation, it.sender) == (request.operation, CLIENTS)), None)
     if asked is None or request.is_check:
@@ -186,7 +186,7 @@ def _group(attempt: OpPair, is_scenario: bool) -> object:
     return (attempt.f, attempt.key) if is_scenario and attempt.key is not None else attempt.start
 
 
-def _request(attempt: OpPair, start_ns: int, is_check: bool, is_scenario: bool) -> Request:
+def _request(attempt: OpPair, start_ns: int, is_check: bool, is_scenario: bool) -> RequestAttempt:
     done = attempt.completion
     value: Any = done.value if done else None
     title = " ".join(str(part) for part in (attempt.f, attempt.key) if part is not None)
@@ -206,14 +206,14 @@ def _request(attempt: OpPair, start_ns: int, is_check: bool, is_scenario: bool) 
     reason = without_url(error)
     end_ns = None if done is None else start_ns + done.time
     group = _group(attempt, is_scenario)
-    return Request(
+    return RequestAttempt(
         attempt.start, title, start_ns + attempt.invoke.time, end_ns, outcome, group, is_check, reason
     )
 
 
 def _steps(
     steps: Sequence[Step],
-    requests: Sequence[Request],
+    requests: Sequence[RequestAttempt],
     first_ns: int,
     last_ns: int,
     values: Collection[str],
@@ -241,7 +241,7 @@ def _steps(
 
 def _faults(
     entries: Sequence[FaultEntry],
-    requests: Sequence[Request],
+    requests: Sequence[RequestAttempt],
     start_ns: int,
     first_ns: int,
     last_ns: int,

@@ -13,12 +13,15 @@ from stormcellar.harness.statements.accesses import EVERYTHING, Access, common_r
 from stormcellar.harness.statements.datastores.base import Role
 from stormcellar.harness.statements.footprints import footprint
 from stormcellar.harness.statements.step import Step
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 COMPARED_MAX: Final = 48
 """The touches of one table that are compared with each other. Some patterns take four of them."""
 
 
-class Request(NamedTuple):
+class RequestAttempt(NamedTuple):
     """One attempt of an operation. `operation` is as in its steps, and its times are on their clock.
 
     Attempts with the same `group` share a lane. `outcome` completes a sentence that begins with the `title`.
@@ -89,7 +92,7 @@ class Touch(NamedTuple):
 class Scene:
     """`steps` include the chatter, because it may end a transaction."""
 
-    def __init__(self, steps: Sequence[Step], requests: Sequence[Request]) -> None:
+    def __init__(self, steps: Sequence[Step], requests: Sequence[RequestAttempt]) -> None:
         self.requests = {request.operation: request for request in requests}
         self.steps = sorted(steps, key=lambda step: (time_of(step), is_blocking(step)))
         self._positions = {step: position for position, step in enumerate(self.steps)}

@@ -13,7 +13,7 @@ from stormcellar.checkers.linear.draw.text import shortened
 from stormcellar.escape import for_html, one_line
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.one_run.analysis.summary import RunSummary
-from stormcellar.harness.one_run.report.counterexample import Step
+from stormcellar.harness.one_run.report.counterexample import LabeledOperation
 from stormcellar.harness.one_run.report.html.active_faults import active_faults
 from stormcellar.harness.one_run.report.html.data import nodes_of
 from stormcellar.harness.statements.traces.exchange import Sent, Traced, exchange
@@ -27,7 +27,9 @@ PAUSE_NS: Final = 20_000_000
 """After a longer pause the time is shown again."""
 
 
-def sequence(run: RunSummary, steps: Sequence[Step], traces: Mapping[int, Sequence[Traced]]) -> str:
+def sequence(
+    run: RunSummary, steps: Sequence[LabeledOperation], traces: Mapping[int, Sequence[Traced]]
+) -> str:
     """A figure, or an empty string if the operations were not traced. `traces`: by the position of the
     invocation. If there are too many messages, those of the last operations are drawn. What comes after the
     last operation has no part in it."""

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from stormcellar.harness.cluster.doctor.checks import HOST_CHECKS, Check, Finding
+from stormcellar.harness.cluster.doctor.checks import HOST_CHECKS, Check, CheckOutcome
 from stormcellar.harness.cluster.doctor.probe import SNIPPETS, Facts, Offset, Probe
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.one_run.assembly.catalog import host_needs
@@ -14,7 +14,7 @@ from stormcellar.harness.one_run.assembly.catalog import host_needs
 BY_NAME = {check.name: check for check in HOST_CHECKS}
 
 
-def judge(check: str, **changes: Any) -> Finding:
+def judge(check: str, **changes: Any) -> CheckOutcome:
     """The check's finding for outputs by probe: (exit status, output)."""
     probes = {name.replace("_", "-"): Probe(*said) for name, said in changes.pop("probes", {}).items()}
     return BY_NAME[check].read(Facts(probes, **changes))
@@ -22,44 +22,44 @@ def judge(check: str, **changes: Any) -> Finding:
 
 LOCKS = "10: OFDLCK ADVISORY  READ -1 00:45:77 203 203\n1: FLOCK  ADVISORY  WRITE 412 fe:00:77 0 EOF"
 STAT = "412 (python3) S 1 412 412 0 -1 4194560 3 0 0 0 1 0 0 0 20 0 1 0 9 1 2 18446744073709551615"
-UNUSED = Finding(True, "no run is there")
-IN_USE = Finding(
+UNUSED = CheckOutcome(True, "no run is there")
+IN_USE = CheckOutcome(
     False,
     "it is in use by another run (process 412 there)",
     "wait for its end, or end that run: its hosts heal themselves",
 )
 
 RECORDED = [
-    ("python3", {"python": (0, "Python 3.8.10")}, Finding(True, "3.8.10")),
+    ("python3", {"python": (0, "Python 3.8.10")}, CheckOutcome(True, "3.8.10")),
     (
         "python3",
         {"python": (0, "Python 3.7.3")},
-        Finding(False, "python3 is 3.7.3, and 3.8 is needed", "apt-get install python3"),
+        CheckOutcome(False, "python3 is 3.7.3, and 3.8 is needed", "apt-get install python3"),
     ),
     (
         "python3",
         {"python": (127, "sh: 2: python3: not found")},
-        Finding(False, "python3 is missing", "apt-get install python3"),
+        CheckOutcome(False, "python3 is missing", "apt-get install python3"),
     ),
     (
         "python3 modules",
         {"modules": (1, "Traceback (most recent call last):\nModuleNotFoundError: No module named 'ctypes'")},
-        Finding(
+        CheckOutcome(
             False,
             "python3 lacks modules of its own: ModuleNotFoundError: No module named 'ctypes'",
             "apt-get install python3",
         ),
     ),
-    ("ip", {"ip": (127, "")}, Finding(False, "ip is missing", "apt-get install iproute2")),
+    ("ip", {"ip": (127, "")}, CheckOutcome(False, "ip is missing", "apt-get install iproute2")),
     (
         "iptables",
         {"iptables": (0, "/usr/sbin/iptables-save\n/usr/sbin/iptables-restore\n-P INPUT ACCEPT")},
-        Finding(True, "the table filter can be read"),
+        CheckOutcome(True, "the table filter can be read"),
     ),
     (
         "iptables",
         {"iptables": (127, "")},
-        Finding(False, "iptables is missing", "apt-get install iptables"),
+        CheckOutcome(False, "iptables is missing", "apt-get install iptables"),
     ),
     (
         "iptables",
@@ -71,7 +71,7 @@ RECORDED = [
                 "Perhaps iptables or your kernel needs to be upgraded.",
             )
         },
-        Finding(
+        CheckOutcome(
             False,
             "iptables does not work there: Perhaps iptables or your kernel needs to be upgraded.",
             "modprobe -a ip_tables iptable_filter, or update-alternatives --config iptables",
@@ -80,7 +80,7 @@ RECORDED = [
     (
         "nftables",
         {"nftables": (1, "/usr/sbin/nft\nError: Could not process rule")},
-        Finding(
+        CheckOutcome(
             False,
             "nftables does not work there: Error: Could not process rule",
             "modprobe -a nft_numgen nft_reject_inet",
@@ -89,34 +89,36 @@ RECORDED = [
     (
         "iptables statistic",
         {"statistic": (2, "iptables v1.8.9 (nf_tables): Couldn't load match `statistic'")},
-        Finding(
+        CheckOutcome(
             False,
             "packets cannot be lost: iptables v1.8.9 (nf_tables): Couldn't load match `statistic'",
             "modprobe xt_statistic",
         ),
     ),
-    ("netem", {"netem": (0, "/usr/sbin/tc")}, Finding(True, "delaying packets was tried out")),
-    ("netem", {"netem": (127, "")}, Finding(False, "tc is missing", "apt-get install iproute2")),
+    ("netem", {"netem": (0, "/usr/sbin/tc")}, CheckOutcome(True, "delaying packets was tried out")),
+    ("netem", {"netem": (127, "")}, CheckOutcome(False, "tc is missing", "apt-get install iproute2")),
     (
         "netem",
         {"netem": (2, "/usr/sbin/tc\nError: Specified qdisc kind is unknown.")},
-        Finding(
+        CheckOutcome(
             False,
             "the kernel has no netem: Error: Specified qdisc kind is unknown.",
             "modprobe sch_netem, or ask for packets:loss or packets:rate, which need none",
         ),
     ),
-    ("htb", {"htb": (127, "")}, Finding(False, "tc is missing", "apt-get install iproute2")),
+    ("htb", {"htb": (127, "")}, CheckOutcome(False, "tc is missing", "apt-get install iproute2")),
     (
         "htb",
         {"htb": (2, "/sbin/tc\nError: Specified qdisc kind is unknown.")},
-        Finding(False, "the kernel has no HTB: Error: Specified qdisc kind is unknown.", "modprobe sch_htb"),
+        CheckOutcome(
+            False, "the kernel has no HTB: Error: Specified qdisc kind is unknown.", "modprobe sch_htb"
+        ),
     ),
     ("strace", {"strace": (127, "sh: 2: strace: not found")}, None),
     (
         "strace",
         {"strace": (1, "/usr/bin/strace\nstrace: ptrace(PTRACE_TRACEME, ...): Operation not permitted")},
-        Finding(
+        CheckOutcome(
             False,
             "processes cannot be traced: strace: ptrace(PTRACE_TRACEME, ...): Operation not permitted",
             "give the container CAP_SYS_PTRACE, or boot it with kernel.yama.ptrace_scope below 3",
@@ -125,7 +127,7 @@ RECORDED = [
     (
         "loop device",
         {"loop": (0, "/usr/sbin/mkfs.ext4\n/usr/bin/mount\n/dev/loop0"), "ext4": (0, "\text4")},
-        Finding(True, "one is free"),
+        CheckOutcome(True, "one is free"),
     ),
     (
         "loop device",
@@ -137,7 +139,7 @@ RECORDED = [
             ),
             "ext4": (0, "\text4"),
         },
-        Finding(
+        CheckOutcome(
             False,
             "there are no loop devices: losetup: cannot find an unused loop device: No such file or "
             "directory",
@@ -147,17 +149,17 @@ RECORDED = [
     (
         "loop device",
         {"loop": (127, ""), "ext4": (0, "\text4")},
-        Finding(False, "mkfs.ext4 is missing", "apt-get install e2fsprogs"),
+        CheckOutcome(False, "mkfs.ext4 is missing", "apt-get install e2fsprogs"),
     ),
     (
         "loop device",
         {"loop": (0, "/usr/sbin/mkfs.ext4\n/usr/bin/mount\n/dev/loop0"), "ext4": (1, "modprobe: FATAL")},
-        Finding(False, "the kernel has no ext4", "modprobe ext4"),
+        CheckOutcome(False, "the kernel has no ext4", "modprobe ext4"),
     ),
     (
         "mounts",
         {"mounts": (1, "unshare: unshare failed: Operation not permitted")},
-        Finding(
+        CheckOutcome(
             False,
             "no mounts of its own: unshare: unshare failed: Operation not permitted",
             "give the container CAP_SYS_ADMIN, or use a virtual machine",
@@ -166,12 +168,12 @@ RECORDED = [
     (
         "C compiler",
         {"compiler": (127, "")},
-        Finding(False, "cc is missing", "apt-get install gcc libc6-dev"),
+        CheckOutcome(False, "cc is missing", "apt-get install gcc libc6-dev"),
     ),
     (
         "C headers",
         {"headers": (1, "<stdin>:1:10: fatal error: pthread.h: No such file or directory")},
-        Finding(
+        CheckOutcome(
             False,
             "cc does not find the headers of libc: <stdin>:1:10: fatal error: pthread.h: No such file or "
             "directory",
@@ -186,7 +188,7 @@ RECORDED = [
                 "Filesystem 1024-blocks Used Available Capacity Mounted on\n/dev/vda 10 5 204800 99% /srv",
             )
         },
-        Finding(False, "200 MiB are free in /srv", "free 512 MiB below /srv"),
+        CheckOutcome(False, "200 MiB are free in /srv", "free 512 MiB below /srv"),
     ),
     (
         "disk space",
@@ -197,37 +199,37 @@ RECORDED = [
                 "Mounted on\n/dev/vda 10 5 2048000 9% /",
             )
         },
-        Finding(True, "2,000 MiB free in /srv"),
+        CheckOutcome(True, "2,000 MiB free in /srv"),
     ),
     (
         "memory",
         {"memory": (0, "102400")},
-        Finding(
+        CheckOutcome(
             False,
             "100 MiB of memory are available",
             "give it more, or end something: 256 MiB are needed",
         ),
     ),
-    ("time daemons", {"time_daemons": (1, "")}, Finding(True, "no program sets the clock")),
+    ("time daemons", {"time_daemons": (1, "")}, CheckOutcome(True, "no program sets the clock")),
     (
         "time daemons",
         {"time_daemons": (0, "/usr/bin/systemctl\nsystemd-timesyn\nchronyd\nchronyd")},
-        Finding(True, "chronyd, systemd-timesyn: a fault stops it meanwhile"),
+        CheckOutcome(True, "chronyd, systemd-timesyn: a fault stops it meanwhile"),
     ),
     (
         "time daemons",
         {"time_daemons": (0, "chronyd\nchronyd")},
-        Finding(
+        CheckOutcome(
             False,
             "chronyd sets the clock, and there is no systemctl by which a fault could stop it",
             "end chronyd there",
         ),
     ),
-    ("other run", {"lock": (1, "")}, Finding(True, "no run is there")),
+    ("other run", {"lock": (1, "")}, CheckOutcome(True, "no run is there")),
     (
         "other run",
         {"lock": (1, f'{{"ended": "told to"}}\nboot-1\n77\n{LOCKS.replace("77", "76")}')},
-        Finding(True, "no run is there"),
+        CheckOutcome(True, "no run is there"),
     ),
     *(
         ("other run", {"lock": (status, f'{{"holder": [412, {start}, "boot-1"]}}\n{rest}')}, finding)
@@ -240,7 +242,11 @@ RECORDED = [
             (1, 9, "boot-1\n77\ncat: /proc/412/stat: No such file or directory", UNUSED),
         )
     ),
-    ("leftovers", {"leftovers": (1, "cat: no such file")}, Finding(True, "no leftovers of earlier runs")),
+    (
+        "leftovers",
+        {"leftovers": (1, "cat: no such file")},
+        CheckOutcome(True, "no leftovers of earlier runs"),
+    ),
     (
         "leftovers",
         {
@@ -250,14 +256,14 @@ RECORDED = [
                 '{"n": 3, "kind": "daemon", "args": {}}\n{"done": 2}\n{"n": 4, "ki.',
             )
         },
-        Finding(
+        CheckOutcome(
             True, "2 entries of an earlier run (daemon, iptables): harness heal undoes it, or the next run"
         ),
     ),
     (
         "leftovers",
         {"leftovers": (0, '{"n": 1, "kind": "iptables", "args": {}}\n\0\0\n{"n": 4, "ki.')},
-        Finding(
+        CheckOutcome(
             False,
             "line 2 of /srv/stormcellar/undo.jsonl makes no sense",
             "see what may be left there, then harness heal --set-aside",
@@ -266,7 +272,7 @@ RECORDED = [
     (
         "leftovers",
         {"leftovers": (0, "sprocket\n.")},
-        Finding(
+        CheckOutcome(
             False,
             "line 1 of /srv/stormcellar/undo.jsonl makes no sense",
             "see what may be left there, then harness heal --set-aside",
@@ -275,7 +281,7 @@ RECORDED = [
     (
         "leftovers",
         {"leftovers": (0, '{"n": [], "kind": "iptables", "args": {}}\n.')},
-        Finding(True, "an entry of an earlier run (iptables): harness heal undoes it, or the next run"),
+        CheckOutcome(True, "an entry of an earlier run (iptables): harness heal undoes it, or the next run"),
     ),
 ]
 
@@ -283,8 +289,10 @@ RECORDED = [
 @pytest.mark.parametrize(
     ("check", "probes", "finding"), RECORDED, ids=lambda value: value if isinstance(value, str) else ""
 )
-def test_findings_of_recorded_outputs(check: str, probes: dict[str, Any], finding: Finding | None) -> None:
-    wanted = finding or Finding(False, f"{check} is missing", f"apt-get install {check}")
+def test_findings_of_recorded_outputs(
+    check: str, probes: dict[str, Any], finding: CheckOutcome | None
+) -> None:
+    wanted = finding or CheckOutcome(False, f"{check} is missing", f"apt-get install {check}")
     assert judge(check, probes=probes) == wanted
 
 
@@ -298,12 +306,12 @@ def test_every_check_has_failing_output() -> None:
 @pytest.mark.parametrize(
     ("interpreter", "suffix", "finding"),
     [
-        ("", ".cpython-311.so", Finding(True, "its python3 is like ours, so the store can be sent")),
-        ("/opt/stormcellar/bin/python", "?", Finding(True, "/opt/stormcellar/bin/python is there")),
+        ("", ".cpython-311.so", CheckOutcome(True, "its python3 is like ours, so the store can be sent")),
+        ("/opt/stormcellar/bin/python", "?", CheckOutcome(True, "/opt/stormcellar/bin/python is there")),
         (
             "",
             ".cpython-39.so",
-            Finding(
+            CheckOutcome(
                 False,
                 "its python3 is another one than ours, .cpython-311.so, so the store cannot be sent",
                 "run the harness with such a Python, or install stormcellar in /opt/stormcellar there",
@@ -311,7 +319,7 @@ def test_every_check_has_failing_output() -> None:
         ),
     ],
 )
-def test_check_of_store(interpreter: str, suffix: str, finding: Finding) -> None:
+def test_check_of_store(interpreter: str, suffix: str, finding: CheckOutcome) -> None:
     probes = {"interpreter": (0, interpreter), "modules": (0, suffix)}
     assert judge("store", probes=probes, suffix=".cpython-311.so") == finding
 
@@ -364,5 +372,5 @@ def test_checks_needed_by_faults() -> None:
 
 
 def test_check_without_need() -> None:
-    check = Check("x", (), lambda facts: Finding(True, ""))
+    check = Check("x", (), lambda facts: CheckOutcome(True, ""))
     assert check.needed(frozenset(), shared=True)

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from stormcellar.harness.cluster.doctor import local_machine as here
-from stormcellar.harness.cluster.doctor.checks import Finding
+from stormcellar.harness.cluster.doctor.checks import CheckOutcome
 from stormcellar.harness.cluster.doctor.local_machine import OWN_CHECKS, examine_here
 
 BY_NAME = {check.name: check for check in OWN_CHECKS}
@@ -17,46 +17,46 @@ GOOD = {"trio": "0.35.0", "rich": "15.0.0"}
 @pytest.mark.parametrize(
     ("check", "seen", "finding"),
     [
-        ("python", (3, 12, 1), Finding(True, "3.12.1")),
+        ("python", (3, 12, 1), CheckOutcome(True, "3.12.1")),
         (
             "python",
             (3, 10, 4),
-            Finding(False, "Python is 3.10.4, and 3.11 is needed", "apt-get install python3.11"),
+            CheckOutcome(False, "Python is 3.10.4, and 3.11 is needed", "apt-get install python3.11"),
         ),
-        ("packages", GOOD, Finding(True, "trio 0.35.0, rich 15.0.0")),
+        ("packages", GOOD, CheckOutcome(True, "trio 0.35.0, rich 15.0.0")),
         (
             "packages",
             {**GOOD, "h11": "not to be imported: No module named 'h11'"},
-            Finding(False, "h11 is not to be imported: No module named 'h11'", f"{PIP} h11"),
+            CheckOutcome(False, "h11 is not to be imported: No module named 'h11'", f"{PIP} h11"),
         ),
-        ("disk space", 100 << 20, Finding(False, "100 MiB free here", "free 512 MiB, or run elsewhere")),
+        ("disk space", 100 << 20, CheckOutcome(False, "100 MiB free here", "free 512 MiB, or run elsewhere")),
         (
             "memory",
             "MemTotal:  1 kB\nMemAvailable:  204800 kB\n",
-            Finding(False, "200 MiB available", "end other programs"),
+            CheckOutcome(False, "200 MiB available", "end other programs"),
         ),
-        ("memory", "", Finding(True, "unknown on this system")),
-        ("open files", 256, Finding(False, "256 may be open", "ulimit -n 4096")),
-        ("root", ("linux", 1000), Finding(False, "not root", "sudo harness ...")),
+        ("memory", "", CheckOutcome(True, "unknown on this system")),
+        ("open files", 256, CheckOutcome(False, "256 may be open", "ulimit -n 4096")),
+        ("root", ("linux", 1000), CheckOutcome(False, "not root", "sudo harness ...")),
         (
             "root",
             ("darwin", 0),
-            Finding(False, "this is darwin, and namespaces need Linux", "use a Linux machine or VM"),
+            CheckOutcome(False, "this is darwin, and namespaces need Linux", "use a Linux machine or VM"),
         ),
         (
             "namespaces",
             (1, "unshare: unshare failed: Operation not permitted\n"),
-            Finding(
+            CheckOutcome(
                 False,
                 "namespaces cannot be made: unshare: unshare failed: Operation not permitted",
                 "be root; in a container, docker run --privileged",
             ),
         ),
-        ("virtual machines", "no box", Finding(False, "no box", "vagrant/README.md")),
-        ("sshd", None, Finding(False, "sshd is missing", "apt-get install openssh-server")),
+        ("virtual machines", "no box", CheckOutcome(False, "no box", "vagrant/README.md")),
+        ("sshd", None, CheckOutcome(False, "sshd is missing", "apt-get install openssh-server")),
     ],
 )
-def test_findings_of_each_check(check: str, seen: object, finding: Finding) -> None:
+def test_findings_of_each_check(check: str, seen: object, finding: CheckOutcome) -> None:
     found = BY_NAME[check].read(seen)
     assert (found.ok, found.detail) == (finding.ok, finding.detail)
     assert found.ok or found.remedy == finding.remedy

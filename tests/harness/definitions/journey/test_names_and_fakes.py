@@ -2,11 +2,11 @@
 
 import pytest
 
-from stormcellar.checkers.serial.findings import Finding
+from stormcellar.checkers.serial.findings import SerialAnomaly
 from stormcellar.harness.definitions.fakes.effects import effects
 from stormcellar.harness.definitions.fakes.messages import Email, Headers, HttpRequest
 from stormcellar.harness.definitions.journey.checker import is_old_name
-from stormcellar.harness.definitions.journey.messages import Request
+from stormcellar.harness.definitions.journey.messages import RecordedRequest
 
 
 @pytest.mark.parametrize(
@@ -20,7 +20,7 @@ from stormcellar.harness.definitions.journey.messages import Request
     ],
 )
 def test_old_name_accepts_own_tables(name, further, accepts):
-    found = Finding("data", "", "", family="race", columns=["stats.a", "stats.b", "stats.c", further])
+    found = SerialAnomaly("data", "", "", family="race", columns=["stats.a", "stats.b", "stats.c", further])
     assert is_old_name(name, found) == accepts
 
 
@@ -65,10 +65,10 @@ def test_mail_keeps_its_text():
     ],
 )
 def test_route_in_the_query(target, route):
-    assert Request("POST", target, (), b"").shape == f"POST {route}"
+    assert RecordedRequest("POST", target, (), b"").shape == f"POST {route}"
 
 
 def test_old_route_had_no_query():
-    found = Finding("error", "500: POST /api.php?action=edit", "")
+    found = SerialAnomaly("error", "500: POST /api.php?action=edit", "")
     assert is_old_name("500: POST /api.php", found)
     assert not is_old_name("500: POST /api.php?action=move", found)

@@ -13,7 +13,7 @@ import httpx
 import pytest
 
 from stormcellar.harness.definitions.database.node import Node
-from stormcellar.harness.definitions.journey.messages import Request, Response
+from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.definitions.journey.proxy import Proxy
 from stormcellar.harness.definitions.journey.transports import SocketTransport
 
@@ -142,12 +142,12 @@ def test_incomplete_response_is_an_error(response):
 
 def test_request_still_sends_itself():
     with serving(echo) as node:
-        assert Request("PUT", "/", (), b"hi").send(node).body.endswith(b"hi")
+        assert RecordedRequest("PUT", "/", (), b"hi").send(node).body.endswith(b"hi")
 
 
 def test_transport_completes_the_headers():
     with serving(echo) as node:
-        response = SocketTransport(node).send(Request("PUT", "/", (("Content-Length", "9"),), b"hi"))
+        response = SocketTransport(node).send(RecordedRequest("PUT", "/", (("Content-Length", "9"),), b"hi"))
     assert response.body.decode() == f"PUT / HTTP/1.1\r\nHost: {node.address}\r\nContent-Length: 2\r\n\r\nhi"
 
 

@@ -20,7 +20,7 @@ from stormcellar.harness.one_run.report.checked_file import render_check
 from stormcellar.harness.one_run.report.counterexample import (
     PANELS_MAX,
     ROWS_MAX,
-    Step,
+    LabeledOperation,
     bars,
     counterexamples,
     panels,
@@ -47,7 +47,7 @@ def test_run_that_failed_before_any_operation():
 
 
 def op(f, value=None, outcome="ok"):
-    return Step(1, f, value, outcome, start=0, end=1)
+    return LabeledOperation(1, f, value, outcome, start=0, end=1)
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,8 @@ def test_bars_show_order_of_events():
 def test_bars_keep_order_and_width(completes, width):
     end = iter(range(len(completes), 2 * len(completes)))
     rows = [
-        Step(p, "read", 1, "ok", p, next(end) if completed else None) for p, completed in enumerate(completes)
+        LabeledOperation(p, "read", 1, "ok", p, next(end) if completed else None)
+        for p, completed in enumerate(completes)
     ]
     drawn_bars = bars(rows, None, width)
     begins = [len(bar) - len(bar.lstrip()) for bar in drawn_bars]

@@ -18,7 +18,7 @@ SEMAPHORES = {"harness", "turn"}
 
 def in_python():
     """What Python believes, by the C expression that should have the same value."""
-    values = {request.name: request.value for request in page.Request}
+    values = {request.name: request.value for request in page.ThreadRequest}
     for name in ("NEVER", "FIRST_TICKET", "FILES", "THREADS_MAX", "PIDS_MAX", "PATH_MAX"):
         values[name] = getattr(page, name)
     for struct, structure in (("struct page", page.Page), ("struct thread", page.Thread)):
@@ -43,4 +43,4 @@ def test_layout_is_the_same(tmp_path):
 
 def test_python_knows_every_request():
     [names] = re.findall(r"enum request \{(.*?)\}", HEADER.read_text(), re.DOTALL)
-    assert re.findall(r"\w+", names) == [request.name for request in page.Request]
+    assert re.findall(r"\w+", names) == [request.name for request in page.ThreadRequest]

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from stormcellar.harness.one_run.report import statements
 from stormcellar.harness.one_run.report.explanation import patterns
 from stormcellar.harness.one_run.report.explanation.build import Fault, explain
-from stormcellar.harness.one_run.report.explanation.scene import Request
+from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt
 from stormcellar.harness.one_run.report.explanation.source import source
 from stormcellar.harness.one_run.report.explanation.text import as_text
 from stormcellar.harness.one_run.report.html.explanation import section
@@ -52,7 +52,8 @@ def explained(script, **options):
     used = sorted({each.operation for each in steps} - {None})
     end_ns = max(each.answered_ns for each in steps) + MS
     requests = [
-        Request(at, f"order {at % 3}", at, end_ns, "succeeded", at % 3, is_check=at == 2) for at in used
+        RequestAttempt(at, f"order {at % 3}", at, end_ns, "succeeded", at % 3, is_check=at == 2)
+        for at in used
     ]
     sources = {f"shop.py:{line}": f"    line({line})" for line in range(99)}
     return explain("It broke", Recording(steps, sources=sources), requests, **options)
@@ -227,7 +228,10 @@ def test_call_over_several_lines():
 
 
 def test_stop_is_shown_if_overtaken():
-    requests = [Request(0, "add", 0, 40 * MS, "succeeded"), Request(1, "add", MS, 9 * MS, "succeeded")]
+    requests = [
+        RequestAttempt(0, "add", 0, 40 * MS, "succeeded"),
+        RequestAttempt(1, "add", MS, 9 * MS, "succeeded"),
+    ]
     stops = [
         ThreadStop("app", 0, 2 * MS, 30 * MS, "sums.py", 8, 1),
         ThreadStop("app", 0, 35 * MS, MS, "sums.py", 9),

@@ -12,7 +12,11 @@ from stormcellar.harness.core.records.run_dir import RunDir, start_run_dir
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
-from stormcellar.harness.one_run.report.counterexample import Counterexample, Step, counterexamples
+from stormcellar.harness.one_run.report.counterexample import (
+    Counterexample,
+    LabeledOperation,
+    counterexamples,
+)
 from stormcellar.harness.one_run.report.html import sequence as drawing
 from stormcellar.harness.one_run.report.html.sequence import sequence
 from stormcellar.harness.one_run.run_plan import run_plan
@@ -92,7 +96,7 @@ def test_damaged_file(tmp_path: Path) -> None:
 
 def test_hostile_names() -> None:
     spans: list[Traced] = [("clients", span(1, "", 1)), (HOSTILE, span(2, "1", 2))]
-    step = Step(HOSTILE, HOSTILE, HOSTILE, "ok", 0, 1, invoked_ns=1, completed_ns=9)
+    step = LabeledOperation(HOSTILE, HOSTILE, HOSTILE, "ok", 0, 1, invoked_ns=1, completed_ns=9)
     run = RunSummary(Plan(), [], valid_verdict(), [], "", Path())
     drawn = sequence(run, [step], {0: spans})
     assert "<script" not in drawn
