@@ -1,5 +1,7 @@
 """History files: JSON lines, Jepsen's EDN and Jepsen's text log, detected by content.
 
+Read `jsonl.py` first, which has our own format.
+
 A file that is not a history raises `HistoryError` with file and line. Files are read in pieces, and each
 event is validated against the previous ones when it is read, so memory is bounded.
 """

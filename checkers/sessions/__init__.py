@@ -1,5 +1,7 @@
 """Session guarantees (Terry et al. 1994): `Sessions().check(history)`.
 
+Read `guarantees.py` first.
+
 guarantees  the four guarantees, each by itself and all together
 order       the constraints that the guarantees and the data put on the order of writes
 siblings    two of the guarantees where a read returns several values

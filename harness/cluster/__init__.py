@@ -1,0 +1,14 @@
+"""The clusters of real nodes: processes on this machine, containers, and daemons on hosts.
+
+A cluster starts the nodes, connects the clients and carries out the faults, by the protocols of
+`harness/core/interfaces/cluster.py`. Read `real_nodes.py` first, which all three kinds share, and then
+`local/cluster.py`.
+
+local/         child processes on loopback, which need no root
+containers/    the containers of Docker or Podman
+hosts/         hosts that are reached by SSH; `agent_bundle.py` sends them the fault agent
+doctor/        checks whether the machines have all that a run needs
+c_libraries    compiles the libraries that we preload, also for the simulator
+interference, membership, stress, workers   the parts of faults that several clusters share
+at_once        does the same for many nodes at the same time
+"""

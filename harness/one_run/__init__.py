@@ -1,2 +1,9 @@
-"""Carries out one run and has it analyzed, either with a run directory or as a trial that keeps only its
-outcome."""
+"""One run, from its plan to its verdict and its report.
+
+Read `run_plan.py` first, which makes a run with a directory and reports. A search makes many runs, so it
+uses `trial.py`, which keeps only the outcome, and `tries.py`, which plays many a `Case` on one cluster.
+
+assembly/   creates the system, the cluster, the workload and the faults
+analysis/   turns the history into a verdict
+report/     shows that verdict in the terminal, as HTML and for CI
+"""

@@ -1,5 +1,8 @@
 """`pytest --races`: a search for races with the requests that a test suite already sends.
 
+Read `plugin.py` first, and then `search.py`. docs/ARCHITECTURE.md follows one pair of requests through this
+package, and docs/design/races.md gives the reasons.
+
 Beside the tests, which run as usual:
 
 plugin      the hooks of pytest; `stormcellar.django_runner` is the same for `manage.py test`
@@ -15,4 +18,5 @@ batch       starts the database, and has the batch's tests run again (`rerun`) t
 meetings    finds rows on which both requests of a pair work
 tries       holds and kills them on a `bench`, and asks the judge
 causes      names the statement that is to blame
+replay/     the copies of the tests' processes, the private database, and the sandbox itself
 """

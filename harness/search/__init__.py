@@ -1,8 +1,15 @@
-"""The search for failures, which pytest, `harness fuzz` and the mutants all use.
+"""The search for failures, which decides which run comes next, and shrinks the runs that fail.
 
-loop      plays phase after phase, and handles time, Ctrl-C, and the way from a failure to a finding
-phase     the interface of a phase; `aim/` and `fuzz/` have the main ones
-player    plays jobs in this process or in workers
-ledger    the findings that a test keeps for its next command
-reuse     the phase that tries those findings again
+Tests, `pytest --races`, `harness fuzz` and the mutants all use one loop, and differ in the phases that they
+give it. Read `loop.py` first, and docs/design/search.md for the reasons.
+
+loop             plays phase after phase, and handles time, Ctrl-C, and the way from a failure to a finding
+phase            the interface of a phase
+player           plays jobs in this process or in workers
+ledger           the findings that a test keeps for its next command
+reuse            the phase that tries those findings again
+accepted_names   writes the names of accepted findings into the user's file
+aim/             the aimed tries
+fuzz/            the random runs
+shrink/          the smallest run that fails for the same reason
 """

@@ -1,5 +1,7 @@
 """The Python client of the store.
 
+Read `operations.py` first.
+
 `open_cluster` opens a client of the whole cluster, for trio, asyncio or blocking code. It sends each request
 to an owner of the key, and retries on another node where that is safe. `connect` opens one connection to one
 node, on trio. Both have the methods of `Operations` and raise the errors of `store/client/errors.py`.

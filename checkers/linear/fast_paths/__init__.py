@@ -1,6 +1,8 @@
 """Step 3, fast paths: polynomial algorithms for objects with unique values, which identify the calls that
 wrote them; and special searches for objects with many calls of unknown outcome.
 
+Read `decision.py` first, and then `unique.py`.
+
     decision          the result of a fast path
     unique            registers; details in the modules unique_*
     sets, logs

@@ -1,5 +1,7 @@
 """The pytest plugin, a thin layer over `stormcellar.run`. See docs/reference/options.md.
 
+Read `fixtures.py` first. `harness/pytest_plugin.py` declares the options, and loads it with `--chaos`.
+
 fixtures            `chaos_cluster` and `chaos_run`
 clusters            the arguments of `chaos_cluster`, as those of `run`
 coverage            the lines that ran in nodes, for pytest-cov

@@ -1,5 +1,7 @@
 """The combinators from which the schedule of a run is built.
 
+Read `generator.py` first, because it has the interface that they all implement. A schedule looks like this:
+
     any_of(
         clients(time_limit(60, stagger(0.01, workload.generator(seed), seed=fork(seed, "rate")))),
         nemesis(time_limit(60, fault.generator(nodes, 10, fork(seed, "fault")))),

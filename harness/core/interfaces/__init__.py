@@ -1,2 +1,5 @@
-"""What workloads and faults implement and use. They import nothing else of the harness but the generators and
-`core/interfaces/cluster.py`."""
+"""What workloads, faults and clusters implement and use.
+
+Read `workload.py` first, and then `fault.py` and `cluster.py`. `workloads/` and `nemesis/` import nothing of
+the harness but this package and the generators.
+"""

@@ -8,5 +8,6 @@
     client_exceptions, missing_key    the meaning of a client's exceptions
     recorder      the history, on disk
 
-`run` puts them together. Beside it run `node_status`, `stalls`, `processors`, `signals` and `observer`.
+Read `run.py` first, because it puts them together. Beside it run `node_status`, `stalls`, `processors`,
+`signals` and `observer`.
 """

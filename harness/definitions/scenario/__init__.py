@@ -1,5 +1,7 @@
 """Scenarios: a user's own operations and rules. See docs/how-to/scenarios.md.
 
+Read `declarations.py` first for what a user writes, and then `workload.py` for how it runs.
+
 declarations   `Scenario` and its decorators
 assertions     failed `assert` statements, explained with their values
 tracebacks     the failed assertion within an exception, and the text for other exceptions

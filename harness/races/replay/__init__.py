@@ -1,8 +1,11 @@
 """The place in which the requests of a test suite are replayed: copies of the test's own process.
 
+Read `copies.py` first, and then `replays.py`, which gives the copies their orders.
+
 In the process of the tests:
 
 calls, clients, views   a request of a test client, the hooks that catch it, and the application's routes
+hook                    sees and holds each statement of Django or SQLAlchemy
 for_django, for_sqlalchemy   what leads each ORM to the private server, and out of the test's transaction
 copies, worker          a fork that stops at a request, and its forks that replay it
 guard                   what protects the machine if there is no sandbox

@@ -1,1 +1,5 @@
-"""The search that aims at what an application was seen to do (docs/design/search.md)."""
+"""The search that aims at what an application was seen to do (docs/design/search.md).
+
+Read `search.py` first, which is the phase, and then `planner.py`. Scenarios, journeys and databases each
+have a planner, in the module of that name. `holds.py` and `step_faults.py` make the two main kinds of try.
+"""

@@ -1,5 +1,7 @@
 """The random runs of a search.
 
+Each seed chooses the settings of one run. Read `search.py` first, and then `draw.py`.
+
 search      their phases, and their verdict
 campaign    the runs of many seeds, and the folder of their results
 single_run  the run of one seed
@@ -9,4 +11,5 @@ rules       which settings it must not combine
 services    what it tries on a user's programs
 maelstrom   what it tries on Maelstrom's programs
 step_tries  the settings of the aimed tries at a database
+remote/     the same runs on the workers of Dask
 """

@@ -1,1 +1,5 @@
-"""Users' Python programs in the simulator: `harness/simulator/inside/` is inside their processes."""
+"""The simulator's side of users' Python programs: it plays their hosts and their kernels.
+
+Read `cluster.py` first. `member.py` gives one process its turn, and `wires.py` carries the connections. The
+code within the processes is in `harness/simulator/inside/`.
+"""

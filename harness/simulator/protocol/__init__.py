@@ -1,6 +1,8 @@
 """What the harness and a simulated process tell each other: the `order` that starts a process, the `events`
 that the harness delivers, and the `actions` that the process asks for.
 
+Read `events.py` first, and then `actions.py`.
+
 Both sides import these modules, a process before its standard library is replaced, so they import nothing but
 `typing`. A message crosses the link as a plain tuple of its type's name and its fields, because `marshal`
 takes no other classes. For the same reason, fields hold only built-in types.

@@ -1,6 +1,8 @@
 """Real databases under test, one file each: `harness run --system etcd`.
 
-A description of your own database imports these classes, too. See docs/how-to/systems.md."""
+A description of your own database imports these classes, too. See docs/how-to/systems.md, and
+read `etcd.py` first as an example.
+"""
 
 from stormcellar.harness.core.interfaces.calls import Answer, Refused
 from stormcellar.harness.definitions.database.clients import Client, OptimisticClient, TransactionalClient

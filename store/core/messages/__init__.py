@@ -1,5 +1,8 @@
 """The store's messages and stored records, as typed values; `store/net/wire.py` encodes them. One module per
-family; tags are unique over all of them."""
+family; tags are unique over all of them.
+
+Read `base.py` first, and then `client.py`.
+"""
 
 from __future__ import annotations
 

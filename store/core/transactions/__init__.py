@@ -1,0 +1,4 @@
+"""Transactions over linearizable keys. See docs/design/transactions.md.
+
+Read `manager.py` first, which coordinates one.
+"""

@@ -1,0 +1,4 @@
+"""Watches of keys and prefixes. See docs/design/watches.md.
+
+Read `watches.py` first for the coordinator's side, and then `change_logs.py` for the replica's.
+"""

@@ -1,6 +1,8 @@
 """The explanation of a failure: a few requests side by side, with the lines of the application that matter.
 
+Read `value.py` first.
+
 `value.py` defines the one value from which every output is rendered. `build.py` makes it from any steps, and
 `of_run.py` from a recorded run. They learn the facts from `scene.py`, `jobs.py` and `patterns.py`. `text.py`
-renders it for terminals, files and JUnit's XML, and `one_run/report/html/explanation.py` for the page.
+renders it for terminals, files and JUnit's XML, and `../html/explanation.py` for the page.
 """

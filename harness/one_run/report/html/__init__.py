@@ -1,5 +1,7 @@
 """The report of a run as one HTML file that works offline: `page(run, samples)`.
 
+Read `page.py` first. `findings.py` makes the page of a whole search.
+
 The file contains its styles, script and images, and a content security policy allows only these, by their
 hashes. The verdict, counterexamples, faults and commands are plain HTML. The script draws the timeline and
 the plots from the data in the page.

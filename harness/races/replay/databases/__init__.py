@@ -1,5 +1,7 @@
 """The private databases on which the tests run again, and on which their requests are replayed.
 
+Read `base.py` first.
+
 base, server              the interface, and what the two servers share
 postgres, mysql, sqlite   one kind each
 postgres_drivers          lets an application that expects SQLite use them

@@ -1,1 +1,5 @@
-"""MySQL and MariaDB as a data store."""
+"""MySQL and MariaDB as a data store.
+
+Read `store.py` first for the meaning of its statements. `wire.py` reads them, and `state.py` saves and
+restores the contents.
+"""

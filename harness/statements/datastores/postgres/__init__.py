@@ -1,4 +1,8 @@
-"""PostgreSQL as a data store."""
+"""PostgreSQL as a data store.
+
+Read `store.py` first for the meaning of its statements. `wire.py` reads them, and `state.py` saves and
+restores the contents.
+"""
 
 from stormcellar.old_names import keep_attributes
 

@@ -1,4 +1,8 @@
-"""Redis as a data store."""
+"""Redis as a data store.
+
+Read `store.py` first for the meaning of its commands. `wire.py` reads them, and `state.py` saves and
+restores the contents.
+"""
 
 from stormcellar.old_names import keep_attributes
 

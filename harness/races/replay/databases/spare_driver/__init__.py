@@ -4,6 +4,8 @@ We cannot install one for them. `psycopg2-binary` overwrites the files of a psyc
 source, and Django silently prefers psycopg 3 to a project's psycopg2. So this one has the part of psycopg2's
 interface that Django and SQLAlchemy use, and it only gets that name in the process that runs the tests again.
 
+Read `dbapi.py` first.
+
 values   literals for Python's values, and Python's values for the server's text
 dbapi    connections, cursors and errors
 """
