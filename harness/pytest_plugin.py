@@ -56,7 +56,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add(
         "--chaos-time",
         metavar="TIME",
-        help="search for this long, such as 5m (default: a journey's whole plan, or else up to 50 runs)",
+        help="search for this long, such as 5m (default: a journey's aimed tries, or else up to 50 runs)",
     )
     add("--chaos-jobs", type=int, metavar="N", help="processes of a search (default: one for each core)")
     add("--chaos-dask", metavar="ADDRESS", help="search on this Dask cluster: tcp://HOST:PORT")

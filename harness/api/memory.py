@@ -1,4 +1,4 @@
-"""What a test's search leaves for the next command: its findings, the rest of an unfinished plan, and on
+"""What a test's search leaves for the next command: its findings, the aimed tries that it has made, and on
 request the names of accepted findings."""
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ keep_attributes(__name__)
 
 
 class SearchMemory:
-    """The files of one test in `runs/failures/`. `notes` say what has become of an unfinished plan."""
+    """The files of one test in `runs/failures/`. `notes` say whether unfinished aimed tries continue."""
 
     def __init__(self, caller: Caller, plan: Plan, given: Mapping[str, Any], definition: Definition) -> None:
         """A test with other settings is another search. Its command lines may have temporary paths, so they
@@ -63,19 +63,19 @@ class SearchMemory:
 
     def done(self, part: str = "") -> Collection[str]:
         """The digests of the attempts that earlier commands have covered with the same code. A test with
-        a second plan gives it a name in `part`."""
+        a second list of tries gives it a name in `part`."""
         if (unfinished := read_unfinished(self._unfinished(part))) is None:
             return ()
         if unfinished.fingerprint == self._fingerprint():
             return unfinished.done
-        self.notes.append("the unfinished plan of tries began again, because files or variables have changed")
+        self.notes.append("the aimed tries began again, because files or variables have changed")
         return ()
 
     def keep_done(self, done: Collection[str], part: str = "") -> None:
-        """With nothing `done`, the next command begins the plan again."""
+        """With nothing `done`, the next command begins the aimed tries again."""
         if done and (fingerprint := self._fingerprint()):
             write_unfinished(self._unfinished(part), done, fingerprint)
-            self.notes.append("the next command continues the plan of tries, unless the code changes")
+            self.notes.append("the next command continues the aimed tries, unless the code changes")
         else:
             self._unfinished(part).unlink(missing_ok=True)
 

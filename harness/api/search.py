@@ -54,7 +54,7 @@ RUNS_ALONE: Final = 5
 """The first runs are made in this process, because many bugs are found before a worker would have started."""
 NEAR_S: Final = 30.0
 OF_NODES: Final = "-nodes"
-"""Names the plan for the steps between nodes, which a scenario has beside the plan for its operations."""
+"""Names the list of tries for the steps between nodes. A scenario has another list for its operations."""
 FORBIDDING: Final = 'forbid_errors=["{}"]'
 START_METHOD: Final = "fork" if sys.platform == "linux" else "spawn"
 """Forked workers cost no imports, and a program need not guard its main code for them."""
@@ -158,9 +158,9 @@ class RecordedSearch:
             progress.conclude("\n  ".join(["stormcellar: the search was interrupted", *self._so_far()]))
             raise
         result = self._failed() if self._search.findings else self._passed()
-        is_planned_out = self._aimed is None or (self._aimed.is_finished and not self._aimed.unjudged)
+        made_all_tries = self._aimed is None or (self._aimed.is_finished and not self._aimed.unjudged)
         is_judged = result.status in ("valid", "invalid") and not self._search.has_enough
-        self._remember(is_whole=is_planned_out and is_judged and not self._request.only_earlier)
+        self._remember(is_whole=made_all_tries and is_judged and not self._request.only_earlier)
         result = with_notes(
             result, *self._earlier(), *dict.fromkeys(self._memory.notes), *self._on_accepting()
         )
@@ -226,9 +226,9 @@ class RecordedSearch:
         for aimed in filter(None, (self._aimed, self._steps)):
             remarks += aimed.remarks
             result = with_notes(result, *_on_exceptions(aimed, trials), *aimed.notes())
-        # Only a whole plan can show that an acceptance is no longer needed.
-        is_planned_out = self._aimed is None or self._aimed.is_finished
-        if result.valid and not self._request.only_earlier and is_planned_out:
+        # An acceptance may still be needed until all aimed tries have been made.
+        made_all_tries = self._aimed is None or self._aimed.is_finished
+        if result.valid and not self._request.only_earlier and made_all_tries:
             result = with_notes(result, *needless(self._own.accept, remarks))
         return result
 

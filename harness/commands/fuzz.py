@@ -140,7 +140,10 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
 def _print_coverage(aimed: AimedTries, console: Console) -> None:
     for note in aimed.notes():
         if isinstance(note, Unfinished):
-            text = f"{note.left:,} more of the tries were planned; raise --time or --runs to make them"
+            if note.left == 1:
+                text = "1 aimed try is left; raise --time or --runs to make it"
+            else:
+                text = f"{note.left:,} aimed tries are left; raise --time or --runs to make them"
         else:
             text = note if isinstance(note, str) else in_words(note)
         console.print(Text(text), soft_wrap=True)

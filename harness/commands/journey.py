@@ -68,7 +68,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     add("--strict", action="store_true", help="let lesser differences fail, too")
 
     add = parser.add_argument_group("the search").add_argument
-    add("--search-time", metavar="TIME", help="stop after this long (default: run the whole plan)")
+    add("--search-time", metavar="TIME", help="stop after this long (default: make all aimed tries)")
     add("--only-earlier", action="store_true", help="only try the findings of earlier searches")
     add("--accept-all", action="store_true", help="add all findings to the file of accepted ones")
     add("--replay", metavar="RUN", help="repeat the finding in this directory, instead of searching")

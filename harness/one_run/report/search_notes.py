@@ -29,7 +29,7 @@ class Covered(Note, frozen=True):
 
 
 class Unfinished(Note, frozen=True):
-    """The budget ended with this many tries `left`. Unless the plan `is_known`, they will lead to more."""
+    """The budget ended with this many tries `left`. Unless their list `is_known`, they will lead to more."""
 
     left: int
     seconds: float
@@ -74,7 +74,7 @@ def _covered(note: Covered) -> str:
 def _unfinished(note: Unfinished) -> str:
     amount = f"{'about' if note.is_known else 'at least'} {max(1, note.seconds):.0f} s more"
     remedy = "let the search run to its end, without -x or a search_time that is too short"
-    return f"the plan of tries was not finished, and needs {amount}; {remedy}"
+    return f"the aimed tries were not finished, and need {amount}; {remedy}"
 
 
 @in_words.register

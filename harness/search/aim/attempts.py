@@ -1,4 +1,4 @@
-"""An attempt: one try that the search has planned, and why."""
+"""An attempt: one try that the planner has chosen, and why."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PARTS: Final[tuple[Part, ...]] = get_args(Part)
 
 
 class Rank(IntEnum):
-    """The order of the plan, from what finds most for its cost."""
+    """The order of the aimed tries, from what finds most for its cost."""
 
     FIRST_LOOK = 0
     LIKELY = 1
@@ -34,7 +34,7 @@ class Rank(IntEnum):
     THREADS = 10
     """The stops of threads, each of which needs a fresh start."""
     VARIATION = 11
-    """A second fault. The plan counts as finished without these."""
+    """A second fault. The aimed tries count as finished without these."""
 
 
 class Attempt(NamedTuple):
@@ -55,7 +55,7 @@ class Attempt(NamedTuple):
     """What is added to the test's seed, if it is not calm."""
     needs_fresh_start: bool = False
     only_observes: bool = False
-    """Whether it only serves to plan other attempts, so that each command has to play it again."""
+    """Whether it only serves to choose other attempts, so that each command has to play it again."""
     run: Plan | None = None
     """A run with the random operations of its seed, which is played instead of the `draft`."""
 

@@ -33,7 +33,7 @@ BOOT_NS: Final = 3_000_000_000
 
 
 class BackgroundTries:
-    """Adds to the plan of `planner`. One job is interrupted up to `crashes_max` times in a row."""
+    """Adds to the tries of `planner`. One job is interrupted up to `crashes_max` times in a row."""
 
     def __init__(self, planner: Planner, crashes_max: int) -> None:
         self._planner = planner

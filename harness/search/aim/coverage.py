@@ -15,11 +15,11 @@ def covered(
     attempts: Iterable[Attempt], done: Collection[str], unseen: Collection[tuple[object, ...]] = ()
 ) -> str:
     """For example, `3 of 3 conflicting pairs (14 holds) and 52 of 60 failures of single steps`. It is empty
-    if nothing was planned. `unseen` are the pairs whose holds have not been planned yet."""
+    if no try was chosen. `unseen` are the pairs whose holds have not been chosen yet."""
     attempts = list(attempts)
-    planned = [attempt for attempt in attempts if attempt.rank < Rank.THREADS]
-    held = [attempt for attempt in planned if attempt.part in ("twins", "holds") and attempt.subject]
-    steps = [attempt for attempt in planned if attempt.part == "steps" and attempt.subject]
+    chosen = [attempt for attempt in attempts if attempt.rank < Rank.THREADS]
+    held = [attempt for attempt in chosen if attempt.part in ("twins", "holds") and attempt.subject]
+    steps = [attempt for attempt in chosen if attempt.part == "steps" and attempt.subject]
     parts = []
     if held or unseen:
         pairs = {*unseen, *(attempt.subject for attempt in held)}
@@ -33,13 +33,13 @@ def covered(
         failures = "failure of a single step" if len(kinds) == 1 else "failures of single steps"
         failed = {attempt.subject for attempt in steps if attempt.digest in done}
         parts.append(f"{len(failed)} of {len(kinds)} {failures}")
-    if any(attempt.digest in done and attempt.rank == Rank.AT_ONCE for attempt in planned):
+    if any(attempt.digest in done and attempt.rank == Rank.AT_ONCE for attempt in chosen):
         parts.append("each operation twice at once")
     if stops := [attempt for attempt in attempts if attempt.rank == Rank.THREADS and attempt.subject]:
         lines = {attempt.subject for attempt in stops}
         stopped = {attempt.subject for attempt in stops if attempt.digest in done}
         parts.append(f"{len(stopped)} of {counted(len(lines), 'line')} where threads share a variable")
-    if idle := [attempt for attempt in planned if attempt.rank == Rank.IDLE and attempt.digest in done]:
+    if idle := [attempt for attempt in chosen if attempt.rank == Rank.IDLE and attempt.digest in done]:
         idle_ns = sum(turn.pause_ns for attempt in idle for turn in attempt.draft.turns)
         parts.append(f"{idle_ns / 1e9:.0f} s of idle time")
     return " and ".join(filter(None, [", ".join(parts[:-1]), *parts[-1:]]))

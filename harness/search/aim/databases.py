@@ -118,7 +118,7 @@ class DatabasePlanner(Planner):
                 self._revealing.add(task.digest)
                 self._fail(step, str(aim), times)
 
-    def plan_ends(self) -> None:
+    def add_last_attempts(self) -> None:
         """The steps of the run without a fault are planned last, because a rare one may have been a part of
         the start, which only an occasion brings back."""
         for step, times in self._calm.items():

@@ -2,7 +2,7 @@
 with, and a crash after each of its steps.
 
 Two routes may send the same statements and still differ in what they do with the results. So equal statements
-only move a try to the end of the plan, and never remove it.
+only move a try to the end of the list, and never remove it.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ class JourneyPlanner(Planner):
             return None
         return cls(workload, allowed, plan.cluster in SIMULATED)
 
-    # The plan ----------------------------------------------------------------------------------------
+    # The list of tries -------------------------------------------------------------------------------
 
     def watch(self, play: Callable[[Draft], Tried], tries: Tries) -> Iterator[Tried]:
         lead_ns = LEAD_NS[self._is_simulated]
@@ -143,7 +143,7 @@ class JourneyPlanner(Planner):
             for attempt in self._stops.attempts(tried):
                 self.add(attempt)
 
-    def plan_ends(self) -> None:
+    def add_last_attempts(self) -> None:
         """Plans each pair that conflicts, the neighbors first, and a restart after the whole journey."""
         pairs = combinations(sorted(self._alone), 2) if "holds" in self.allowed.parts else ()
         for first, second in sorted(pairs, key=lambda pair: pair[1] - pair[0]):
@@ -297,13 +297,13 @@ class JourneyPlanner(Planner):
     def _untried(self) -> list[RequestSummary]:
         """The working requests of routes without a covered try, unless the user has skipped all their
         tries."""
-        planned, tried = set[int](), set[int]()
+        waiting, tried = set[int](), set[int]()
         for digest, attempt in self.attempts.items():
             if attempt.only_observes:
                 continue
             numbers = [number_of(op) for op in attempt.draft.operations if op.f == "request"][-2:]
-            (tried if digest in self.covered else planned).update(numbers)
-        skipped = self._alone.keys() - planned - tried
+            (tried if digest in self.covered else waiting).update(numbers)
+        skipped = self._alone.keys() - waiting - tried
         done = {self._request(number).route for number in tried | skipped}
         return [request for request in self._survey.requests if request.works and request.route not in done]
 

@@ -84,7 +84,7 @@ class Planner(ABC):
     def follow_up(self, task: Look | Attempt, tried: Tried) -> None:  # noqa: B027
         """Gets each try that has passed, and may plan more."""
 
-    def plan_ends(self) -> None:  # noqa: B027 -- not every planner has any
+    def add_last_attempts(self) -> None:  # noqa: B027 -- not every planner has any
         """Plans the attempts that need all first observations."""
 
     def excuse(self, task: Look | Attempt, tried: Tried) -> str:
@@ -93,11 +93,11 @@ class Planner(ABC):
         return ""
 
     def done(self) -> Collection[str]:
-        """What the next command gets as `covered`, if it continues this plan."""
+        """What the next command gets as `covered`, if it continues these tries."""
         return self.covered
 
     def notes(self) -> Sequence[Note | str]:
-        """What the user should know about the reach of the plan."""
+        """What the user should know about the reach of the aimed tries."""
         return []
 
     def requests(self) -> list[str]:
@@ -170,5 +170,5 @@ class Planner(ABC):
         return heappop(self._waiting)[-1] if self._waiting else None
 
     def waiting(self) -> list[Look | Attempt]:
-        """The rest of the plan, without second faults."""
+        """The tries that are left, without second faults."""
         return [task for rank, *_, task in self._waiting if rank < Rank.VARIATION]

@@ -175,7 +175,7 @@ class ScenarioPlanner(Planner):
     def with_past(self, failed: Tried) -> Case | None:
         return joined(self.declared, failed.before, failed.case) if failed.before else None
 
-    def plan_ends(self) -> None:
+    def add_last_attempts(self) -> None:
         self.add(Attempt("twins", Rank.AT_ONCE, ("at once",), self._twins_at_once(), is_calm=False))
         draft = one_by_one(self.look(self.operations).operations, self.pace.pause_ns)
         for _ in range(IDLE_ROUNDS):

@@ -145,7 +145,7 @@ class AimedTries(Phase[Tried | None]):
             if any(begun.task.rank == Rank.FIRST_LOOK for begun in self._begun):
                 return None
             self._has_ends = True
-            planner.plan_ends()
+            planner.add_last_attempts()
         # With fresh starts, a random run does more than a second fault for the same cost.
         has_extras = self._restores and not self._is_only_near
         while (task := planner.next()) is not None:
@@ -311,7 +311,7 @@ class AimedTries(Phase[Tried | None]):
             return f"aimed try {max(1, self.count)}"
         bound = "about" if self._is_known() else "at least"
         total, left_s = self._observed + len(self._left()), self._left_s() / max(1, self._workers)
-        return f"aimed try {self.count:,} of {bound} {total:,}; the plan needs {bound} {left_s:.0f} s more"
+        return f"aimed try {self.count:,} of {bound} {total:,}; the rest need {bound} {left_s:.0f} s more"
 
     @property
     def is_finished(self) -> bool:
@@ -362,7 +362,7 @@ class AimedTries(Phase[Tried | None]):
         return len(self._left()) * self.spent.seconds / max(1, self._observed - 1)
 
     def _is_known(self) -> bool:
-        """Whether the rest of the plan can lead to no further tries."""
+        """Whether the tries that are left can lead to no further ones."""
         return self._has_ends and all(isinstance(task, Attempt) for task in self._left())
 
 

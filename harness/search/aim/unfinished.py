@@ -1,7 +1,7 @@
-"""The file in which an unfinished plan of tries tells the next command where to continue.
+"""The file that tells the next command where to continue unfinished aimed tries.
 
 A try says nothing about other code, so the file has a fingerprint of whatever may decide how the service
-behaves, or what its schema is. In doubt, the plan begins again.
+behaves, or what its schema is. In doubt, the aimed tries begin again.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The random runs of a search of a user's programs, which find what no plan foresees.
+"""The random runs of a search of a user's programs, which find what no aimed try foresees.
 
 A run of real programs costs far more than one of the bundled store, and a test has time for only a few dozen.
 So the first round has a short run for each fault that applies. Later runs grow, and every second one has a

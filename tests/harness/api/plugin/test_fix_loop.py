@@ -66,7 +66,7 @@ def like(node):
     urlopen(f"{node.url}/like", b"").close()
 
 def test_likes(chaos_run, monkeypatch):
-    if "WORKERS" in os.environ:  # which so short a plan would not pay for
+    if "WORKERS" in os.environ:  # which so few tries would not pay for
         useful_workers = "stormcellar.harness.search.aim.search.AimedTries._useful_workers"
         monkeypatch.setattr(useful_workers, lambda self: 2)
     programs = {"app": [sys.executable, "app.py", "{host}", "{port}"], "db": Redis()}

@@ -67,7 +67,7 @@ def test_unrelated_nodes_cost_one_try():
     assert (aims, phase.notes(), phase.planner.done()) == (["watch"], [], ())
 
 
-def test_short_commands_finish_the_plan():
+def test_short_commands_make_all_tries():
     """Even though some tries miss their step, and another step only follows a failure."""
     shown = {"watch@restart": {"vote": 2}, "crash-after=append": {"snapshot": 1}}
     played, done = set(), ()

@@ -78,7 +78,7 @@ def test_seed_gives_the_same_tries():
     assert searched()[1].cases == searched()[1].cases
 
 
-def test_unfinished_plan_is_continued():
+def test_unfinished_tries_are_continued():
     whole, _, _ = searched(parts=["steps"])
     first, _, _ = searched(parts=["steps"], runs=2)
     assert any(isinstance(note, Unfinished) for note in first.notes())

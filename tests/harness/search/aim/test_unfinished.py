@@ -1,4 +1,4 @@
-"""An unfinished plan is only continued with the same code."""
+"""Unfinished aimed tries are only continued with the same code."""
 
 import sys
 from pathlib import Path
