@@ -121,10 +121,13 @@ nav:
       - tests.md
       - how-to/mutants.md
       - The harness:
+          - design/runs.md
           - design/simulator.md
           - design/search.md
           - design/journeys.md
+          - design/races.md
           - design/faults.md
+          - design/safety.md
       - The checkers:
           - design/checkers.md
           - design/linearizability.md
