@@ -133,18 +133,22 @@ def first_round(faults: Collection[str], definition: Definition) -> list[Mix]:
     cutting = tuple([f"{name}:all=0.5" for name in ("cancel", "disconnect") if name in faults])
     waiting = [name for name in faults if name not in (*losing, *MILD, "cancel", "disconnect", "worker")]
     mild = [name for name in MILD if name in faults]
-    return [
-        ((), CROWDED),
-        *[((f"{name}:response=0.5" if name == "reset" else name,), STEADY) for name in losing],
-        *[((f"kill:{name}",), STEADY._replace(size=2)) for name in databases if "kill" in faults],
-        *[(("worker",), LAGGING._replace(size=1, world=()))] * ("worker" in faults),
-        *[(cutting, BUSY)] * bool(cutting),
-        *[(cutting[:1], LAGGING)] * ("cancel" in faults),
-        *[((name,), PATIENT) for name in waiting],
-        ((), LAGGING._replace(size=3)),
-        *[(("reset:request=0.5",), PATIENT)] * ("reset" in faults),
-        *[(tuple(mild[first::3]), STEADY) for first in range(min(3, len(mild)))],
-    ]
+    mixes: list[Mix] = [((), CROWDED)]
+    mixes += [((f"{name}:response=0.5" if name == "reset" else name,), STEADY) for name in losing]
+    if "kill" in faults:
+        mixes += [((f"kill:{name}",), STEADY._replace(size=2)) for name in databases]
+    if "worker" in faults:
+        mixes.append((("worker",), LAGGING._replace(size=1, world=())))
+    if cutting:
+        mixes.append((cutting, BUSY))
+    if "cancel" in faults:
+        mixes.append((cutting[:1], LAGGING))
+    mixes += [((name,), PATIENT) for name in waiting]
+    mixes.append(((), LAGGING._replace(size=3)))
+    if "reset" in faults:
+        mixes.append((("reset:request=0.5",), PATIENT))
+    mixes += [(tuple(mild[first::3]), STEADY) for first in range(min(3, len(mild)))]
+    return mixes
 
 
 def _has_async_operations(node_class: type | None, definition: Definition) -> bool:

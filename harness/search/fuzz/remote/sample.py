@@ -61,7 +61,7 @@ def other_versions(ours: Mapping[str, str], theirs: Mapping[str, str]) -> str:
         (name for name in ours if ours[name] != theirs.get(name)), key=lambda name: name not in theirs
     )
     shown = [f"{name} {theirs.get(name, 'missing')} (here {ours[name]})" for name in names[:VERSIONS_SHOWN]]
-    more = f" and {len(names) - VERSIONS_SHOWN} more" * (len(names) > VERSIONS_SHOWN)
+    more = f" and {len(names) - VERSIONS_SHOWN} more" if len(names) > VERSIONS_SHOWN else ""
     return (
         f"the worker has {', '.join(shown)}{more}"
         if names
