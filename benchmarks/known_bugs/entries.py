@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from hashlib import sha256
 
 from searches import STOPPED, Outcome, has_words
 
 RELEASES = ("bad", "fixed")
 STATUSES = ("failed", "unknown", "vacuous")
 """Those that an entry can list. It cannot list `invalid`, because that is allowed by the names alone."""
+
+
+def digest_of(name: str) -> str:
+    """What an entry lists in place of a name that would tell how to exploit a project."""
+    return f"sha256:{sha256(name.encode()).hexdigest()[:16]}"
 
 
 @dataclass(frozen=True)
@@ -49,6 +55,11 @@ class Bug:
             return outcome.status == "invalid"
         return outcome.has_failed and has_words(" ".join([*outcome.names, outcome.text]), self.finding)
 
+    def missing_findings(self, outcome: Outcome) -> list[str]:
+        """The listed findings that the search of the fixed release did not show."""
+        shown = {*outcome.names, *map(digest_of, outcome.names)}
+        return [finding for finding in self.fixed_findings if finding not in shown]
+
     def problems(self, release: str, outcome: Outcome) -> list[str]:
         """Says in which ways the search of a release was worse than this entry expects."""
         if release == "bad" and self.is_missed:
@@ -57,7 +68,7 @@ class Bug:
             return [f"the search was stopped after {outcome.cpu_s:.0f} CPU s, before it had reached its end"]
         if release == "bad":
             return [] if self.is_shown_by(outcome) else ["the bug was not found"]
-        names = [name for name in outcome.names if name not in self.fixed_findings]
+        names = [name for name in outcome.names if {name, digest_of(name)}.isdisjoint(self.fixed_findings)]
         allowed = ["valid", *self.fixed_statuses]
         if outcome.names:
             allowed.append("invalid")

@@ -59,7 +59,7 @@ class Gate:
             self._explanations.append(f"{title}:\n{outcome.text}")
             self._problems += [f"{title}: {problem}" for problem in problems]
         elif release == "fixed":
-            gone = [finding for finding in bug.fixed_findings if finding not in outcome.names]
+            gone = bug.missing_findings(outcome)
             self._notes += [f"{title}: the listed finding {finding!r} did not appear" for finding in gone]
         return outcome
 

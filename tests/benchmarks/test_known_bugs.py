@@ -103,6 +103,8 @@ def faked(load, in_process, monkeypatch):
         ("fixed_findings=['a']", {"status": "invalid", "names": ["a"]}, 0),
         ("fixed_findings=['a']", {"status": "invalid", "names": ["a", "b"]}, 1),
         ("fixed_findings=['a']", {"status": "invalid", "names": ["a, b"]}, 1),
+        ("fixed_findings=['sha256:ca978112ca1bbdca']", {"status": "invalid", "names": ["a"]}, 0),
+        ("fixed_findings=['sha256:ca978112ca1bbdca']", {"status": "invalid", "names": ["b"]}, 1),
         ("fixed_findings=['a']", {"status": "invalid"}, 1),
         ("fixed_findings=['a']", {}, 0),
         ("fixed_findings=['a']", {"status": "unknown"}, 1),
