@@ -12,7 +12,7 @@ from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.bundled_store.sim.cluster import SimOptions
 from stormcellar.harness.core.plan.plan import Plan, node_names
 from stormcellar.harness.core.world.network import NetworkOptions
-from tests.support.judged import judged
+from tests.support.judged import judged_conclusively
 from tests.support.seeds import seeds
 
 LOSSY = SimOptions(core=PACE, spares=1, network=NetworkOptions(loss_fraction=0.01, duplicate_fraction=0.05))
@@ -29,5 +29,5 @@ def test_linearizable_during_membership_changes(seed: int, tmp_path: Path) -> No
         rate=150,
         seed=seed,
     )
-    verdict = judged(plan, tmp_path, options=LOSSY)
+    verdict = judged_conclusively(plan, tmp_path, options=LOSSY)
     assert verdict.status is Status.VALID, verdict.summary  # so each fault took effect, too

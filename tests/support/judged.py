@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
-from stormcellar.checkers.verdict import Verdict
+from msgspec.structs import replace
+
+from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.bundled_store.sim.host import MakeMachine
 from stormcellar.harness.core.interfaces.workload import Workload
@@ -36,3 +40,14 @@ def judged(
     recorded = execute(plan, pieces, RunDir(run_dir))
     assert not recorded.failures, recorded.failures
     return analyze(plan, pieces.workload, pieces.requested, recorded, RunDir(run_dir)).verdict
+
+
+def judged_conclusively(plan: Plan, run_dir: Path, **options: Any) -> Verdict:
+    """The same for a test that must pass with any seed. With some seeds, a short run is vacuous, for example
+    because no client happens to read old data after a crash. A longer run then takes its place."""
+    for factor in (1, 2, 4, 8):
+        shutil.rmtree(run_dir / "run", ignore_errors=True)
+        verdict = judged(replace(plan, time_limit_s=factor * plan.time_limit_s), run_dir / "run", **options)
+        if verdict.status is not Status.VACUOUS:
+            break
+    return verdict

@@ -9,7 +9,7 @@ from stormcellar.harness.bundled_store.library import LibraryCalls
 from stormcellar.harness.bundled_store.node_config import PACE
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
 from stormcellar.harness.core.plan.plan import Plan, node_names
-from tests.support.judged import judged
+from tests.support.judged import judged_conclusively
 from tests.support.seeds import seeds
 
 
@@ -34,7 +34,7 @@ def test_promises_hold_under_faults(workload, faults, seed, tmp_path):
         rate=150,
         seed=seed,
     )
-    verdict = judged(plan, tmp_path, options=SimOptions(core=PACE))
+    verdict = judged_conclusively(plan, tmp_path, options=SimOptions(core=PACE))
     assert verdict.status is Status.VALID, verdict
 
 
@@ -61,9 +61,10 @@ class OneSlowClient(SimCluster):
 def test_lock_workload_with_slow_client(seed, tmp_path):
     plan = Plan(workload="lock", nodes=node_names(3), concurrency=3, time_limit_s=8, rate=30, seed=seed)
     for name in ("first", "again"):
-        verdict = judged(plan, tmp_path / name, cluster=OneSlowClient)
+        verdict = judged_conclusively(plan, tmp_path / name, cluster=OneSlowClient)
         assert verdict.status is Status.VALID, verdict
-    assert (tmp_path / "first/history.jsonl").read_bytes() == (tmp_path / "again/history.jsonl").read_bytes()
+    first, again = (file.read_bytes() for file in tmp_path.glob("*/run/history.jsonl"))
+    assert first == again
 
 
 @pytest.mark.slow
