@@ -73,7 +73,7 @@ nightly-membership:
 KNOWN_BUGS := $(BIN)/python benchmarks/known_bugs
 ONE_BUG := persist-queue-get --list benchmarks/known_bugs/bugs.toml --fixed-runs 2
 nightly-library-bugs:
-	$(KNOWN_BUGS) table $(call by_size,$(ONE_BUG) --shrink-time 1,persist-queue-get redis-cancel redis-pool,--new-seeds 1)
+	$(KNOWN_BUGS) table $(call by_size,$(ONE_BUG) --shrink-time 1,persist-queue-get redis-cancel httpcore-timeout,--new-seeds 1)
 
 TRIALS := $(addprefix benchmarks/known_bugs/,blind.toml second_trial/jobs.toml second_trial/requests.toml)
 nightly-trial-bugs:
