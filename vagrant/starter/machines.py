@@ -28,7 +28,14 @@ _SSH_OPTIONS: Final = (
     "IdentitiesOnly yes",
     "LogLevel ERROR",
 )
-_SET_CLOCK_AND_PRINT_KEY: Final = "busybox hwclock --hctosys --utc && cat /etc/ssh/ssh_host_ed25519_key.pub"
+_SET_CLOCK_AND_PRINT_KEY: Final = """\
+rtc=/sys/class/rtc/rtc0/since_epoch
+read first <$rtc && now=$first || exit
+while [ "$now" = "$first" ]; do read now <$rtc || exit; done
+date -s "@$now.5" >/dev/null && cat /etc/ssh/ssh_host_ed25519_key.pub"""
+"""The hardware clock shows whole seconds, so this waits for its next tick. QEMU has dropped the fraction of a
+second when it set that clock, so half a second is added. Otherwise a machine could be up to two seconds
+behind, and the harness refuses a host whose clock is that far off."""
 
 _creating: Final = threading.Lock()
 """Machines are created one at a time, because the first Vagrant process makes what all of them share."""

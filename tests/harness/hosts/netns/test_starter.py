@@ -53,7 +53,7 @@ touch /run/libvirt/listening
 exec sleep 600""",
     "ssh": """
 if happens no-route || [ -e "$FAULTS/unreachable" ]; then echo 'ssh: No route to host' >&2; exit 255; fi
-case $* in *hwclock*) echo 'ssh-ed25519 KEY root@host' ;; esac""",
+case $* in *since_epoch*) echo 'ssh-ed25519 KEY root@host' ;; esac""",
     "tar": f"""
 if [ "$3" = --create ] && happens disk-full; then echo 'tar: No space left on device'; exit 2; fi
 exec {shutil.which("tar")} "$@" """,
