@@ -6,7 +6,7 @@ package, and docs/design/races.md gives the reasons.
 Beside the tests, which run as usual:
 
 plugin      the hooks of pytest; `stormcellar.django_runner` is the same for `manage.py test`
-sightings   notes each request with the tables that it uses
+operations  notes each request with the tables that it uses
 pairs       chooses the requests that are to overlap, and divides them into batches
 search      starts the loop for the pairs whose results are not known (`memory`, `code`), and keeps the ledger
 phase       gives the loop its jobs and suspects, which come from a `batch_process` (`results`)
@@ -15,8 +15,9 @@ options, verdict, output   what the user has asked for, what the search has foun
 In the sandbox of a batch:
 
 batch       starts the database, and has the batch's tests run again (`rerun`) to capture their requests
-meetings    finds rows on which both requests of a pair work
-tries       holds and kills them on a `bench`, and asks the judge
+setups      finds rows on which both requests of a pair work
+tries       chooses where to hold and kill them, and asks the judge
+schedules   plays each try and each serial order
 causes      names the statement that is to blame
 replay/     the copies of the tests' processes, the private database, and the sandbox itself
 """

@@ -19,13 +19,13 @@ from typing import Any, Final
 import msgspec
 
 from stormcellar.errors import Failed
-from stormcellar.harness.races.meetings import Meetings
+from stormcellar.harness.races.operations import RequestId
 from stormcellar.harness.races.pairs import requests_of
 from stormcellar.harness.races.replay.databases.choice import KINDS
 from stormcellar.harness.races.replay.messages import Capture, Site
 from stormcellar.harness.races.rerun import BEGUN, Rerun
 from stormcellar.harness.races.results import CONTINUE, PROVE, Assignment, Captured, Message
-from stormcellar.harness.races.sightings import RequestId
+from stormcellar.harness.races.setups import Setups
 from stormcellar.harness.races.tries import PairSearch
 
 RERUN: Final = "from stormcellar.harness.races.rerun import main; main()"
@@ -38,17 +38,17 @@ class Captures:
         self.found: dict[RequestId, Capture] = {}
         self.missing: dict[RequestId, str] = {}
         self._assignment, self._site = assignment, site
-        self._sightings = requests_of(assignment.pairs)
+        self._operations = requests_of(assignment.pairs)
         self._reruns = 0
 
     def collect(self) -> None:
         """Only the tests with wanted requests run. If that is not enough, a test may need the earlier ones of
         its file. If nothing works at all, Django's migrations may only be fit for another database."""
-        self._rerun(set(self._sightings), {id.test for id in self._sightings}, migrates=True)
+        self._rerun(set(self._operations), {id.test for id in self._operations}, migrates=True)
         migrates = bool(self.found)
         if self.missing:
             tests = self._with_earlier({id.test for id in self.missing})
-            if not migrates or not tests <= {id.test for id in self._sightings}:
+            if not migrates or not tests <= {id.test for id in self._operations}:
                 self._site.database.clear()
                 self._rerun(set(self.missing), tests, migrates)
 
@@ -91,8 +91,8 @@ class Captures:
         return reason
 
     def _flaw(self, id: RequestId, capture: Capture | None, error: str) -> str:
-        sighting = self._sightings[id]
-        if capture is not None and (capture.route, capture.status) == (sighting.route, sighting.status):
+        operation = self._operations[id]
+        if capture is not None and (capture.route, capture.status) == (operation.route, operation.status):
             return "" if len(capture.rows) == 1 else f"it uses {len(capture.rows)} databases instead of one"
         if error:
             return f"{id.test} fails on the private {self._site.database.title}, without a network: {error}"
@@ -134,8 +134,8 @@ def search(assignment: Assignment, folder: Path) -> None:
         _tell(Captured())
         databases = [name for capture in captures.found.values() for name in capture.rows]
         database.clear(source=databases[-1] if databases else "")
-        with closing(Meetings(site, captures.found, captures.missing)) as meetings:
-            searcher = PairSearch(meetings, assignment, _tell)
+        with closing(Setups(site, captures.found, captures.missing)) as setups:
+            searcher = PairSearch(setups, assignment, _tell)
             for pair in assignment.pairs:
                 _tell(searcher.search(pair))
 

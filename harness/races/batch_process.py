@@ -19,7 +19,7 @@ from stormcellar.errors import Failed
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.records.janitor import Janitor
 from stormcellar.harness.core.runner.signals import abandonment
-from stormcellar.harness.races.options import Options
+from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.replay import sandbox
 from stormcellar.harness.races.results import (
     Assignment,
@@ -33,7 +33,7 @@ EXIT_S: Final = 10.0
 class BatchProcess:
     """It only works between `ask` and its answer, and so it stops whenever the loop does."""
 
-    def __init__(self, assignment: Assignment, options: Options) -> None:
+    def __init__(self, assignment: Assignment, options: RaceOptions) -> None:
         self._assignment = msgspec.json.encode(assignment) + b"\n"
         self._is_working = False
         with ExitStack() as stack:

@@ -19,9 +19,9 @@ from stormcellar.harness.one_run.report.explanation.build import Fault, explain
 from stormcellar.harness.one_run.report.explanation.causes import StaleRead, stale_reads
 from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene
 from stormcellar.harness.one_run.report.explanation.value import Explanation
-from stormcellar.harness.races.meetings import Alone
-from stormcellar.harness.races.replay.replays import Flight
-from stormcellar.harness.races.results import Found, Kind, Party, Symptom
+from stormcellar.harness.races.replay.replays import Execution
+from stormcellar.harness.races.results import Finding, Kind, Party, Symptom
+from stormcellar.harness.races.setups import SoloRun
 from stormcellar.harness.statements.recording import Recording
 from stormcellar.harness.statements.step import Step
 
@@ -33,12 +33,12 @@ class Played(NamedTuple):
     """A try. The request that was held or killed is the first."""
 
     facts: Facts
-    requests: Sequence[Alone]
-    flights: Sequence[Flight]
+    requests: Sequence[SoloRun]
+    executions: Sequence[Execution]
 
     @property
     def steps(self) -> list[Step]:
-        return [step for flight in self.flights for step in flight.steps]
+        return [step for execution in self.executions for step in execution.steps]
 
 
 class Blamed:
@@ -52,24 +52,24 @@ class Blamed:
         """The position of the request that is to blame."""
         if self._stale:
             self._at = self._stale.read.step.operation or 0
-        elif self.kind == "error" and played.flights[0].status < 500:
+        elif self.kind == "error" and played.executions[0].status < 500:
             self._at = 1
-        self.route = played.requests[self._at].sighting.route
+        self.route = played.requests[self._at].operation.route
         self._table = "the response"
         if finding.tables:
             self._table = self._stale.read.access.name if self._stale else finding.tables[0]
         self._model = ""
         if self._stale and self._stale.own and self._table in finding.tables:
-            self._model = played.flights[self._at].models.get(self._stale.own.step, "")
+            self._model = played.executions[self._at].models.get(self._stale.own.step, "")
         names = [f"{self.kind}: {subject} in {self.route}" for subject in self._subjects()]
         as_in_file = tuple(" ".join(name.replace("#", "").split()) for name in names)
         self.symptom = Symptom(self.kind, as_in_file, self._cause(), self.route, self.harm)
 
-    def explained(self) -> Found:
+    def explained(self) -> Finding:
         finding, played, stale = self._finding, self._played, self._stale
         explanation = _explanation(finding, played)
         headline = finding.sentence
-        steps = [flight.held for flight in played.flights]
+        steps = [execution.held for execution in played.executions]
         if stale:
             steps[self._at], steps[1 - self._at] = (stale.own or stale.read).step, stale.change.step
         if stale and finding.tables:
@@ -81,24 +81,24 @@ class Blamed:
         else:
             remedy = remedies.in_users_words(remedies.LOCK_SHARED_ROW, played.steps)
         parties = [
-            Party(_title(alone), flight.status, alone.sighting.id.test, _place(step))
-            for alone, flight, step in zip(played.requests, played.flights, steps, strict=True)
+            Party(_title(solo), execution.status, solo.operation.id.test, _place(step))
+            for solo, execution, step in zip(played.requests, played.executions, steps, strict=True)
         ]
         details = headline, tuple(parties), self._difference(), remedy, explanation
-        return Found(self.kind, self.symptom.names, self.symptom.cause, self.route, self.harm, *details)
+        return Finding(self.kind, self.symptom.names, self.symptom.cause, self.route, self.harm, *details)
 
     def _subjects(self) -> list[str]:
         """What is wrong. A timestamp is only named if nothing else is, because it depends on the speed of the
         machine whether two of them differ enough."""
         finding = self._finding
         if self.kind == "error":
-            ended = self._played.flights[self._at].ended
+            ended = self._played.executions[self._at].ended
             return [ended.error.partition(":")[0] if ended and ended.error else finding.family]
         if self.kind == "crash":
             return ["half-done change"]
         if not finding.columns:
             return ["two winners" if finding.harm is Harm.DUPLICATE else f"wrong {finding.family}"]
-        changes = [change for alone in self._played.requests for change in alone.changes]
+        changes = [change for solo in self._played.requests for change in solo.changes]
         stamps = {name for change in changes for name in _timestamps(change)}
         return [name for name in finding.columns if name not in stamps] or finding.columns
 
@@ -130,7 +130,7 @@ class Blamed:
 
     def _difference(self) -> str:
         """The judge indents each difference below the order with which it has compared."""
-        ended = self._played.flights[self._at].ended
+        ended = self._played.executions[self._at].ended
         if self.kind == "error" and ended and ended.error:
             return ended.error
         differences = [line.strip() for line in self._finding.lines if line.startswith(" ")]
@@ -188,21 +188,21 @@ def _only_renews_times(change: Change) -> bool:
 
 def _explanation(finding: SerialAnomaly, played: Played) -> Explanation:
     requests = []
-    for span, flight in zip(played.facts.spans, played.flights, strict=True):
-        outcome = f"got {flight.status or 'no response'}"
-        times = flight.began_ns, flight.ended_ns
-        title, name = f"request {span.position + 1}", flight.replay.request.title
-        requests.append(RequestAttempt(flight.operation, title, *times, outcome, name=name))
-    first = played.flights[0]
+    for span, execution in zip(played.facts.spans, played.executions, strict=True):
+        outcome = f"got {execution.status or 'no response'}"
+        times = execution.began_ns, execution.ended_ns
+        title, name = f"request {span.position + 1}", execution.replay.request.title
+        requests.append(RequestAttempt(execution.operation, title, *times, outcome, name=name))
+    first = played.executions[0]
     faults = [] if first.ended else [Fault("the kill of app", "the kill of app", first.ended_ns, ["app"])]
     recording = Recording(played.steps, start_ns=first.began_ns)
     made = explain(finding.sentence, recording, requests, faults, spoiled=finding.tables)
     return replace(made, assertion=tuple(finding.lines))
 
 
-def _title(alone: Alone) -> str:
-    title = alone.flight.replay.request.title
-    return title if len(title) <= TITLE_CHARS else alone.sighting.route
+def _title(solo: SoloRun) -> str:
+    title = solo.execution.replay.request.title
+    return title if len(title) <= TITLE_CHARS else solo.operation.route
 
 
 def _place(step: Step | None) -> str:

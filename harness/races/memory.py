@@ -12,11 +12,14 @@ from msgspec.structs import replace
 
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.races.code import REST, file_of, unit_of, units_of
+from stormcellar.harness.races.operations import Suite
 from stormcellar.harness.races.pairs import Pair
-from stormcellar.harness.races.results import Searched
-from stormcellar.harness.races.sightings import Suite
+from stormcellar.harness.races.results import PairResult
+from stormcellar.old_names import keep_attributes
 
-FORMAT: Final = 3
+keep_attributes(__name__)
+
+FORMAT: Final = 4
 
 
 class _Stored(msgspec.Struct):
@@ -26,13 +29,13 @@ class _Stored(msgspec.Struct):
     format: int = FORMAT
     surroundings: str = ""
     units: dict[str, str] = {}
-    results: dict[str, Searched] = {}
+    results: dict[str, PairResult] = {}
     test_files: dict[str, list[str]] = {}
     codes: list[frozenset[str]] = []
     code_numbers: dict[str, list[int]] = {}
 
 
-class Memory:
+class SuiteMemory:
     """A changed function ends the results of the requests that have run it, and a changed file of tests ends
     those of its tests. Any other change may be one of a model, a setting or a fixture, so it ends all."""
 
@@ -59,10 +62,10 @@ class Memory:
         self._stored.results = _self_reliant(old.results, unchanged)
         self._stored.test_files = {digest: old.test_files[digest] for digest in self._stored.results}
 
-    def results_for(self, pairs: Sequence[Pair]) -> dict[str, Searched]:
+    def results_for(self, pairs: Sequence[Pair]) -> dict[str, PairResult]:
         return _self_reliant(self._stored.results, {pair.digest for pair in pairs})
 
-    def keep(self, pairs: Sequence[Pair], results: Mapping[str, Searched]) -> None:
+    def keep(self, pairs: Sequence[Pair], results: Mapping[str, PairResult]) -> None:
         """A result that is replaced ends those that rely on it. Raises OSError and `ArtifactsError`."""
         stored = self._stored
         same = [digest for digest, result in stored.results.items() if results.get(digest, result) == result]
@@ -83,12 +86,12 @@ def _packed(stored: _Stored) -> _Stored:
     return replace(stored, results=results, codes=list(numbers), code_numbers=code_numbers)
 
 
-def _has_moved(result: Searched, changed_files: Collection[str]) -> bool:
+def _has_moved(result: PairResult, changed_files: Collection[str]) -> bool:
     """Whether the lines that its findings name may have other numbers now."""
     return bool(result.found) and any(file_of(unit) in changed_files for code in result.code for unit in code)
 
 
-def _self_reliant(results: Mapping[str, Searched], digests: Collection[str]) -> dict[str, Searched]:
+def _self_reliant(results: Mapping[str, PairResult], digests: Collection[str]) -> dict[str, PairResult]:
     """The results with these digests, without those that rely on any other."""
     kept = {digest: results[digest] for digest in digests if digest in results}
     while lacking := [digest for digest, result in kept.items() if not result.relies_on <= kept.keys()]:

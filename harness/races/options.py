@@ -12,13 +12,16 @@ from typing import Any, Final
 from stormcellar.duration import positive_seconds
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.races.rerun import Command
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 ACCEPTED: Final = "races-accepted.txt"
 FOLDER: Final = "runs/races"
 
 
 @dataclass(frozen=True)
-class Options:
+class RaceOptions:
     """`root` is the project's folder, and `environment` is the one with which the `command` was started."""
 
     root: Path
@@ -32,10 +35,10 @@ class Options:
     database: str = ""
 
 
-def options_of(flags: Mapping[str, Any], root: Path, command: Command) -> Options:
+def options_of(flags: Mapping[str, Any], root: Path, command: Command) -> RaceOptions:
     """Takes the parsed command line. It raises `InvalidInput` for a wrong value, before any test runs."""
     limit = flags["races_time"]
     seconds = positive_seconds("--races-time", limit, InvalidInput) if limit else math.inf
     ignored = tuple(name.strip() for given in flags["races_ignore"] or () for name in given.split(","))
     switches = flags["races_accept"], flags["races_strict"], flags["races_again"]
-    return Options(root, command, dict(os.environ), seconds, ignored, *switches, flags["races_db"] or "")
+    return RaceOptions(root, command, dict(os.environ), seconds, ignored, *switches, flags["races_db"] or "")

@@ -16,7 +16,7 @@ from stormcellar.harness.one_run.report.html.findings import Listed, findings_pa
 from stormcellar.harness.races.code import unwatched_libraries
 from stormcellar.harness.races.options import ACCEPTED, FOLDER
 from stormcellar.harness.races.replay.databases.choice import KINDS
-from stormcellar.harness.races.results import Fate, Found, Kind
+from stormcellar.harness.races.results import Fate, Finding, Kind
 from stormcellar.harness.races.verdict import SuiteResult
 
 BLOCK_LINES_MAX: Final = 40
@@ -74,7 +74,7 @@ class Output:
             *self.coverage(),
         ]
 
-    def block(self, alike: Sequence[Found]) -> list[str]:
+    def block(self, alike: Sequence[Finding]) -> list[str]:
         worst = alike[0]
         lines = []
         for letter, party in zip("AB", worst.parties, strict=False):
@@ -114,7 +114,7 @@ class Output:
                 f"Not searched: the data that you reach through {', '.join(uses)}. That needs a journey."
             )
         writers = {
-            sighting.route for sighting in suite.sightings if sighting.writes and sighting.status < 500
+            operation.route for operation in suite.operations if operation.writes and operation.status < 500
         }
         reached = writers | {route.partition(" ")[2] for route in writers}
         if views := sorted(suite.writing_views - reached):
@@ -184,10 +184,8 @@ class Output:
 
     def _not_compared(self) -> Iterator[str]:
         result = self._result
-        alone = [result.results.get(pair.digest) for pair in result.pairs.chosen if pair.kind == "itself"]
-        lacking = [
-            searched.unknown for searched in alone if searched and searched.tries and not searched.gaps
-        ]
+        solo = [result.results.get(pair.digest) for pair in result.pairs.chosen if pair.kind == "itself"]
+        lacking = [searched.unknown for searched in solo if searched and searched.tries and not searched.gaps]
         unknown = set.intersection(*lacking) if lacking else set()
         ignored = [name for name in result.options.ignored if name not in unknown]
         yield f"Not compared: {', '.join([*ignored, NEVER_COMPARED])}."
@@ -238,7 +236,7 @@ class Output:
                 else "No race was found."
             )
 
-    def _repetition(self, found: Found) -> str:
+    def _repetition(self, found: Finding) -> str:
         options = self._result.options
         own = {party.test for party in found.parties}
         words = [self._argument_for(test) for test in self._result.suite.tests if test in own]
@@ -272,10 +270,10 @@ class Output:
             yield f"Details: {os.path.relpath(path)}"
 
 
-def by_cause(findings: Sequence[Found]) -> list[list[Found]]:
+def by_cause(findings: Sequence[Finding]) -> list[list[Finding]]:
     """The worst comes first, and of equally bad ones the one with the most callers. A race without a known
     cause, such as a wrong status, joins the worst cause of its view."""
-    groups: dict[str, list[Found]] = {}
+    groups: dict[str, list[Finding]] = {}
     of_views: dict[tuple[Kind, str], str] = {}
     for found in sorted(findings, key=lambda found: not found.cause):
         of_view = of_views.setdefault((found.kind, found.route), found.cause or found.title)

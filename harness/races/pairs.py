@@ -10,7 +10,7 @@ from typing import Final, Literal, NamedTuple
 from msgspec import Struct
 
 from stormcellar.harness.races.code import digest_of
-from stormcellar.harness.races.sightings import RequestId, Sighting, Suite
+from stormcellar.harness.races.operations import Operation, RequestId, Suite
 
 COPIES_MAX: Final = 96
 """The requests of one batch. Each is a sleeping process while its batch is searched."""
@@ -24,8 +24,8 @@ class Pair(Struct, frozen=True):
     """A request with `itself`, with its `follower` in the same test, or with any `other` one."""
 
     kind: Literal["itself", "follower", "other"]
-    first: Sighting
-    second: Sighting
+    first: Operation
+    second: Operation
 
     @property
     def name(self) -> str:
@@ -47,14 +47,14 @@ class Pairs(NamedTuple):
 def pairs_of(suite: Suite) -> Pairs:
     """The cheap and likely pairs come first, in case the time runs out."""
     places = {test: place for place, test in enumerate(suite.tests)}
-    usable = [sighting for sighting in suite.sightings if sighting.status < 500]
-    sightings = sorted(usable, key=lambda sighting: places.get(sighting.id.test, 0))
-    alike: dict[str, list[Sighting]] = {}
-    for sighting in sightings:
-        if sighting.writes:
-            alike.setdefault(sighting.signature, []).append(sighting)
+    usable = [operation for operation in suite.operations if operation.status < 500]
+    operations = sorted(usable, key=lambda operation: places.get(operation.id.test, 0))
+    alike: dict[str, list[Operation]] = {}
+    for operation in operations:
+        if operation.writes:
+            alike.setdefault(operation.signature, []).append(operation)
     distinct = [own[0] for own in alike.values()]
-    chosen = [*(Pair("itself", sighting, sighting) for sighting in distinct), *_followers(sightings)]
+    chosen = [*(Pair("itself", operation, operation) for operation in distinct), *_followers(operations)]
     for first, *others in alike.values():  # the same path, but probably with other values
         if others and _may_collide(first, first):
             chosen.append(Pair("other", first, others[0]))
@@ -71,12 +71,12 @@ def pairs_of(suite: Suite) -> Pairs:
     return Pairs([*chosen, *_broadest_first(conflicting)], left_out)
 
 
-def _nearest_first(sightings: Sequence[Sighting]) -> Iterator[tuple[int, int]]:
+def _nearest_first(operations: Sequence[Operation]) -> Iterator[tuple[int, int]]:
     """The positions of any two of which the first writes a table that the second uses."""
-    written = [sighting.writes for sighting in sightings]
-    used = [sighting.reads | sighting.writes for sighting in sightings]
-    for distance in range(1, len(sightings)):
-        for one in range(len(sightings) - distance):
+    written = [operation.writes for operation in operations]
+    used = [operation.reads | operation.writes for operation in operations]
+    for distance in range(1, len(operations)):
+        for one in range(len(operations) - distance):
             if not written[one].isdisjoint(used[one + distance]):
                 yield one, one + distance
 
@@ -93,27 +93,27 @@ def _broadest_first(pairs: Sequence[Pair]) -> list[Pair]:
     return [pairs[number] for number in sorted(range(len(pairs)), key=rounds.__getitem__)]
 
 
-def _followers(sightings: Sequence[Sighting]) -> Iterator[Pair]:
+def _followers(operations: Sequence[Operation]) -> Iterator[Pair]:
     """Pairs each request with the test's last writer, and with the last one of its own route. That includes a
     refused request, because the refusal shows that the test has reached a limit."""
     seen: set[tuple[str, str]] = set()
-    for _, of_test in groupby(sightings, lambda sighting: sighting.id.test):
-        writers: list[Sighting] = []
-        for sighting in of_test:
-            of_route = [writer for writer in writers if writer.route == sighting.route]
+    for _, of_test in groupby(operations, lambda operation: operation.id.test):
+        writers: list[Operation] = []
+        for operation in of_test:
+            of_route = [writer for writer in writers if writer.route == operation.route]
             for earlier in (*writers[-1:], *of_route[-1:]):
-                signatures = earlier.signature, sighting.signature
-                if signatures not in seen and earlier.writes & (sighting.reads | sighting.writes):
+                signatures = earlier.signature, operation.signature
+                if signatures not in seen and earlier.writes & (operation.reads | operation.writes):
                     seen.add(signatures)
-                    yield Pair("follower", earlier, sighting)
-            if sighting.writes:
-                writers.append(sighting)
+                    yield Pair("follower", earlier, operation)
+            if operation.writes:
+                writers.append(operation)
 
 
-def _may_collide(one: Sighting, two: Sighting) -> bool:
+def _may_collide(one: Operation, two: Operation) -> bool:
     """Two requests are in some serial order unless each can miss or overwrite something of the other's."""
 
-    def disturbs(writer: Sighting, other: Sighting) -> bool:
+    def disturbs(writer: Operation, other: Operation) -> bool:
         return bool(writer.writes & (other.reads | other.changes))
 
     is_checked = bool(one.inserts & two.inserts & (one.reads | two.reads))
@@ -142,5 +142,5 @@ def batches(pairs: Sequence[Pair], suite: Suite) -> Iterator[list[Pair]]:
         yield [pairs[number] for number in sorted(batch)]
 
 
-def requests_of(pairs: Sequence[Pair]) -> dict[RequestId, Sighting]:
-    return {sighting.id: sighting for pair in pairs for sighting in (pair.first, pair.second)}
+def requests_of(pairs: Sequence[Pair]) -> dict[RequestId, Operation]:
+    return {operation.id: operation for pair in pairs for operation in (pair.first, pair.second)}

@@ -16,19 +16,22 @@ from stormcellar.harness.races.results import (
     PROVE,
     Assignment,
     Captured,
-    Found,
+    Finding,
     Message,
+    PairResult,
     Proof,
-    Searched,
     Symptom,
 )
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 CHECKER: Final = "races"
 
 
-class Overlaps(Phase[Message]):
+class SuitePhase(Phase[Message]):
     """A job lets the present batch work until it has seen a symptom or finished a pair. The phase is also the
     loop's `Examiner`, because only that batch can prove a symptom. It adds each finished pair to `result`."""
 
@@ -57,7 +60,7 @@ class Overlaps(Phase[Message]):
         self.budget = Budget()
         if isinstance(result, Captured):
             self._is_capturing = False
-        elif isinstance(result, Searched):
+        elif isinstance(result, PairResult):
             self.budget = Budget(seconds=self._result.options.seconds)
             result.code = [self._codes.setdefault(code, code) for code in result.code]
             self._result.results[result.digest] = result
@@ -78,7 +81,7 @@ class Overlaps(Phase[Message]):
     def shrink(self, suspect: Suspect, tries: Tries) -> None:
         """Two requests with one hold cannot get any smaller."""
 
-    def confirm(self, suspect: Suspect) -> Found | None:
+    def confirm(self, suspect: Suspect) -> Finding | None:
         """A finding that turns out to be accepted must not stand for others."""
         proof = self._ask(PROVE)
         assert isinstance(proof, Proof)

@@ -17,8 +17,8 @@ from _pytest.junitxml import xml_key
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.core.interfaces.progress import Progress, showing
 from stormcellar.harness.races import rerun
+from stormcellar.harness.races.operations import Numbering, Observer, Suite
 from stormcellar.harness.races.options import options_of
-from stormcellar.harness.races.sightings import Numbering, Observer, Suite
 
 ALONE: Final = {
     **dict.fromkeys(("lf", "failedfirst", "stepwise", "usepdb", "trace", "reuse_db", "distload"), False),
@@ -55,7 +55,7 @@ class _Phases:
 
 
 class Watching(_Phases):
-    """With xdist, each worker hands its sightings to the main process, so pairs across workers are
+    """With xdist, each worker hands its operations to the main process, so pairs across workers are
     searched."""
 
     def __init__(self, config: pytest.Config) -> None:

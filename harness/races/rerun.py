@@ -13,12 +13,12 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from stormcellar.harness.races.operations import Numbering, RequestId
 from stormcellar.harness.races.replay import clients, for_django, hook
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.copies import leave_copy
 from stormcellar.harness.races.replay.for_sqlalchemy import Redirection
 from stormcellar.harness.races.replay.messages import Capture, Site
-from stormcellar.harness.races.sightings import Numbering, RequestId
 
 BEGUN: Final = None
 """The key of the journal's entries that name a test as it begins."""

@@ -10,6 +10,9 @@ from stormcellar.checkers.serial.findings import Harm
 from stormcellar.harness.one_run.report.explanation.value import Explanation
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.rerun import Command
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 Kind = Literal["race", "error", "crash", "lesser"]
 Fate = Literal["covered", "needless", "apart", "postponed", "blocked", "waiting"]
@@ -53,7 +56,7 @@ class Symptom(Struct, frozen=True, tag=True):
         return self.names[0] + more
 
 
-class Found(Symptom, frozen=True):
+class Finding(Symptom, frozen=True):
     """A symptom that the judge has proved."""
 
     headline: str
@@ -66,14 +69,14 @@ class Found(Symptom, frozen=True):
 class Proof(Struct, frozen=True, tag=True):
     """What remains of the symptoms of a try after all serial plays."""
 
-    found: list[Found]
+    found: list[Finding]
 
 
 class Captured(Struct, frozen=True, tag=True):
     """The tests of a batch have run again, so its pairs come next."""
 
 
-class Searched(Struct, tag=True):
+class PairResult(Struct, tag=True):
     """The result for the pair with this `digest`.
 
     `gaps` says why a route was not searched completely. A pair `is_apart` if we found no rows on which both
@@ -83,7 +86,7 @@ class Searched(Struct, tag=True):
 
     digest: str
     tries: int = 0
-    found: list[Found] = []
+    found: list[Finding] = []
     unproved: list[Symptom] = []
     unknown: set[str] = field(default_factory=set)
     gaps: dict[str, str] = {}
@@ -125,4 +128,4 @@ class Assignment(Struct, frozen=True):
     """The time that the tests get to run again."""
 
 
-Message = Captured | Symptom | Proof | Searched
+Message = Captured | Symptom | Proof | PairResult

@@ -19,16 +19,16 @@ from stormcellar.harness.one_run.report.search_notes import EarlierFinding
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.races.batch_process import why_no_sandbox
 from stormcellar.harness.races.code import digest_of, surroundings
-from stormcellar.harness.races.memory import Memory
-from stormcellar.harness.races.options import ACCEPTED, FOLDER, Options
+from stormcellar.harness.races.memory import SuiteMemory
+from stormcellar.harness.races.operations import Suite
+from stormcellar.harness.races.options import ACCEPTED, FOLDER, RaceOptions
 from stormcellar.harness.races.pairs import Pair, batches, pairs_of, requests_of
-from stormcellar.harness.races.phase import CHECKER, Overlaps
+from stormcellar.harness.races.phase import CHECKER, SuitePhase
 from stormcellar.harness.races.replay import for_django
 from stormcellar.harness.races.replay.databases.choice import choose
 from stormcellar.harness.races.results import (
     Assignment,
 )
-from stormcellar.harness.races.sightings import Suite
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.search.accepted_names import append_names
 from stormcellar.harness.search.ledger import Entry, Ledger
@@ -39,8 +39,8 @@ RERUN_MIN_S: Final = 300.0
 RERUN_SLOWDOWN: Final = 10
 
 
-def search_suite(suite: Suite, options: Options) -> SuiteResult:
-    """After Ctrl-C, the next command continues."""
+def search_suite(suite: Suite, options: RaceOptions) -> SuiteResult:
+    """Searches a suite for races, and keeps the results, so that the next command continues after Ctrl-C."""
     result = SuiteResult(options, suite, pairs_of(suite))
     if not (pairs := result.pairs.chosen):
         return result
@@ -56,7 +56,7 @@ def search_suite(suite: Suite, options: Options) -> SuiteResult:
         options.ignored,
         options.is_strict,
     )
-    memory = Memory(options.root / FOLDER / "searched.json", suite, around)
+    memory = SuiteMemory(options.root / FOLDER / "searched.json", suite, around)
     ledger = Ledger(options.root / FOLDER / "failures" / "race")
     try:
         result.accepted = set(accepted_names(options.root / ACCEPTED))
@@ -106,7 +106,7 @@ def _search(result: SuiteResult, ledger: Ledger) -> None:
             part.sort(key=lambda pair: pair.name not in failed)
         parts.sort(key=lambda part: part[0].name not in failed)
     assignments = (_assignment(part, result, has_sandbox=not lack) for part in parts)
-    with closing(Overlaps(assignments, result)) as phase:
+    with closing(SuitePhase(assignments, result)) as phase:
         Search([phase], Player(Tries(NAMES_ONLY)), phase, most=sys.maxsize).run()
 
 

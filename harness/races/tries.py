@@ -8,13 +8,13 @@ from itertools import chain
 
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.findings import Harm, Judged, Undecided
-from stormcellar.harness.races.bench import Bench
 from stormcellar.harness.races.causes import Blamed, Played
 from stormcellar.harness.races.code import is_own_file, unit_of
-from stormcellar.harness.races.meetings import Alone, Meetings, NotReplayable, Unsteady
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.replays import Stuck
-from stormcellar.harness.races.results import Assignment, Found, Message, Proof, Searched, Symptom
+from stormcellar.harness.races.results import Assignment, Finding, Message, PairResult, Proof, Symptom
+from stormcellar.harness.races.schedules import ScheduleRunner
+from stormcellar.harness.races.setups import NotReplayable, Setups, SoloRun, Unsteady
 from stormcellar.harness.search.aim import holds
 from stormcellar.harness.search.aim.observations import Seen
 from stormcellar.harness.statements.datastores.errors import NotRestorable
@@ -24,8 +24,8 @@ class PairSearch:
     """Remembers the tries of all pairs, so that none is made twice. `tell` passes a message to the search's
     loop, and returns whether that asks for a proof."""
 
-    def __init__(self, meetings: Meetings, assignment: Assignment, tell: Callable[[Message], bool]) -> None:
-        self._meetings = meetings
+    def __init__(self, setups: Setups, assignment: Assignment, tell: Callable[[Message], bool]) -> None:
+        self._setups = setups
         self._ignored = (SESSIONS, *assignment.ignored)
         self._is_strict = assignment.is_strict
         self._tell = tell
@@ -37,8 +37,8 @@ class PairSearch:
         self._code_of_tries: set[str] = set()
         """The units that have sent statements in the present pair's tries. A retry only runs there."""
 
-    def search(self, pair: Pair) -> Searched:
-        result = Searched(pair.digest)
+    def search(self, pair: Pair) -> PairResult:
+        result = PairResult(pair.digest)
         self._code_of_tries.clear()
         try:
             self._search_steadily(pair, result)
@@ -46,54 +46,54 @@ class PairSearch:
             result.gaps[error.route] = error.reason
             result.lacks_replay = not isinstance(error, Unsteady)
         except (Stuck, NotRestorable) as error:
-            self._meetings.replays.abandon()
-            self._meetings.replays.retire()
+            self._setups.replays.abandon()
+            self._setups.replays.retire()
             result.gaps[" with ".join(dict.fromkeys([pair.first.route, pair.second.route]))] = str(error)
         result.code.append(frozenset(self._code_of_tries))
-        for sighting in (pair.first, pair.second):
-            result.code.append(frozenset(self._meetings.code.get(sighting.id, ())))
+        for operation in (pair.first, pair.second):
+            result.code.append(frozenset(self._setups.code.get(operation.id, ())))
         result.relies_on.discard(result.digest)
         return result
 
-    def _search_steadily(self, pair: Pair, result: Searched) -> None:
+    def _search_steadily(self, pair: Pair, result: PairResult) -> None:
         """A mock may only run out of answers after several replays, and new workers cure that."""
         while True:
             try:
                 return self._search(pair, result)
             except Unsteady as error:
-                if not self._meetings.use_fresh_workers(error.sighting):
+                if not self._setups.use_fresh_workers(error.operation):
                     raise
 
-    def _search(self, pair: Pair, result: Searched) -> None:
-        one, two = (self._meetings.at_home(sighting).host for sighting in (pair.first, pair.second))
+    def _search(self, pair: Pair, result: PairResult) -> None:
+        one, two = (self._setups.at_home(operation).host for operation in (pair.first, pair.second))
         if not one.commits or (pair.kind == "other" and not two.commits):  # it has rolled back its writes
             return
         untried = chain(self._new_holds(pair, one, two, result), self._new_holds(pair, two, one, result))
         if pair.kind == "other" and not any(untried):
             return
-        if (meeting := self._meetings.of(pair)) is None:
+        if (setup := self._setups.of(pair)) is None:
             result.is_apart = True
             return
-        bench = Bench(self._meetings, meeting, self._ignored)
+        runner = ScheduleRunner(self._setups, setup, self._ignored)
         for held, other in [(0, 0)] if pair.kind == "itself" else [(0, 1), (1, 0)]:
-            own, theirs = bench.requests[held], bench.requests[other]
+            own, theirs = runner.requests[held], runner.requests[other]
             for seen in self._new_holds(pair, own, theirs, result):
-                symptoms = self._judge(bench, bench.overlap(held, seen, other), result)
+                symptoms = self._judge(runner, runner.overlap(held, seen, other), result)
                 if symptoms is not None:
                     self._postpone(symptoms, own, seen, theirs)
                     self._done[_try_of(pair, own, seen, theirs)] = result.digest
         if pair.kind == "itself":
-            self._crash(bench, result)
+            self._crash(runner, result)
             result.unknown = self._unknown_names()
 
     def _unknown_names(self) -> set[str]:
         unknown = set(self._ignored) - {SESSIONS}
-        for state in self._meetings.states.values():
+        for state in self._setups.states.values():
             for table, columns in state.columns().items():
                 unknown -= {table, *(f"{table}.{column}" for column in columns)}
         return unknown
 
-    def _new_holds(self, pair: Pair, own: Alone, other: Alone, result: Searched) -> Iterator[Seen]:
+    def _new_holds(self, pair: Pair, own: SoloRun, other: SoloRun, result: PairResult) -> Iterator[Seen]:
         """Of the planner's holds, those before a change, because the next change has a stale value, too. A
         request without any, such as a single UPDATE, still overlaps itself."""
         steps = {seen.name: seen for seen in own.observation.own if seen.changes}
@@ -110,65 +110,65 @@ class PairSearch:
             else:
                 yield seen
 
-    def _postpone(self, symptoms: Sequence[Symptom], own: Alone, seen: Seen, other: Alone) -> None:
+    def _postpone(self, symptoms: Sequence[Symptom], own: SoloRun, seen: Seen, other: SoloRun) -> None:
         """More holds at the place of a serious race would mostly show it again. They wait for as long as it
         fails the command, so nothing can hide behind it in a command that passes."""
         with_anybody, with_other = _places(own, seen, other)
         for symptom in symptoms:
             if symptom.harm <= Harm.DUPLICATE and symptom.origin in self._failing:
-                self._postponed[with_anybody if symptom.route == own.sighting.route else with_other] = (
+                self._postponed[with_anybody if symptom.route == own.operation.route else with_other] = (
                     symptom.origin
                 )
 
-    def _crash(self, bench: Bench, result: Searched) -> None:
+    def _crash(self, runner: ScheduleRunner, result: PairResult) -> None:
         """Kills the request before the first change after each commit, until it is left half done."""
-        own, has_committed = bench.requests[0], False
+        own, has_committed = runner.requests[0], False
         for seen in own.observation.own:
             if not seen.changes:
                 continue
-            keys = ("half done", own.sighting.route), ("crash", _statement_of(own, seen))
+            keys = ("half done", own.operation.route), ("crash", _statement_of(own, seen))
             if earlier := self._done.get(keys[0]) or self._done.get(keys[1]):
                 result.relies_on.add(earlier)
             elif has_committed:
-                found = self._judge(bench, bench.crash(seen), result) or ()
+                found = self._judge(runner, runner.crash(seen), result) or ()
                 self._done[keys[0] if any(each.kind == "crash" for each in found) else keys[1]] = (
                     result.digest
                 )
             has_committed = not seen.step.is_in_transaction
 
-    def _judge(self, bench: Bench, played: Played, result: Searched) -> Sequence[Symptom] | None:
+    def _judge(self, runner: ScheduleRunner, played: Played, result: PairResult) -> Sequence[Symptom] | None:
         """Returns None if the try says nothing. Proving a difference takes some twenty serial plays, so the
         judge first answers as if they all equalled the first one. More plays can only explain a difference,
         and so they are left out unless the loop asks for them."""
-        if played.flights[0].held is None:
+        if played.executions[0].held is None:
             raise Unsteady(
-                played.requests[0].sighting, "it sends other statements each time, so it could not be held"
+                played.requests[0].operation, "it sends other statements each time, so it could not be held"
             )
         lines = {line for step in played.steps for line in (step.origin, *step.callers) if line}
         self._code_of_tries.update(
             unit_of(line.file, line.function) for line in lines if is_own_file(line.file)
         )
-        answer = bench.judged(played.facts, partial(bench.guess, played.facts))
+        answer = runner.judged(played.facts, partial(runner.guess, played.facts))
         if isinstance(answer, Undecided):
-            return self._prove(bench, played, result)
+            return self._prove(runner, played, result)
         symptoms = [blamed.symptom for blamed in self._blamed(answer, played)]
         if any(map(self._tell, symptoms)):
-            return self._prove(bench, played, result)
+            return self._prove(runner, played, result)
         result.tries += 1
         result.unproved += [symptom for symptom in symptoms if symptom not in result.unproved]
         return symptoms
 
-    def _prove(self, bench: Bench, played: Played, result: Searched) -> list[Found] | None:
-        route = played.requests[0].sighting.route
-        found: list[Found] = []
+    def _prove(self, runner: ScheduleRunner, played: Played, result: PairResult) -> list[Finding] | None:
+        route = played.requests[0].operation.route
+        found: list[Finding] = []
         try:
-            answer = bench.judged(played.facts, bench.play)
+            answer = runner.judged(played.facts, runner.play)
             if isinstance(answer, Undecided):
                 advice = f"; to compare the rest, add --races-ignore {','.join(answer.ignore)}"
                 result.gaps[route] = answer.reason + (advice if answer.ignore else "")
                 return None
             if answer.findings and all(
-                alone.sighting.id in self._meetings.with_fake_redis for alone in played.requests
+                solo.operation.id in self._setups.with_fake_redis for solo in played.requests
             ):
                 result.gaps[route] = (
                     "its replays do not share their fakeredis, in which a lock might prevent this: "
@@ -189,24 +189,28 @@ class PairSearch:
         return [blamed for blamed in found if blamed.kind != "lesser" or self._is_strict]
 
 
-def _statement_of(own: Alone, seen: Seen) -> Hashable:
-    return own.sighting.route, seen.name, seen.step.origin
+def _statement_of(own: SoloRun, seen: Seen) -> Hashable:
+    return own.operation.route, seen.name, seen.step.origin
 
 
-def _places(own: Alone, seen: Seen, other: Alone) -> tuple[Hashable, Hashable]:
+def _places(own: SoloRun, seen: Seen, other: SoloRun) -> tuple[Hashable, Hashable]:
     """A line of a view with the tables that it writes, first by itself and then with the other view."""
-    place = own.sighting.route, seen.step.origin, frozenset(access.name for access in seen.footprint.accesses)
-    return place, (place, other.sighting.route)
+    place = (
+        own.operation.route,
+        seen.step.origin,
+        frozenset(access.name for access in seen.footprint.accesses),
+    )
+    return place, (place, other.operation.route)
 
 
-def _try_of(pair: Pair, own: Alone, seen: Seen, other: Alone) -> Hashable:
+def _try_of(pair: Pair, own: SoloRun, seen: Seen, other: SoloRun) -> Hashable:
     """Is equal for holds at one statement, during which the same view changes the same columns of the tables
     that the held request uses. A follower is always tried, because its test may have reached a limit."""
-    used = own.sighting.reads | own.sighting.changes
+    used = own.operation.reads | own.operation.changes
     effects = frozenset(effect for effect in other.effects if effect[0] in used)
     return (
         _statement_of(own, seen),
-        other.sighting.route,
+        other.operation.route,
         effects,
         pair.digest if pair.kind == "follower" else pair.kind,
     )

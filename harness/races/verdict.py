@@ -7,16 +7,16 @@ from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
-from stormcellar.harness.races.options import Options
+from stormcellar.harness.races.operations import Suite
+from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.pairs import Pair, Pairs
 from stormcellar.harness.races.replay.databases.choice import Choice
 from stormcellar.harness.races.results import (
     Fate,
-    Found,
-    Searched,
+    Finding,
+    PairResult,
     Symptom,
 )
-from stormcellar.harness.races.sightings import Suite
 
 
 class Blocked(NamedTuple):
@@ -32,10 +32,10 @@ class SuiteResult:
     """`results` has those of the pairs that were reached, of which `remembered` are from earlier commands.
     `error` says why the search broke off."""
 
-    options: Options
+    options: RaceOptions
     suite: Suite
     pairs: Pairs
-    results: dict[str, Searched] = field(default_factory=dict)
+    results: dict[str, PairResult] = field(default_factory=dict)
     remembered: int = 0
     accepted: set[str] = field(default_factory=set)
     newly_accepted: int = 0
@@ -46,15 +46,15 @@ class SuiteResult:
     """The findings of earlier commands that this one lacks."""
 
     @property
-    def found(self) -> list[Found]:
+    def found(self) -> list[Finding]:
         """The worst comes first."""
         everything = [found for result in self.results.values() for found in result.found]
         return sorted(everything, key=lambda found: (found.harm, found.route, found.names))
 
     @property
-    def new(self) -> list[Found]:
+    def new(self) -> list[Finding]:
         """The worst finding of each origin, of those that are not accepted."""
-        worst: dict[str, Found] = {}
+        worst: dict[str, Finding] = {}
         for found in self.found:
             if not self.accepted.issuperset(found.names):
                 worst.setdefault(found.origin, found)
@@ -80,7 +80,7 @@ class SuiteResult:
         return {route: reason for result in self.results.values() for route, reason in result.gaps.items()}
 
     @property
-    def failing(self) -> list[Found]:
+    def failing(self) -> list[Finding]:
         return [found for found in self.new if self.can_fail(found)]
 
     def can_fail(self, symptom: Symptom) -> bool:

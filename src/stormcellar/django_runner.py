@@ -24,10 +24,10 @@ from stormcellar.errors import InvalidInput
 from stormcellar.harness.core.interfaces.progress import Progress, showing
 from stormcellar.harness.pytest_plugin import add_races_flags
 from stormcellar.harness.races import rerun
+from stormcellar.harness.races.operations import Observer
 from stormcellar.harness.races.options import options_of
 from stormcellar.harness.races.output import Output
 from stormcellar.harness.races.search import search_suite
-from stormcellar.harness.races.sightings import Observer
 
 
 class Races(DiscoverRunner):  # type: ignore[misc]

@@ -92,6 +92,9 @@ MODULES = {
     "harness.plan_file": "harness.core.plan.plan_file",
     "harness.planning": "harness.core.plan",
     "harness.plugin": "harness.api.plugin",
+    "harness.races.bench": "harness.races.schedules",
+    "harness.races.meetings": "harness.races.setups",
+    "harness.races.sightings": "harness.races.operations",
     "harness.recorded_plan": "harness.core.records.recorded_plan",
     "harness.records": "harness.core.records",
     "harness.repetition": "harness.one_run.repetition",
@@ -211,6 +214,24 @@ ATTRIBUTES = {
     "harness.statements.datastores.redis": dict.fromkeys(
         ("RedisContents", "RedisState", "TIMEOUT_S", "Value"), "harness.statements.datastores.redis.state"
     ),
+    "harness.races.memory": {"Memory": "harness.races.memory:SuiteMemory"},
+    "harness.races.operations": {
+        "Sighting": "harness.races.operations:Operation",
+        "sighting_of": "harness.races.operations:operation_of",
+    },
+    "harness.races.options": {"Options": "harness.races.options:RaceOptions"},
+    "harness.races.phase": {"Overlaps": "harness.races.phase:SuitePhase"},
+    "harness.races.replay.replays": {"Flight": "harness.races.replay.replays:Execution"},
+    "harness.races.results": {
+        "Found": "harness.races.results:Finding",
+        "Searched": "harness.races.results:PairResult",
+    },
+    "harness.races.schedules": {"Bench": "harness.races.schedules:ScheduleRunner"},
+    "harness.races.setups": {
+        "Alone": "harness.races.setups:SoloRun",
+        "Meeting": "harness.races.setups:PairSetup",
+        "Meetings": "harness.races.setups:Setups",
+    },
     "harness.search.fuzz.draw": {
         **dict.fromkeys(
             ("AT_ALL_LEVELS", "BY_PROMISES", "CONCURRENCIES", "FAULT_S", "INJECTIONS_MAX", "WORKLOADS"),

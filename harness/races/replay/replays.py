@@ -20,6 +20,9 @@ from stormcellar.harness.races.replay.side_effects import SideEffects
 from stormcellar.harness.statements.recording import Decoded
 from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.harness.statements.step import Origin, Step
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 PATIENCE_S: Final = 60.0
 HOLD_MAX_S: Final = 10.0
@@ -52,7 +55,7 @@ class _Worker(NamedTuple):
 
 
 @dataclass(eq=False)
-class Flight:
+class Execution:
     """A request that has been sent. `held` is its step with the name `hold`, once it has got there. `models`
     has the model of each step that saves a whole row. `ended` stays None if it is killed."""
 
@@ -88,20 +91,20 @@ class Replays:
         self._idle: list[_Worker] = []
         self._busy: list[_Worker] = []
 
-    def run(self, replay: Replay, delays_s: Mapping[str, float]) -> Flight:
+    def run(self, replay: Replay, delays_s: Mapping[str, float]) -> Execution:
         """The first statement of each shape in `delays_s` waits that long. Without any, no steps are
         recorded."""
-        flight = self._start(replay, is_watched=bool(delays_s))
-        flight.delays_s = delays_s
-        self._follow([flight])
-        return flight
+        execution = self._start(replay, is_watched=bool(delays_s))
+        execution.delays_s = delays_s
+        self._follow([execution])
+        return execution
 
-    def observe(self, replay: Replay, lists_code: bool = False) -> Flight:
-        flight = self._start(replay, lists_code=lists_code)
-        self._follow([flight])
-        return flight
+    def observe(self, replay: Replay, lists_code: bool = False) -> Execution:
+        execution = self._start(replay, lists_code=lists_code)
+        self._follow([execution])
+        return execution
 
-    def overlap(self, first: Replay, hold: StepName, second: Replay) -> list[Flight]:
+    def overlap(self, first: Replay, hold: StepName, second: Replay) -> list[Execution]:
         """Holds the first request until the second one has ended, or waits for a lock."""
         held = self._run_until(first, hold)
         other = self._start(second, operation=1)
@@ -113,13 +116,13 @@ class Replays:
         self._follow([held, other])
         return [held, other]
 
-    def crash(self, replay: Replay, before: StepName) -> Flight:
-        flight = self._run_until(replay, before)
-        if flight.ended is None:
-            flight.ended_ns = time.monotonic_ns()
-            flight.steps.pop()
+    def crash(self, replay: Replay, before: StepName) -> Execution:
+        execution = self._run_until(replay, before)
+        if execution.ended is None:
+            execution.ended_ns = time.monotonic_ns()
+            execution.steps.pop()
             self.abandon()
-        return flight
+        return execution
 
     def abandon(self) -> None:
         """Kills the workers that are within a request."""
@@ -137,24 +140,24 @@ class Replays:
         self.retire()
         self._open.close()
 
-    def _run_until(self, replay: Replay, hold: StepName) -> Flight:
-        flight = self._start(replay)
-        flight.hold = hold
-        self._follow([flight])
-        return flight
+    def _run_until(self, replay: Replay, hold: StepName) -> Execution:
+        execution = self._start(replay)
+        execution.hold = hold
+        self._follow([execution])
+        return execution
 
     def _start(
         self, replay: Replay, operation: int = 0, is_watched: bool = True, lists_code: bool = False
-    ) -> Flight:
+    ) -> Execution:
         try:
             worker = self._worker_of(replay.capture.address)
             self._busy.append(worker)
             worker.channel.send(Order(replay.request, replay.is_guest, is_watched, lists_code))
         except (EOFError, OSError):
             raise Stuck("the copy of its test's process did not start") from None
-        flight = Flight(replay, worker, operation)
-        flight.names.operations[operation] = operation
-        return flight
+        execution = Execution(replay, worker, operation)
+        execution.names.operations[operation] = operation
+        return execution
 
     def _worker_of(self, address: str) -> _Worker:
         if idle := [worker for worker in self._idle if worker.address == address]:
@@ -165,86 +168,88 @@ class Replays:
             raise TimeoutError
         return _Worker(address, channel, channel.recv())
 
-    def _follow(self, flights: Sequence[Flight], is_enough: Callable[[], bool] = lambda: False) -> None:
+    def _follow(self, executions: Sequence[Execution], is_enough: Callable[[], bool] = lambda: False) -> None:
         """Returns once each of them has ended or is held, or if they are silent and that `is_enough`."""
         end_s = time.monotonic() + PATIENCE_S
-        while moving := [flight for flight in flights if _is_moving(flight)]:
+        while moving := [execution for execution in executions if _is_moving(execution)]:
             if time.monotonic() > end_s:
                 raise Stuck(f"it did not end within {PATIENCE_S:g} s")
-            ready, _, _ = select([flight.worker.channel for flight in moving], [], [], POLL_S)
+            ready, _, _ = select([execution.worker.channel for execution in moving], [], [], POLL_S)
             if not ready and is_enough():
                 return
-            for flight in moving:
-                if flight.worker.channel in ready:
-                    self._receive(flight)
+            for execution in moving:
+                if execution.worker.channel in ready:
+                    self._receive(execution)
 
-    def _is_blocked(self, flight: Flight) -> bool:
-        began_ns = [step.sent_ns for step in flight.steps if step.answered_ns is None]
+    def _is_blocked(self, execution: Execution) -> bool:
+        began_ns = [step.sent_ns for step in execution.steps if step.answered_ns is None]
         return bool(began_ns) and self._waits_for_lock((time.monotonic_ns() - began_ns[0]) / 1e9)
 
-    def _receive(self, flight: Flight) -> None:
+    def _receive(self, execution: Execution) -> None:
         try:
-            message = flight.worker.channel.recv()
+            message = execution.worker.channel.recv()
         except (EOFError, OSError):
             raise Stuck("its process crashed") from None
         if isinstance(message, Sent):
-            self._note_sent(flight, message)
+            self._note_sent(execution, message)
         elif isinstance(message, Answered):
-            _note_answer(flight, message)
+            _note_answer(execution, message)
         else:
-            self._note_end(flight, message)
+            self._note_end(execution, message)
 
-    def _note_sent(self, flight: Flight, sent: Sent) -> None:
+    def _note_sent(self, execution: Execution, sent: Sent) -> None:
         text = self._database.standard(sent.text)
         content = Decoded(sql_text.masked(text), sql_text.shape(text))
         content.is_chatter = sql_text.is_chatter(text)
         own = [frame for frame in sent.frames if self._is_own_file(frame[0])]
         lines = [Origin(*frame) for frame in own or sent.frames]
-        who = "app", "db", _connection(flight, sent), self._database.store.protocol, flight.operation
+        who = "app", "db", _connection(execution, sent), self._database.store.protocol, execution.operation
         step = Step(*who, next(iter(lines), None), content, time.monotonic_ns(), callers=lines[1:])
-        flight.steps.append(step)
+        execution.steps.append(step)
         if sent.model:
-            flight.models[step] = sent.model
-        named = flight.names.request(step)
-        if named and named.name == flight.hold:
-            flight.held = step
+            execution.models[step] = sent.model
+        named = execution.names.request(step)
+        if named and named.name == execution.hold:
+            execution.held = step
             return
-        if named and named.name.number == 1 and step.shape in flight.delays_s:
-            time.sleep(flight.delays_s[step.shape])
-        self._let_pass(flight, step)
+        if named and named.name.number == 1 and step.shape in execution.delays_s:
+            time.sleep(execution.delays_s[step.shape])
+        self._let_pass(execution, step)
 
-    def _let_pass(self, flight: Flight, step: Step) -> None:
+    def _let_pass(self, execution: Execution, step: Step) -> None:
         step.arrived_ns = time.monotonic_ns()
         with suppress(OSError):  # the next read reports a crash
-            flight.worker.channel.send(None)
+            execution.worker.channel.send(None)
 
-    def _note_end(self, flight: Flight, ended: Ended) -> None:
+    def _note_end(self, execution: Execution, ended: Ended) -> None:
         """A request that leaves a transaction open would keep its locks in an idle worker."""
-        flight.ended, flight.ended_ns = ended, time.monotonic_ns()
+        execution.ended, execution.ended_ns = ended, time.monotonic_ns()
         self.effects.mails += ended.mails
-        self._busy.remove(flight.worker)
-        if any(step.is_in_transaction for step in {step.connection: step for step in flight.steps}.values()):
-            self.always_fresh.add(flight.worker.address)
-        if flight.worker.address in self.always_fresh:
-            flight.worker.kill()
+        self._busy.remove(execution.worker)
+        if any(
+            step.is_in_transaction for step in {step.connection: step for step in execution.steps}.values()
+        ):
+            self.always_fresh.add(execution.worker.address)
+        if execution.worker.address in self.always_fresh:
+            execution.worker.kill()
             return
-        self._idle.append(flight.worker)
+        self._idle.append(execution.worker)
         if len(self._idle) > IDLE_MAX:
             self._idle.pop(0).kill()
 
 
-def _is_moving(flight: Flight) -> bool:
-    return flight.ended is None and (flight.held is None or flight.held.arrived_ns is not None)
+def _is_moving(execution: Execution) -> bool:
+    return execution.ended is None and (execution.held is None or execution.held.arrived_ns is not None)
 
 
-def _connection(flight: Flight, message: Sent | Answered) -> int:
+def _connection(execution: Execution, message: Sent | Answered) -> int:
     """Two forks may give their connections the same number."""
-    return 2 * message.connection + flight.operation
+    return 2 * message.connection + execution.operation
 
 
-def _note_answer(flight: Flight, answer: Answered) -> None:
-    for step in reversed(flight.steps):
-        if step.connection == _connection(flight, answer):
+def _note_answer(execution: Execution, answer: Answered) -> None:
+    for step in reversed(execution.steps):
+        if step.connection == _connection(execution, answer):
             step.answered_ns = step.delivered_ns = time.monotonic_ns()
             outcome = answer.result, answer.error, step.is_chatter, answer.is_empty, answer.is_in_transaction
             step.content = Decoded(step.text, step.shape, *outcome)

@@ -5,21 +5,21 @@ import subprocess
 from unittest.mock import Mock
 
 from stormcellar.harness.races import batch
-from stormcellar.harness.races.options import Options
+from stormcellar.harness.races.operations import RequestId, Suite, operation_of
+from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.pairs import pairs_of
-from stormcellar.harness.races.phase import Overlaps
+from stormcellar.harness.races.phase import SuitePhase
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.races.replay.messages import Site
 from stormcellar.harness.races.rerun import BEGUN, Command
 from stormcellar.harness.races.results import Assignment, Captured
-from stormcellar.harness.races.sightings import RequestId, Suite, sighting_of
 from stormcellar.harness.races.verdict import SuiteResult
 
 COMMAND = Command([], ".", [])
 STATEMENTS = [Statement("sqlite", None, sql) for sql in ("SELECT FROM a", "UPDATE a SET n = 1")]
 SUITE = Suite(
     {"first": "tests.py", "second": "tests.py"},
-    [sighting_of(RequestId(test, "call", "POST", 0), test, 200, STATEMENTS) for test in ("first", "second")],
+    [operation_of(RequestId(test, "call", "POST", 0), test, 200, STATEMENTS) for test in ("first", "second")],
 )
 ASSIGNMENT = Assignment(
     COMMAND, "postgres", pairs_of(SUITE).chosen, SUITE.tests, False, True, (), False, set(), set(), 300.0
@@ -61,8 +61,8 @@ def test_timeout_outside_any_test(monkeypatch, tmp_path):
 
 def test_progress_tells_rerun_from_pairs(monkeypatch, tmp_path):
     monkeypatch.setattr("stormcellar.harness.races.phase.BatchProcess", Mock())
-    result = SuiteResult(Options(tmp_path, COMMAND, {}, 60.0), SUITE, pairs_of(SUITE))
-    phase = Overlaps(iter([ASSIGNMENT]), result)
+    result = SuiteResult(RaceOptions(tmp_path, COMMAND, {}, 60.0), SUITE, pairs_of(SUITE))
+    phase = SuitePhase(iter([ASSIGNMENT]), result)
     phase.propose()
     assert not phase.progress().startswith("pair")
     assert phase.observe(Captured()) is None

@@ -11,17 +11,17 @@ from stormcellar.errors import InvalidInput
 from stormcellar.harness.definitions.service import servers
 from stormcellar.harness.one_run.report.explanation.value import Explanation
 from stormcellar.harness.races.code import unit_of, unwatched_libraries
-from stormcellar.harness.races.meetings import moved_path
-from stormcellar.harness.races.memory import Memory
-from stormcellar.harness.races.options import Options
+from stormcellar.harness.races.memory import SuiteMemory
+from stormcellar.harness.races.operations import Operation, RequestId, Suite, operation_of
+from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.output import Output, by_cause
 from stormcellar.harness.races.pairs import COPIES_MAX, PARTNERS_MAX, batches, pairs_of, requests_of
 from stormcellar.harness.races.replay.databases.choice import KINDS, choose
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.races.rerun import Command
-from stormcellar.harness.races.results import Found, Party, Searched, Symptom
+from stormcellar.harness.races.results import Finding, PairResult, Party, Symptom
 from stormcellar.harness.races.search import update_ledger
-from stormcellar.harness.races.sightings import RequestId, Sighting, Suite, sighting_of
+from stormcellar.harness.races.setups import moved_path
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.search.ledger import Ledger
 from tests.support.seeds import seeds
@@ -32,22 +32,22 @@ BLOCKED: dict[str, Any] = {"gaps": {"view": "its test fails"}}
 VIEWS = "LIMIT = 1\ndef buy(): return 2\ndef pay(): return 3\ndef make_app(): return 4\n"
 
 
-def sighting(test: str, route: str, *sql: str, status: int = 200, number: int = 0) -> Sighting:
+def operation(test: str, route: str, *sql: str, status: int = 200, number: int = 0) -> Operation:
     statements = [Statement("sqlite", None, text) for text in sql]
-    return sighting_of(RequestId(test, "call", "POST", number), route, status, statements)
+    return operation_of(RequestId(test, "call", "POST", number), route, status, statements)
 
 
-def suite_of(*sightings: Sighting) -> Suite:
-    return Suite({each.id.test: "tests.py" for each in sightings}, list(sightings))
+def suite_of(*operations: Operation) -> Suite:
+    return Suite({each.id.test: "tests.py" for each in operations}, list(operations))
 
 
-def chosen(*sightings: Sighting) -> list[tuple[str, str, str]]:
-    pairs = pairs_of(suite_of(*sightings)).chosen
+def chosen(*operations: Operation) -> list[tuple[str, str, str]]:
+    pairs = pairs_of(suite_of(*operations)).chosen
     return [(pair.kind, pair.first.route, pair.second.route) for pair in pairs if pair.kind != "itself"]
 
 
 def test_tables_of_statements() -> None:
-    seen = sighting(
+    seen = operation(
         "test",
         "buy",
         'SELECT * FROM "a" JOIN public.b ON true FOR UPDATE OF "a"',
@@ -60,17 +60,17 @@ def test_tables_of_statements() -> None:
 
 def test_only_conflicting_requests_meet() -> None:
     assert chosen(
-        sighting("1", "one", "SELECT FROM a", "UPDATE b SET n = 1"),
-        sighting("2", "skewed", "SELECT FROM b", "INSERT INTO a VALUES (1)"),
-        sighting("3", "unrelated", "SELECT FROM a", "UPDATE c SET n = 1"),
+        operation("1", "one", "SELECT FROM a", "UPDATE b SET n = 1"),
+        operation("2", "skewed", "SELECT FROM b", "INSERT INTO a VALUES (1)"),
+        operation("3", "unrelated", "SELECT FROM a", "UPDATE c SET n = 1"),
     ) == [("other", "one", "skewed")]
 
 
 def test_refusal_meets_its_winner() -> None:
     assert chosen(
-        sighting("1", "buy", "SELECT FROM seats", "INSERT INTO seats VALUES (1)"),
-        sighting("1", "login", "UPDATE users SET n = 1", number=1),
-        sighting("1", "buy", "SELECT FROM seats", status=409, number=2),
+        operation("1", "buy", "SELECT FROM seats", "INSERT INTO seats VALUES (1)"),
+        operation("1", "login", "UPDATE users SET n = 1", number=1),
+        operation("1", "buy", "SELECT FROM seats", status=409, number=2),
     ) == [("follower", "buy", "buy")]
 
 
@@ -79,7 +79,7 @@ def test_refusal_meets_its_winner() -> None:
 def test_large_suite_stays_bounded(seed: int) -> None:
     views = random.Random(seed).choices(range(400), k=5_000)
     suite = suite_of(
-        *[sighting(str(at), str(view), f"UPDATE t{view % 3} SET n = 1") for at, view in enumerate(views)]
+        *[operation(str(at), str(view), f"UPDATE t{view % 3} SET n = 1") for at, view in enumerate(views)]
     )
     pairs = pairs_of(suite)
     assert pairs.left_out
@@ -116,32 +116,32 @@ def test_guest_gets_hosts_ids(path: str, moved: str) -> None:
 def test_changed_code_is_searched_again(tmp_path: Path, old: str, new: str, kept: list[str]) -> None:
     views, path = tmp_path / "views.py", tmp_path / "searched.json"
     views.write_text(VIEWS)
-    suite = suite_of(*[sighting(name, name, f"UPDATE {name} SET n = 1") for name in ("buy", "pay")])
+    suite = suite_of(*[operation(name, name, f"UPDATE {name} SET n = 1") for name in ("buy", "pay")])
     suite.files.add(str(views))
     buy, pay = pairs = pairs_of(suite).chosen
     results = {
-        pair.digest: Searched(pair.digest, 1, code=[frozenset({unit_of(str(views), pair.first.route)})])
+        pair.digest: PairResult(pair.digest, 1, code=[frozenset({unit_of(str(views), pair.first.route)})])
         for pair in pairs
     }
     results[pay.digest].relies_on.add(buy.digest)
-    Memory(path, suite, "").keep(pairs, results)
-    assert not Memory(path, suite, "another environment").results_for(pairs)
+    SuiteMemory(path, suite, "").keep(pairs, results)
+    assert not SuiteMemory(path, suite, "another environment").results_for(pairs)
     views.write_text(VIEWS.replace(old, new))
-    remembered = Memory(path, suite, "").results_for(pairs)
+    remembered = SuiteMemory(path, suite, "").results_for(pairs)
     assert [pair.first.route for pair in pairs if pair.digest in remembered] == kept
 
 
 @pytest.mark.parametrize("causes", [1, 8, 200])
 def test_output_fits_one_screen(tmp_path: Path, causes: int) -> None:
-    suite = suite_of(sighting("test", "buy", "UPDATE a SET n = 1"))
+    suite = suite_of(operation("test", "buy", "UPDATE a SET n = 1"))
     details = (Party("POST /<b>", 200, "test"),) * 2, "two\nlines", "Lock it.", Explanation("<b>")
     found = [
-        Found("race", (str(at),), f"cause {at}", "buy", Harm.BOOKKEEPING, "slight", *details)
+        Finding("race", (str(at),), f"cause {at}", "buy", Harm.BOOKKEEPING, "slight", *details)
         for at in range(causes)
     ]
-    found.append(Found("race", ("z",), "cause", "buy", Harm.LOST_CHANGE, "the worst", *details))
-    searched = Searched("pair", 1, found, gaps={str(at): "it cannot" for at in range(causes)})
-    result = SuiteResult(Options(tmp_path, COMMAND, {}, 1), suite, pairs_of(suite), {"pair": searched})
+    found.append(Finding("race", ("z",), "cause", "buy", Harm.LOST_CHANGE, "the worst", *details))
+    searched = PairResult("pair", 1, found, gaps={str(at): "it cannot" for at in range(causes)})
+    result = SuiteResult(RaceOptions(tmp_path, COMMAND, {}, 1), suite, pairs_of(suite), {"pair": searched})
     lines = "\n".join(Output(result, "pytest").lines()).splitlines()
     assert lines[0] == "RACE 1: the worst"
     assert len(lines) <= 56
@@ -150,18 +150,18 @@ def test_output_fits_one_screen(tmp_path: Path, causes: int) -> None:
 
 def test_wrong_status_joins_its_view() -> None:
     details = Harm.DUPLICATE, "", (), "", "", Explanation("")
-    status, other = (Found("race", (route,), "", route, *details) for route in ("buy", "pay"))
-    data = Found("race", ("seats in buy",), "stale read", "buy", *details)
+    status, other = (Finding("race", (route,), "", route, *details) for route in ("buy", "pay"))
+    data = Finding("race", ("seats in buy",), "stale read", "buy", *details)
     assert by_cause([status, other, data]) == [[data, status], [other]]
 
 
 def result_with(root: Path, *names: str, accepts: bool = False) -> SuiteResult:
     """Has one pair, and a finding if there are `names`."""
-    suite = suite_of(sighting("test", "buy", "UPDATE a SET n = 1"))
-    result = SuiteResult(Options(root, COMMAND, {}, 1, accepts=accepts), suite, pairs_of(suite))
+    suite = suite_of(operation("test", "buy", "UPDATE a SET n = 1"))
+    result = SuiteResult(RaceOptions(root, COMMAND, {}, 1, accepts=accepts), suite, pairs_of(suite))
     [pair] = result.waiting
-    found = Found("race", names, "save()", "buy", Harm.LOST_CHANGE, "", (), "", "", Explanation(""))
-    result.results[pair.digest] = Searched(pair.digest, 1, [found] if names else [])
+    found = Finding("race", names, "save()", "buy", Harm.LOST_CHANGE, "", (), "", "", Explanation(""))
+    result.results[pair.digest] = PairResult(pair.digest, 1, [found] if names else [])
     return result
 
 
@@ -179,7 +179,7 @@ def test_accepted_column_hides_no_other(tmp_path: Path) -> None:
 def test_unproved_symptom_needs_cover(tmp_path: Path, accepted: str, accepts: bool, is_kept: bool) -> None:
     result = result_with(tmp_path, "views", accepts=accepts)
     symptom = Symptom("race", ("credit",), "save()", "buy", Harm.LOST_CHANGE)
-    result.results["other"] = Searched("other", 1, unproved=[symptom])
+    result.results["other"] = PairResult("other", 1, unproved=[symptom])
     result.accepted = set(accepted.split())
     result.forget_unproved()
     assert ("other" in result.results) == is_kept
@@ -229,11 +229,11 @@ def test_missing_driver_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
 def result_of_views(root: Path, *outcomes: dict[str, Any] | None) -> SuiteResult:
     """Has a view and a pair for each outcome. With None, the time has run out before that pair."""
     names = "abcdefgh"[: len(outcomes)]
-    suite = suite_of(*[sighting(name, name, f"UPDATE {name} SET n = 1") for name in names])
-    result = SuiteResult(Options(root, COMMAND, {}, 1), suite, pairs_of(suite))
+    suite = suite_of(*[operation(name, name, f"UPDATE {name} SET n = 1") for name in names])
+    result = SuiteResult(RaceOptions(root, COMMAND, {}, 1), suite, pairs_of(suite))
     for pair, outcome in zip(result.pairs.chosen, outcomes, strict=True):
         if outcome is not None:
-            result.results[pair.digest] = Searched(pair.digest, **outcome)
+            result.results[pair.digest] = PairResult(pair.digest, **outcome)
     return result
 
 
@@ -255,13 +255,13 @@ def test_mostly_blocked_search_fails(tmp_path: Path, outcomes: list[Any], exit_c
 
 @pytest.mark.parametrize(("lone_views", "blocked", "words"), [(5, "lone", "views"), (0, "other", "pairs")])
 def test_views_and_pairs_both_count(tmp_path: Path, lone_views: int, blocked: str, words: str) -> None:
-    sightings = [sighting(f"{at}", f"shared {at}", f"UPDATE a SET n{at} = 1") for at in range(4)]
-    sightings += [sighting(f"{at}", f"lone {at}", f"UPDATE t{at} SET n = 1") for at in range(lone_views)]
-    suite = suite_of(*sightings)
-    result = SuiteResult(Options(tmp_path, COMMAND, {}, 1), suite, pairs_of(suite))
+    operations = [operation(f"{at}", f"shared {at}", f"UPDATE a SET n{at} = 1") for at in range(4)]
+    operations += [operation(f"{at}", f"lone {at}", f"UPDATE t{at} SET n = 1") for at in range(lone_views)]
+    suite = suite_of(*operations)
+    result = SuiteResult(RaceOptions(tmp_path, COMMAND, {}, 1), suite, pairs_of(suite))
     for pair in result.pairs.chosen:
         is_blocked = blocked == pair.kind or pair.first.route.startswith(blocked)
-        result.results[pair.digest] = Searched(pair.digest, **(BLOCKED if is_blocked else TRIED))
+        result.results[pair.digest] = PairResult(pair.digest, **(BLOCKED if is_blocked else TRIED))
     assert result.exit_code == 5
     assert words in Output(result, "pytest").lines()[-1]
 

@@ -18,6 +18,9 @@ from stormcellar.harness.races.code import digest_of, is_own_file, unit_of
 from stormcellar.harness.races.replay import clients, hook, views
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.worker import application_frames
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 _TABLE: Final = r'\s+(?:ONLY\s+)?(?:["`]?\w+["`]?\.)?["`]?(\w+)'
 _INSERTS: Final = re.compile(rf"\b(?:INSERT|REPLACE|IGNORE)\s+INTO{_TABLE}", re.IGNORECASE)
@@ -36,7 +39,7 @@ class RequestId(NamedTuple):
     number: int
 
 
-class Sighting(Struct, frozen=True):
+class Operation(Struct, frozen=True):
     """Requests with the same `signature` have taken the same path through the same view, as far as their
     writes show. The sets have the tables that it reads, inserts into, and updates or deletes from."""
 
@@ -54,11 +57,11 @@ class Sighting(Struct, frozen=True):
 
 
 class Suite(Struct):
-    """What the tests have shown. `sightings` leaves out the GETs that only read."""
+    """What the tests have shown. `operations` leaves out the GETs that only read."""
 
     tests: dict[str, str] = {}
     """The file of each test, in the order of the suite."""
-    sightings: list[Sighting] = []
+    operations: list[Operation] = []
     has_run: bool = False
     """Whether any test was carried out, and not just collected or skipped by a mark."""
     seconds: float = 0.0
@@ -78,7 +81,7 @@ class Suite(Struct):
     def add(self, other: Suite) -> None:
         """Takes the part that another process has run."""
         self.tests |= other.tests
-        self.sightings += other.sightings
+        self.operations += other.operations
         self.has_run |= other.has_run
         self.seconds += other.seconds
         self.requests += other.requests
@@ -156,9 +159,9 @@ class Observer(Numbering):
                 yield
             finally:
                 statements, self._statements = list(self._statements.values()), {}
-                sighting = sighting_of(id, call.route, call.status, statements)
-                if self.test and (sighting.writes or id.method not in READS):
-                    self.suite.sightings.append(sighting)
+                operation = operation_of(id, call.route, call.status, statements)
+                if self.test and (operation.writes or id.method not in READS):
+                    self.suite.operations.append(operation)
 
     def _note(self, statement: hook.Statement) -> AbstractContextManager[None]:
         if not self.suite.makes_tables:
@@ -171,7 +174,7 @@ class Observer(Numbering):
         return nullcontext()
 
 
-def sighting_of(id: RequestId, route: str, status: int, statements: list[hook.Statement]) -> Sighting:
+def operation_of(id: RequestId, route: str, status: int, statements: list[hook.Statement]) -> Operation:
     """Patterns are enough to choose pairs, and cost the tests much less than a parser."""
 
     def tables(pattern: re.Pattern[str], sql: str) -> frozenset[str]:
@@ -180,6 +183,6 @@ def sighting_of(id: RequestId, route: str, status: int, statements: list[hook.St
     shapes = {each.shape for each in statements if tables(_INSERTS, each.sql) or tables(_CHANGES, each.sql)}
     text = "; ".join(statement.sql for statement in statements)
     signature = digest_of(route, status, sorted(shapes))
-    return Sighting(
+    return Operation(
         id, route, status, signature, tables(_READS, text), tables(_INSERTS, text), tables(_CHANGES, text)
     )

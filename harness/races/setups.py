@@ -21,18 +21,21 @@ from stormcellar.checkers.serial.model import has_written
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
 from stormcellar.harness.definitions.journey.stage import Contents
 from stormcellar.harness.races.code import is_own_file, unit_of
+from stormcellar.harness.races.operations import Operation, RequestId
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.databases.base import (
     Mixing,
 )
 from stormcellar.harness.races.replay.messages import Capture, Site
-from stormcellar.harness.races.replay.replays import Flight, Replay, Replays
+from stormcellar.harness.races.replay.replays import Execution, Replay, Replays
 from stormcellar.harness.races.replay.side_effects import Effects
-from stormcellar.harness.races.sightings import RequestId, Sighting
 from stormcellar.harness.search.aim.observations import Observation, Pace, Seen, with_commits
 from stormcellar.harness.statements.datastores.base import State
 from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.harness.statements.footprints import footprint
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 _LOGIN: Final = re.compile(r"cookie|auth|token|csrf|api-?key", re.IGNORECASE)
 
@@ -45,30 +48,32 @@ class NotReplayable(Exception):
 class Unsteady(NotReplayable):
     """A request has behaved differently on the same rows, perhaps because of what its worker remembers."""
 
-    def __init__(self, sighting: Sighting, reason: str) -> None:
-        super().__init__(sighting.route, reason)
-        self.sighting = sighting
+    def __init__(self, operation: Operation, reason: str) -> None:
+        super().__init__(operation.route, reason)
+        self.operation = operation
 
 
 @dataclass(frozen=True)
-class Alone:
+class SoloRun:
     """What a request does by itself."""
 
-    sighting: Sighting
-    flight: Flight
+    operation: Operation
+    execution: Execution
     changes: Sequence[Change]
 
     @cached_property
     def observation(self) -> Observation:
         """The form in which the planner of holds takes it."""
-        flight = self.flight
+        execution = self.execution
         steps = [
             Seen(name, False, step, footprint(step), 0)
-            for step, (_, name) in flight.names.of_requests.items()
+            for step, (_, name) in execution.names.of_requests.items()
         ]
         steps = [seen for seen in steps if {access.name for access in seen.footprint.accesses} != {SESSIONS}]
         op = Op(process=0, f="request")
-        return Observation((), op, str(flight.status), 0, with_commits(steps), Pace(), self.sighting.route)
+        return Observation(
+            (), op, str(execution.status), 0, with_commits(steps), Pace(), self.operation.route
+        )
 
     @cached_property
     def effects(self) -> frozenset[tuple[str, str]]:
@@ -97,18 +102,20 @@ class Alone:
 
     @property
     def works(self) -> bool:
-        return bool(self.changes) and (self.flight.status < 400 or self.flight.status == self.sighting.status)
+        return bool(self.changes) and (
+            self.execution.status < 400 or self.execution.status == self.operation.status
+        )
 
 
-class Meeting(NamedTuple):
+class PairSetup(NamedTuple):
     """Each of the two requests works by itself on these `contents`."""
 
     contents: Contents
-    host: Alone
-    guest: Alone
+    host: SoloRun
+    guest: SoloRun
 
 
-class Meetings:
+class Setups:
     """`code` has the units that each request has run. The methods raise `NotReplayable`, `NotRestorable` and
     `Stuck`."""
 
@@ -124,96 +131,98 @@ class Meetings:
         self.code: dict[RequestId, set[str]] = {}
         self.with_fake_redis: set[RequestId] = set()
         self._captures, self._missing = captures, dict(missing)
-        self._at_home: dict[RequestId, Meeting] = {}
+        self._at_home: dict[RequestId, PairSetup] = {}
 
     def close(self) -> None:
         self.replays.close()
         self.states["db"].close()
 
-    def at_home(self, sighting: Sighting) -> Meeting:
-        """The meeting of a request with itself, on the rows of its own test."""
-        if sighting.id not in self._at_home and sighting.id not in self._missing:
-            self._missing[sighting.id] = "its first replay could not be completed"
-            self._missing[sighting.id] = self._rehearse(sighting)
-        if sighting.id not in self._at_home:
-            raise NotReplayable(sighting.route, self._missing[sighting.id])
-        return self._at_home[sighting.id]
+    def at_home(self, operation: Operation) -> PairSetup:
+        """The setup for a request with itself, on the rows of its own test."""
+        if operation.id not in self._at_home and operation.id not in self._missing:
+            self._missing[operation.id] = "its first replay could not be completed"
+            self._missing[operation.id] = self._rehearse(operation)
+        if operation.id not in self._at_home:
+            raise NotReplayable(operation.route, self._missing[operation.id])
+        return self._at_home[operation.id]
 
-    def of(self, pair: Pair) -> Meeting | None:
+    def of(self, pair: Pair) -> PairSetup | None:
         if pair.kind == "itself":
             return self.at_home(pair.first)
         first, second = self.at_home(pair.first).host, self.at_home(pair.second).host
         if pair.kind == "follower":
-            return self._visit(first, second, second.flight.replay.request) or self._before_refusal(
+            return self._visit(first, second, second.execution.replay.request) or self._before_refusal(
                 first, second
             )
         for host, guest, request in _visits(first, second, self._has_rows):
-            if meeting := self._visit(host, guest, request):
-                return meeting
+            if setup := self._visit(host, guest, request):
+                return setup
         return None
 
-    def use_fresh_workers(self, sighting: Sighting) -> bool:
+    def use_fresh_workers(self, operation: Operation) -> bool:
         """Gives a request a new worker for each replay from now on. Returns whether that is a change."""
-        address = self._captures[sighting.id].address
+        address = self._captures[operation.id].address
         if address in self.replays.always_fresh:
             return False
         self.replays.always_fresh.add(address)
         self.replays.retire(address)
         return True
 
-    def _rehearse(self, sighting: Sighting) -> str:
+    def _rehearse(self, operation: Operation) -> str:
         """Returns why it cannot be replayed, if so. It is sent twice to one worker. If the second time
         differs, for example because a mock has run out of answers, it gets a new worker each time from now
         on."""
-        capture = self._captures[sighting.id]
+        capture = self._captures[operation.id]
         replay, contents = Replay(capture, capture.request), self._load(_rows_of(capture), capture)
-        first = self._alone(sighting, replay, contents)
-        ended = first.flight.ended
+        first = self._run_solo(operation, replay, contents)
+        ended = first.execution.ended
         assert ended is not None
-        if first.flight.status != sighting.status:
+        if first.execution.status != operation.status:
             error = f" ({ended.error})" if ended.error else ""
-            return f"its replay got {first.flight.status} instead of {sighting.status}{error}"
+            return f"its replay got {first.execution.status} instead of {operation.status}{error}"
         if (
-            sighting.writes
-            and sighting.status < 400
-            and sighting.id.method not in READS
+            operation.writes
+            and operation.status < 400
+            and operation.id.method not in READS
             and not first.commits
         ):
             return "its replay committed none of its writes"
-        second = self._alone(sighting, replay, contents)
-        if (second.flight.status, second.effects) != (first.flight.status, first.effects):
-            self.use_fresh_workers(sighting)
+        second = self._run_solo(operation, replay, contents)
+        if (second.execution.status, second.effects) != (first.execution.status, first.effects):
+            self.use_fresh_workers(operation)
             second = first
-        self._at_home[sighting.id] = Meeting(contents, second, second)
+        self._at_home[operation.id] = PairSetup(contents, second, second)
         return ""
 
-    def _visit(self, host: Alone, guest: Alone, request: RecordedRequest) -> Meeting | None:
+    def _visit(self, host: SoloRun, guest: SoloRun, request: RecordedRequest) -> PairSetup | None:
         """The guest only brings its sessions, because mixing more could give rows that the application
         cannot."""
-        ours, theirs = host.flight.replay.capture, guest.flight.replay.capture
+        ours, theirs = host.execution.replay.capture, guest.execution.replay.capture
         if self._sizes(host).keys() != self._sizes(guest).keys():
             return None
         contents = self._load(self._database.mixed(_rows_of(ours), _rows_of(theirs), {SESSIONS: "add"}), ours)
-        visitor = self._alone(guest.sighting, Replay(theirs, request, is_guest=True), contents)
-        if visitor.flight.status in (429, 500):  # its worker may have used up a rate limit or a mock
+        visitor = self._run_solo(guest.operation, Replay(theirs, request, is_guest=True), contents)
+        if visitor.execution.status in (429, 500):  # its worker may have used up a rate limit or a mock
             self.replays.retire(theirs.address)
-            visitor = self._alone(guest.sighting, visitor.flight.replay, contents)
-        if visitor.flight.status == 401:  # its token may have expired since its test
-            again = self._alone(guest.sighting, guest.flight.replay, self.at_home(guest.sighting).contents)
-            if again.flight.status != guest.flight.status:
+            visitor = self._run_solo(guest.operation, visitor.execution.replay, contents)
+        if visitor.execution.status == 401:  # its token may have expired since its test
+            again = self._run_solo(
+                guest.operation, guest.execution.replay, self.at_home(guest.operation).contents
+            )
+            if again.execution.status != guest.execution.status:
                 raise Unsteady(
-                    guest.sighting,
-                    f"a later replay got {again.flight.status} instead of {guest.flight.status}",
+                    guest.operation,
+                    f"a later replay got {again.execution.status} instead of {guest.execution.status}",
                 )
-        does_its_work = guest.tables <= visitor.tables or visitor.flight.status == guest.flight.status
-        return Meeting(contents, host, visitor) if visitor.works and does_its_work else None
+        does_its_work = guest.tables <= visitor.tables or visitor.execution.status == guest.execution.status
+        return PairSetup(contents, host, visitor) if visitor.works and does_its_work else None
 
-    def _before_refusal(self, winner: Alone, refused: Alone) -> Meeting | None:
+    def _before_refusal(self, winner: SoloRun, refused: SoloRun) -> PairSetup | None:
         """A test may create its second user only after the first one has taken the last seat. They then meet
         on the later rows, without what the first request has done."""
-        if refused.changes or refused.sighting.route != winner.sighting.route:
+        if refused.changes or refused.operation.route != winner.operation.route:
             return None
-        earlier, later = (_rows_of(alone.flight.replay.capture) for alone in (winner, refused))
+        earlier, later = (_rows_of(solo.execution.replay.capture) for solo in (winner, refused))
         if self._sizes(winner).keys() != self._sizes(refused).keys():
             return None
         resized = {change.table for change in winner.changes if change.kind != "changed"}
@@ -221,47 +230,51 @@ class Meetings:
             table: "replace" if table in resized else "overwrite" for table in (*winner.tables, SESSIONS)
         }
         try:
-            contents = self._load(self._database.mixed(later, earlier, mixing), winner.flight.replay.capture)
+            contents = self._load(
+                self._database.mixed(later, earlier, mixing), winner.execution.replay.capture
+            )
         except NotRestorable:  # the mixture breaks a constraint
             return None
         host, guest = (
-            self._alone(alone.sighting, alone.flight.replay, contents) for alone in (winner, refused)
+            self._run_solo(solo.operation, solo.execution.replay, contents) for solo in (winner, refused)
         )
-        return Meeting(contents, host, guest) if host.works and guest.works else None
+        return PairSetup(contents, host, guest) if host.works and guest.works else None
 
-    def _has_rows(self, host: Alone, guest: Alone) -> bool:
+    def _has_rows(self, host: SoloRun, guest: SoloRun) -> bool:
         """Whether the host has any rows in the tables that the guest updates, which saves most useless
         visits."""
         sizes = self._sizes(host)
         return all(sizes.get(change.table) != 0 for change in guest.changes if change.kind == "changed")
 
-    def _sizes(self, alone: Alone) -> dict[str, int]:
-        return self._database.sizes(_rows_of(alone.flight.replay.capture))
+    def _sizes(self, solo: SoloRun) -> dict[str, int]:
+        return self._database.sizes(_rows_of(solo.execution.replay.capture))
 
     def _load(self, rows: object, capture: Capture) -> Contents:
         self.states["db"].restore(rows)
         return {"db": self.states["db"].read(), "effects": Effects(capture.caches)}
 
-    def _alone(self, sighting: Sighting, replay: Replay, contents: Contents) -> Alone:
+    def _run_solo(self, operation: Operation, replay: Replay, contents: Contents) -> SoloRun:
         for name, state in self.states.items():
             state.restore(contents[name])
-        flight = self.replays.observe(replay, lists_code=sighting.id not in self.code or not sighting.writes)
-        assert flight.ended is not None
-        own = [unit_of(file, function) for file, function in flight.ended.code if is_own_file(file)]
-        self.code.setdefault(sighting.id, set()).update(own)
-        if any("/fakeredis/" in file for file, _ in flight.ended.code):
-            self.with_fake_redis.add(sighting.id)
+        execution = self.replays.observe(
+            replay, lists_code=operation.id not in self.code or not operation.writes
+        )
+        assert execution.ended is not None
+        own = [unit_of(file, function) for file, function in execution.ended.code if is_own_file(file)]
+        self.code.setdefault(operation.id, set()).update(own)
+        if any("/fakeredis/" in file for file, _ in execution.ended.code):
+            self.with_fake_redis.add(operation.id)
         changes = self.states["db"].changes(contents["db"], self.states["db"].read())
-        return Alone(sighting, flight, [change for change in changes if change.table != SESSIONS])
+        return SoloRun(operation, execution, [change for change in changes if change.table != SESSIONS])
 
 
 def _visits(
-    first: Alone, second: Alone, has_rows: Callable[[Alone, Alone], bool]
-) -> Iterator[tuple[Alone, Alone, RecordedRequest]]:
+    first: SoloRun, second: SoloRun, has_rows: Callable[[SoloRun, SoloRun], bool]
+) -> Iterator[tuple[SoloRun, SoloRun, RecordedRequest]]:
     """Each guest goes to its host's objects, first with its own login and then with the host's."""
     for borrows_login in (False, True):
         for host, guest in ((first, second), (second, first)):
-            own, theirs = guest.flight.replay.request, host.flight.replay.request
+            own, theirs = guest.execution.replay.request, host.execution.replay.request
             request = own._replace(target=moved_path(own.target, theirs.target))
             if request == own and not has_rows(host, guest):
                 continue
