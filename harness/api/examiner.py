@@ -20,7 +20,6 @@ from stormcellar.harness.one_run.case import is_without_chance
 from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
-from stormcellar.harness.search.phase import Suspect
 from stormcellar.harness.search.shrink.serializing import has_patterns, tested_patterns
 from stormcellar.harness.search.shrink.smallest import (
     Reason,
@@ -29,6 +28,7 @@ from stormcellar.harness.search.shrink.smallest import (
     record_case,
     smallest_script,
 )
+from stormcellar.harness.search.suspects import FailedRun
 
 REPEATS_IN_REAL_TIME: Final = 3
 """The further chances of a run to end as it did in the search, where its seed does not decide the timing."""
@@ -47,24 +47,24 @@ class RecordingExaminer:
     record: Record
     shrink_s: float | None
     name_of: Callable[[Cause], str] = str
-    recorded: dict[Suspect, Result] = field(default_factory=dict)
-    _tested: dict[Suspect, list[PatternTested] | None] = field(default_factory=dict)
+    recorded: dict[FailedRun, Result] = field(default_factory=dict)
+    _tested: dict[FailedRun, list[PatternTested] | None] = field(default_factory=dict)
 
-    def announce(self, suspect: Suspect) -> None:
+    def announce(self, suspect: FailedRun) -> None:
         if suspect.trial.status == "invalid" and not suspect.is_known:
             reason = suspect.trial.summary.partition("\n")[0]
             progress.conclude(
                 f"stormcellar: found {self.name_of(suspect.cause)!r}, to be confirmed: {reason}"
             )
 
-    def shrink(self, suspect: Suspect, tries: Tries) -> None:
+    def shrink(self, suspect: FailedRun, tries: Tries) -> None:
         """Also tests the explanation, which is cheap while the cluster is running."""
         self._shrink(suspect, tries)
         if suspect.tried is not None and suspect.tried.case.turns and has_patterns(suspect.tried):
             case = suspect.smallest or suspect.tried.case
             self._tested[suspect] = tested_patterns(case, suspect.cause, tries)
 
-    def _shrink(self, suspect: Suspect, tries: Tries) -> None:
+    def _shrink(self, suspect: FailedRun, tries: Tries) -> None:
         trial = suspect.trial
         if suspect.tried is None or self.shrink_s is None:
             return
@@ -78,7 +78,7 @@ class RecordingExaminer:
                 case, Reason.of(trial), tries, self._how, lambda: abandonment.is_requested
             )
 
-    def confirm(self, suspect: Suspect) -> Result | None:
+    def confirm(self, suspect: FailedRun) -> Result | None:
         progress.show("repeating a failure from a fresh start")
         if suspect.tried is not None:
             result = self._repeat_try(suspect, suspect.tried)
@@ -120,7 +120,7 @@ class RecordingExaminer:
         )
         return replace(result, failures=(*result.failures, differs))
 
-    def _repeat_try(self, suspect: Suspect, tried: Tried) -> Result | None:
+    def _repeat_try(self, suspect: FailedRun, tried: Tried) -> Result | None:
         """If the try only fails after those before it, they are repeated together, without a restore between
         them."""
         reason = Reason.of(tried.trial)._replace(family=suspect.family)

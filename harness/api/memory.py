@@ -21,6 +21,7 @@ from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.search.aim.unfinished import fingerprint_of, read_unfinished, write_unfinished
 from stormcellar.harness.search.ledger import Entry, Ledger
 from stormcellar.harness.search.loop import Search
+from stormcellar.harness.search.suspects import FailedRun
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -47,7 +48,7 @@ class SearchMemory:
         self._stem = caller.root / "failures" / name
         self._fingerprint = partial(fingerprint_of, plan, definition, caller.root, time.time_ns())
 
-    def keep_findings(self, search: Search[Result], name_of: Callable[[Cause], str]) -> None:
+    def keep_findings(self, search: Search[FailedRun, Result], name_of: Callable[[Cause], str]) -> None:
         """Also keeps the suspects that the search had no time or no room for."""
         for finding in search.findings:
             result = finding.record.smallest or finding.record

@@ -41,9 +41,10 @@ from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.search import LongerRuns, RandomRuns
 from stormcellar.harness.search.fuzz.step_tries import step_tries
 from stormcellar.harness.search.loop import Search
-from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.harness.search.phase import Budget, Job, Phase
 from stormcellar.harness.search.player import Player
 from stormcellar.harness.search.reuse import Reuse
+from stormcellar.harness.search.suspects import FailedRun
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -84,7 +85,7 @@ class OwnRun(Phase[Result]):
         tries.close()
         return self._examiner.record(self._own, True)
 
-    def observe(self, result: Result) -> Suspect | None:
+    def observe(self, result: Result) -> FailedRun | None:
         self.result = result
         if self._random is not None:
             self._random.more.append(result._evidence)
@@ -93,7 +94,7 @@ class OwnRun(Phase[Result]):
         cause = NOT_COMPLETED if result.failures else result.cause
         summary = "; ".join(result.failures) or result.verdict.summary
         trial = Trial(result.seed, result.status, str(cause), summary, 0, result.digest, "", reason=cause)
-        suspect = Suspect(trial, result.plan)
+        suspect = FailedRun(trial, result.plan)
         self._examiner.recorded[suspect] = result
         return suspect
 
@@ -197,8 +198,10 @@ class RecordedSearch:
     def _name_of(self, cause: Cause) -> str:
         return (self._planner and self._planner.name_of(cause)) or str(cause)
 
-    def _suspect_of(self, tried: Tried) -> Suspect:
-        return self._aimed.suspect_of(tried) if self._aimed else Suspect(tried.trial, tried.case.plan, tried)
+    def _suspect_of(self, tried: Tried) -> FailedRun:
+        return (
+            self._aimed.suspect_of(tried) if self._aimed else FailedRun(tried.trial, tried.case.plan, tried)
+        )
 
     def _search_near(self, operations: Sequence[Op]) -> None:
         if self._aimed is not None:

@@ -7,9 +7,6 @@ from typing import Final
 
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces import progress
-from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.one_run.trial import Trial
-from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.races.batch_process import BatchProcess
 from stormcellar.harness.races.results import (
     CONTINUE,
@@ -23,7 +20,8 @@ from stormcellar.harness.races.results import (
     Symptom,
 )
 from stormcellar.harness.races.verdict import SuiteResult
-from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.harness.search.phase import Budget, Job, Phase
+from stormcellar.harness.search.suspects import Suspect
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -53,7 +51,7 @@ class SuitePhase(Phase[Message]):
             self._batch = BatchProcess(assignment, self._result.options)
             self._pairs_left = len(assignment.pairs)
             self._is_capturing = True
-        return Job(lambda _: self._ask(CONTINUE), is_measured=False)
+        return Job(lambda _: self._ask(CONTINUE))
 
     def observe(self, result: Message) -> Suspect | None:
         """The time limit only applies between two pairs, so that even a short command makes progress."""
@@ -76,9 +74,9 @@ class SuitePhase(Phase[Message]):
         return pair
 
     def announce(self, suspect: Suspect) -> None:
-        progress.detail(f"{self.progress()}, checking {suspect.trial.summary}")
+        progress.detail(f"{self.progress()}, checking {suspect.cause.kinds[1]}")
 
-    def shrink(self, suspect: Suspect, tries: Tries) -> None:
+    def shrink(self, suspect: Suspect, tries: object) -> None:
         """Two requests with one hold cannot get any smaller."""
 
     def confirm(self, suspect: Suspect) -> Finding | None:
@@ -103,8 +101,6 @@ class SuitePhase(Phase[Message]):
         return message
 
     def _suspect_of(self, symptom: Symptom) -> Suspect:
-        """Its plan is empty, because only its tests can bring its requests back."""
         cause = Cause(CHECKER, (symptom.cause, *symptom.names))
-        trial = Trial(0, "invalid", str(cause), symptom.title, 2, "", "", reason=cause)
         origin = None if self._result.needs_own_proof(symptom) else symptom.origin
-        return Suspect(trial, Plan(), origin=origin, rank=(symptom.harm,))
+        return Suspect(cause=cause, origin=origin, rank=(symptom.harm,))

@@ -14,9 +14,7 @@ from stormcellar.errors import Failed, InvalidInput
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.records.atomic_write import ArtifactsError
 from stormcellar.harness.definitions.journey.accepted import accepted_names
-from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
-from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.races.batch_process import why_no_sandbox
 from stormcellar.harness.races.code import digest_of, surroundings
 from stormcellar.harness.races.memory import SuiteMemory
@@ -107,7 +105,7 @@ def _search(result: SuiteResult, ledger: Ledger) -> None:
         parts.sort(key=lambda part: part[0].name not in failed)
     assignments = (_assignment(part, result, has_sandbox=not lack) for part in parts)
     with closing(SuitePhase(assignments, result)) as phase:
-        Search([phase], Player(Tries(NAMES_ONLY)), phase, most=sys.maxsize).run()
+        Search([phase], Player(), phase, most=sys.maxsize).run()
 
 
 def _announcement(result: SuiteResult) -> str:

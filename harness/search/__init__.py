@@ -5,6 +5,7 @@ give it. Read `loop.py` first, and docs/design/search.md for the reasons.
 
 loop             plays phase after phase, and handles time, Ctrl-C, and the way from a failure to a finding
 phase            the interface of a phase
+suspects         a failure that is still to be confirmed
 player           plays jobs in this process or in workers
 ledger           the findings that a test keeps for its next command
 reuse            the phase that tries those findings again

@@ -11,60 +11,62 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Future, wait
+from contextlib import nullcontext
 from dataclasses import dataclass, field
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar, cast
 
-from stormcellar.checkers.notes import NodeExited, first_of
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.runner.signals import StopRequest, abandonment
-from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.tries import Tries
-from stormcellar.harness.search.phase import Job, Phase, Suspect
+from stormcellar.harness.search.phase import Job, Phase
 from stormcellar.harness.search.player import Played, Player
+from stormcellar.harness.search.suspects import Suspect
 
 POLL_S: Final = 0.2
 
 R = TypeVar("R")
+S = TypeVar("S", bound=Suspect)
+S_contra = TypeVar("S_contra", bound=Suspect, contravariant=True)
 R_co = TypeVar("R_co", covariant=True)
 
 
-class Examiner(Protocol[R_co]):
+class Examiner(Protocol[S_contra, R_co]):
     """Does to a suspect what the loop asks for."""
 
-    def announce(self, suspect: Suspect) -> None:
+    def announce(self, suspect: S_contra) -> None:
         """Called at once for the first suspect of each cause."""
 
-    def shrink(self, suspect: Suspect, tries: Tries) -> None:
-        """Sets its `smallest`, as far as tries on the running cluster can."""
+    def shrink(self, suspect: S_contra, tries: Tries) -> None:
+        """Makes it smaller, as far as tries on the running cluster can. It is only called if there is one."""
 
-    def confirm(self, suspect: Suspect) -> R_co | None:
+    def confirm(self, suspect: S_contra) -> R_co | None:
         """Repeats it from a fresh start, and returns the record of that, or None if it did not fail again."""
 
 
 @dataclass
-class Finding(Generic[R]):
+class Finding(Generic[S, R]):
     """A confirmed suspect with its `record`, and the suspects that are `alike`."""
 
-    suspect: Suspect
+    suspect: S
     record: R
-    alike: list[Suspect] = field(default_factory=list)
+    alike: list[S] = field(default_factory=list)
 
 
-class Search(Generic[R]):
-    """Looks for at `most` this many findings. Without an `examiner`, failures are left to the phases, and do
-    not end the search."""
+class Search(Generic[S, R]):
+    """Looks for at `most` this many findings. The phases give the kind of suspect that the `examiner` takes.
+    Without one, failures are left to the phases, and do not end the search."""
 
     def __init__(
         self,
         phases: Sequence[Phase[Any]],
         player: Player,
-        examiner: Examiner[R] | None = None,
+        examiner: Examiner[S, R] | None = None,
         most: int = 1,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self.findings: list[Finding[R]] = []
+        self.findings: list[Finding[S, R]] = []
         """The worst is first."""
-        self.suspects: list[Suspect] = []
+        self.suspects: list[S] = []
         """Those that have been neither confirmed nor refuted."""
         self.was_interrupted = False
         self._phases = phases
@@ -84,7 +86,7 @@ class Search(Generic[R]):
 
     def play(self) -> Iterator[Any]:
         """Yields the result of each job. Ctrl-C and SIGTERM end it at once, and set `was_interrupted`."""
-        with StopRequest(abandons=True) as stop, self._player.tries:
+        with StopRequest(abandons=True) as stop, self._player.tries or nullcontext():
             try:
                 for phase in self._phases:
                     yield from self._play_phase(phase)
@@ -97,23 +99,16 @@ class Search(Generic[R]):
 
     @property
     def has_enough(self) -> bool:
-        is_broken = any(self._is_fatal(finding.suspect) for finding in self.findings)
+        is_broken = any(finding.suspect.is_fatal(self._has_passed) for finding in self.findings)
         return is_broken or len(self.findings) >= self._most
 
-    def worst_suspects(self) -> list[Suspect]:
+    def worst_suspects(self) -> list[S]:
         """One of `suspects` for each cause, the worst first."""
-        worst: list[Suspect] = []
+        worst: list[S] = []
         for suspect in sorted(self.suspects, key=lambda suspect: suspect.rank):
             if not any(map(suspect.is_like, worst)):
                 worst.append(suspect)
         return worst
-
-    def _is_fatal(self, suspect: Suspect) -> bool:
-        """A run that could not be completed ends the search, because nothing can pass over it. But if a node
-        has exited although it worked in earlier runs, that is only one of its bugs."""
-        if suspect.trial.status != FAILED:
-            return False
-        return not (self._has_passed and first_of(NodeExited, suspect.trial.evidence.notes))
 
     def _play_phase(self, phase: Phase[Any]) -> Iterator[Any]:
         """A suspect that is refuted gives its phase more to do."""
@@ -126,7 +121,7 @@ class Search(Generic[R]):
             if not waiting:
                 break
             self._examine(waiting)
-        self._player.tries.close()
+        self._player.stop_cluster()
 
     def _play_jobs(self, phase: Phase[Any]) -> Iterator[Any]:
         """Results are observed in the order of their jobs, so the speed of a worker does not decide which
@@ -169,12 +164,12 @@ class Search(Generic[R]):
             spent.seconds += played.seconds
             spent.processor_s += played.processor_s
         if (suspect := phase.observe(played.result)) is not None:
-            self._add(suspect)
+            self._add(cast("S", suspect))
         elif played.result is not None:
             self._has_passed = True
         return played.result
 
-    def _add(self, suspect: Suspect) -> None:
+    def _add(self, suspect: S) -> None:
         if self._examiner is None:
             return
         for finding in self.findings:
@@ -188,12 +183,13 @@ class Search(Generic[R]):
         if self._most == 1 or not suspect.can_wait:
             self._examine([suspect])
 
-    def _examine(self, suspects: Sequence[Suspect]) -> None:
+    def _examine(self, suspects: Sequence[S]) -> None:
         """All are shrunk first, because that uses the running cluster."""
         assert self._examiner is not None
-        for suspect in suspects:
-            self._examiner.shrink(suspect, self._player.tries)
-        self._player.tries.close()
+        if self._player.tries is not None:
+            for suspect in suspects:
+                self._examiner.shrink(suspect, self._player.tries)
+        self._player.stop_cluster()
         for suspect in suspects:
             abandonment.check()
             if (record := self._examiner.confirm(suspect)) is None:
@@ -201,13 +197,13 @@ class Search(Generic[R]):
             else:
                 self._keep(suspect, record)
 
-    def _refute(self, suspect: Suspect) -> None:
+    def _refute(self, suspect: S) -> None:
         """The same symptom in other tries is just as doubtful, so their phases try all of them again."""
         for other in [other for other in self.suspects if other.cause == suspect.cause]:
             self.suspects.remove(other)
             other.on_refuted()
 
-    def _keep(self, suspect: Suspect, record: R) -> None:
+    def _keep(self, suspect: S, record: R) -> None:
         self.suspects.remove(suspect)
         alike = [other for other in self.suspects if other.is_like(suspect) and other.rank >= suspect.rank]
         self.suspects = [other for other in self.suspects if other not in alike]

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Hashable
-from dataclasses import dataclass, field
-from typing import Generic, TypeVar
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from stormcellar.checkers.verdict import Cause
-from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.one_run.case import Case
-from stormcellar.harness.one_run.trial import Trial
-from stormcellar.harness.one_run.tries import Tried, Tries
+from stormcellar.old_names import keep_attributes
+
+if TYPE_CHECKING:
+    from stormcellar.harness.search.suspects import Suspect
+
+keep_attributes(__name__)
 
 T = TypeVar("T")
 
@@ -43,54 +44,15 @@ class Spent:
 
 @dataclass(frozen=True)
 class Job(Generic[T]):
-    """`play` makes one run or try. It is called in this process if `workers` is 0, and otherwise pickled for
-    one of that many workers. `if_fatal` gives the result if the job kills each worker that Dask gives it to.
-    A job that `prepares` the others does not count towards the processor time."""
+    """`play` makes one run or try, and gets the `tries` of its player. It is called in this process if
+    `workers` is 0, and otherwise pickled for one of that many workers. `if_fatal` gives the result if the job
+    kills each worker that Dask gives it to. A job that `prepares` the others does not count towards the
+    processor time."""
 
-    play: Callable[[Tries], T]
+    play: Callable[[Any], T]
     workers: int = 0
     prepares: bool = False
     if_fatal: Callable[[], T] | None = None
-    is_measured: bool = True
-    """Measuring visits every child process, which is too slow for a short job beside a hundred of them."""
-
-
-@dataclass(eq=False)
-class Suspect:
-    """A failure that has not been repeated yet. `tried` is None unless it followed a script.
-
-    `origin`, `rank`, `family` and `with_past` are the planner's answers about it. A suspect that `can_wait`
-    hides no other failure, so the search looks for a worse one of the same origin before it confirms any."""
-
-    trial: Trial
-    plan: Plan
-    tried: Tried | None = None
-    origin: Hashable = None
-    rank: tuple[int, ...] = ()
-    family: str = ""
-    with_past: Case | None = None
-    can_wait: bool = False
-    is_minimal: bool = False
-    is_known: bool = False
-    """Whether an earlier command has found it, too."""
-    survives_restore: bool = False
-    """Whether a later command can try it again on a restored cluster."""
-    source: str = ""
-    """A sentence on how it was found."""
-    smallest: Case | None = None
-    """The result of shrinking `tried`."""
-    on_refuted: Callable[[], None] = field(default=lambda: None)
-    """Called if it does not repeat from a fresh start."""
-    on_accepted: Callable[[], None] = field(default=lambda: None)
-    """Called if the search continues, and passes over its cause from now on."""
-
-    @property
-    def cause(self) -> Cause:
-        return self.trial.reason or Cause(self.trial.cause)
-
-    def is_like(self, other: Suspect) -> bool:
-        """Whether one finding stands for both."""
-        return self.cause == other.cause or (self.origin is not None and self.origin == other.origin)
 
 
 class Phase(ABC, Generic[T]):

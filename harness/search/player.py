@@ -36,12 +36,13 @@ class Played(NamedTuple, Generic[T]):
 
 
 class Player:
-    """`tries` has the cluster of this process, and each worker keeps one of its own. `start_method` is that
-    of `multiprocessing`. With `elsewhere`, its executor takes the place of local workers."""
+    """`tries` has the cluster of this process, and each worker keeps one of its own. Jobs that need no
+    cluster get None, and are not measured, because that visits every child process. `start_method` is that of
+    `multiprocessing`. With `elsewhere`, its executor takes the place of local workers."""
 
     def __init__(
         self,
-        tries: Tries,
+        tries: Tries | None = None,
         start_method: str = "spawn",
         elsewhere: Callable[[], AbstractContextManager[Executor]] | None = None,
     ) -> None:
@@ -53,11 +54,9 @@ class Player:
 
     def submit(self, job: Job[T]) -> Future[Played[T]]:
         """A job for this process has been played when this returns."""
-        if not job.workers:
+        if self.tries is None or not job.workers:
             future: Future[Played[T]] = Future()
-            future.set_result(
-                _measured(job.play, self.tries) if job.is_measured else Played(job.play(self.tries))
-            )
+            future.set_result(_measured(job.play, self.tries) if self.tries else Played(job.play(None)))
             return future
         definition = self.tries.definition
         if self._executor is None:
@@ -70,6 +69,11 @@ class Player:
         with warnings.catch_warnings():
             warnings.filterwarnings("ignore", ".*use of fork", DeprecationWarning)
             return self._executor.submit(_play_in_worker, job.play, definition)
+
+    def stop_cluster(self) -> None:
+        """Stops the cluster of this process, if it has one."""
+        if self.tries is not None:
+            self.tries.close()
 
     def __enter__(self) -> None:
         """At the end of the block, the workers give up their jobs and exit."""

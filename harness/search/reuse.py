@@ -27,7 +27,8 @@ from stormcellar.harness.one_run.run_plan import prepare
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.search.ledger import Ledger
-from stormcellar.harness.search.phase import Job, Phase, Suspect
+from stormcellar.harness.search.phase import Job, Phase
+from stormcellar.harness.search.suspects import FailedRun
 
 OTHER_SEEDS: Final = 3
 """A failure that depends on chance gets this many more tries."""
@@ -44,7 +45,7 @@ class Reuse(Phase[Tried | InvalidInput]):
         self,
         ledger: Ledger,
         own: Plan,
-        suspect_of: Callable[[Tried], Suspect],
+        suspect_of: Callable[[Tried], FailedRun],
         search_near: Callable[[Sequence[Op]], None],
     ) -> None:
         super().__init__()
@@ -59,7 +60,7 @@ class Reuse(Phase[Tried | InvalidInput]):
     def propose(self) -> Job[Tried | InvalidInput] | None:
         return Job(partial(self._play, self._left[0])) if self._left else None
 
-    def observe(self, result: Tried | InvalidInput) -> Suspect | None:
+    def observe(self, result: Tried | InvalidInput) -> FailedRun | None:
         folder = self._left.popleft()
         if isinstance(result, InvalidInput):
             self._decide(folder, "outdated", str(result))
@@ -80,7 +81,7 @@ class Reuse(Phase[Tried | InvalidInput]):
         if result.case.operations:
             suspect = self._suspect_of(result)
         else:
-            suspect = Suspect(trial, result.case.plan)
+            suspect = FailedRun(trial, result.case.plan)
         if fate == "present":
             suspect.source, suspect.is_known = SOURCE, True
             suspect.survives_restore = self._entries[folder].survives_restore

@@ -232,6 +232,7 @@ ATTRIBUTES = {
         "Meeting": "harness.races.setups:PairSetup",
         "Meetings": "harness.races.setups:Setups",
     },
+    "harness.search.phase": {"Suspect": "harness.search.suspects:FailedRun"},
     "harness.search.fuzz.draw": {
         **dict.fromkeys(
             ("AT_ALL_LEVELS", "BY_PROMISES", "CONCURRENCIES", "FAULT_S", "INJECTIONS_MAX", "WORKLOADS"),

@@ -39,7 +39,7 @@ from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.search import RandomRuns
 from stormcellar.harness.search.fuzz.step_tries import step_tries
 from stormcellar.harness.search.loop import Search
-from stormcellar.harness.search.phase import Budget, Phase, Suspect
+from stormcellar.harness.search.phase import Budget, Phase
 from stormcellar.harness.search.shrink import time_passes
 from stormcellar.harness.search.shrink.edits import Case
 from stormcellar.harness.search.shrink.smallest import (
@@ -48,6 +48,7 @@ from stormcellar.harness.search.shrink.smallest import (
     counterexample_of,
     fails_by_chance,
 )
+from stormcellar.harness.search.suspects import FailedRun
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 
 TRIES: Final = 5
@@ -106,9 +107,9 @@ class _Request(msgspec.Struct, frozen=True):
 class _Trusting:
     """An `Examiner` that takes each failure as it is, so that only the time until it is measured."""
 
-    def announce(self, suspect: Suspect) -> None: ...
-    def shrink(self, suspect: Suspect, tries: Tries) -> None: ...
-    def confirm(self, suspect: Suspect) -> Suspect:
+    def announce(self, suspect: FailedRun) -> None: ...
+    def shrink(self, suspect: FailedRun, tries: Tries) -> None: ...
+    def confirm(self, suspect: FailedRun) -> FailedRun:
         return suspect
 
 

@@ -23,7 +23,8 @@ from stormcellar.harness.search.aim.attempts import Attempt, Rank
 from stormcellar.harness.search.aim.coverage import covered
 from stormcellar.harness.search.aim.observations import observations_of, one_by_one
 from stormcellar.harness.search.aim.planner import Look, Planner
-from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.harness.search.phase import Budget, Job, Phase
+from stormcellar.harness.search.suspects import FailedRun
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -181,7 +182,7 @@ class AimedTries(Phase[Tried | None]):
 
     # Observing ---------------------------------------------------------------------------------------
 
-    def observe(self, result: Tried | None) -> Suspect | None:
+    def observe(self, result: Tried | None) -> FailedRun | None:
         if result is None:
             self._has_watched = True
             if self.planner.is_ready and not self._is_only_near:
@@ -203,24 +204,24 @@ class AimedTries(Phase[Tried | None]):
         self._learn(played, result)
         return None
 
-    def suspect_of(self, tried: Tried) -> Suspect:
+    def suspect_of(self, tried: Tried) -> FailedRun:
         planner, trial = self.planner, tried.trial
         has_name = trial.reason is not None and planner.name_of(trial.reason) is not None
-        return Suspect(
+        return FailedRun(
             trial,
             tried.case.plan,
             tried if tried.case.operations else None,
-            planner.origin(tried),
-            planner.rank(tried),
             planner.family(tried),
             planner.with_past(tried),
+            origin=planner.origin(tried),
+            rank=planner.rank(tried),
             can_wait=has_name,
             survives_restore=has_name and bool(tried.before),
             is_minimal=planner.is_minimal(tried.case),
             source=f"aimed try {self._observed:,} found this failure" if self._observed else "",
         )
 
-    def _failed(self, played: Try, tried: Tried) -> Suspect | None:
+    def _failed(self, played: Try, tried: Tried) -> FailedRun | None:
         task = played.task
         if isinstance(task, Attempt):
             self.planner.covered.add(task.digest)

@@ -35,8 +35,9 @@ from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.search.fuzz.single_run import run_seed
 from stormcellar.harness.search.loop import Search
-from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.harness.search.phase import Budget, Job, Phase
 from stormcellar.harness.search.player import Player
+from stormcellar.harness.search.suspects import FailedRun
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -187,12 +188,12 @@ class Seeds(Phase[Trial]):
             partial(_play, given, seed, campaign.model(seed)), workers, if_fatal=partial(self._fatal, seed)
         )
 
-    def observe(self, result: Trial) -> Suspect | None:
+    def observe(self, result: Trial) -> FailedRun | None:
         campaign, (seed, given) = self.campaign, self._begun.popleft()
         campaign.keep(result)
         if not result.is_failure:
             return None
-        return Suspect(result, drawn(given, seed, campaign.model(seed), campaign.definition)[0])
+        return FailedRun(result, drawn(given, seed, campaign.model(seed), campaign.definition)[0])
 
     def progress(self) -> str:
         return f"{counted(len(self.campaign.results), 'random run')} so far"

@@ -17,8 +17,9 @@ from stormcellar.harness.one_run.trial import Trial, play
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.fuzz.campaign import Campaign, Seeds
 from stormcellar.harness.search.fuzz.draw import space_of
-from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.harness.search.phase import Budget, Job, Phase
 from stormcellar.harness.search.player import Player
+from stormcellar.harness.search.suspects import FailedRun
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -105,10 +106,10 @@ class LongerRuns(Phase[tuple[Plan, Trial]]):
             return None
         return Job(lambda tries: (plan, play(plan, prepare(plan, tries.definition))))
 
-    def observe(self, result: tuple[Plan, Trial]) -> Suspect | None:
+    def observe(self, result: tuple[Plan, Trial]) -> FailedRun | None:
         plan, trial = result
         self._random.added[plan.seed] = result
-        return Suspect(trial, plan) if trial.is_failure else None
+        return FailedRun(trial, plan) if trial.is_failure else None
 
     def progress(self) -> str:
         return "a longer run for a fault without a conclusive one"

@@ -13,8 +13,9 @@ from stormcellar.harness.core.runner.signals import StopRequest, abandonment
 from stormcellar.harness.one_run.analysis.evidence import Evidence
 from stormcellar.harness.search import loop
 from stormcellar.harness.search.loop import Search
-from stormcellar.harness.search.phase import Budget, Job, Phase, Suspect
+from stormcellar.harness.search.phase import Budget, Job, Phase
 from stormcellar.harness.search.player import Played, Player
+from stormcellar.harness.search.suspects import FailedRun
 from tests.support.scripted_tries import ScriptedExaminer, ScriptedTries, trial
 from tests.support.seeds import seeds
 
@@ -34,7 +35,7 @@ class Listed(Phase):
 
     def observe(self, result):
         self.seen.append(result)
-        return result if isinstance(result, Suspect) else None
+        return result if isinstance(result, FailedRun) else None
 
     def progress(self):
         return ""
@@ -53,7 +54,7 @@ class Costly(Player):
 
 
 def suspect(name, status="invalid", **fields):
-    return Suspect(trial(status, name), Plan(), **fields)
+    return FailedRun(trial(status, name), Plan(), **fields)
 
 
 def waiting(name, origin, rank):
@@ -96,7 +97,7 @@ def test_finding_ends_the_search(status, most):
 def test_exit_of_a_node_hides_nothing(earlier, found):
     """A node that exits in the very first run may not work at all, so the user hears of that at once."""
     exited = replace(trial("failed", "exit"), evidence=Evidence(notes=(NodeExited("web", "it crashed"),)))
-    assert names(searched(Listed(*earlier, Suspect(exited, Plan()), suspect("b")))) == found
+    assert names(searched(Listed(*earlier, FailedRun(exited, Plan()), suspect("b")))) == found
 
 
 def test_later_phases_pass_over_findings():

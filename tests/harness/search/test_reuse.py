@@ -9,9 +9,9 @@ from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.search.ledger import Entry, Ledger
 from stormcellar.harness.search.loop import Search
-from stormcellar.harness.search.phase import Suspect
 from stormcellar.harness.search.player import Player
 from stormcellar.harness.search.reuse import Reuse
+from stormcellar.harness.search.suspects import FailedRun
 from tests.support.scripted_tries import ScriptedExaminer, ScriptedTries, trial
 
 
@@ -26,7 +26,7 @@ def keep(ledger, name, cluster="local", **fields):
 
 def reused(ledger, **trials):
     tries = ScriptedTries(lambda case, _: trials[case.operations[0].key])
-    reuse = Reuse(ledger, plan(), lambda tried: Suspect(tried.trial, tried.case.plan), lambda _: None)
+    reuse = Reuse(ledger, plan(), lambda tried: FailedRun(tried.trial, tried.case.plan), lambda _: None)
     Search([reuse], Player(tries), ScriptedExaminer(), most=10).run()
     return reuse, tries
 
