@@ -152,7 +152,8 @@ class Output:
         text = (
             f"Covered: {fates['covered']:,} of {counted(len(result.pairs.chosen), 'pair')} "
             f"of {counted(distinct, 'distinct writing request')} (of {result.suite.requests:,} sent). "
-            f"The search made {counted(result.tries, 'try', 'tries')} on {KINDS[result.database.kind].title}."
+            f"The search made {counted(result.tries, 'try', 'tries')} "
+            f"and {counted(result.replays, 'replay')} on {KINDS[result.database.kind].title}."
         )
         if result.remembered:
             text += f" The code of {counted(result.remembered, 'pair')} is unchanged since an earlier search."

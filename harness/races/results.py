@@ -97,6 +97,7 @@ class PairResult(Struct, tag=True):
     """The origins of the failing races because of which some of its tries were postponed."""
     lacks_replay: bool = False
     """Whether one of its requests does not work on the private database as it did in its test."""
+    replays: int = 0
 
     @property
     def fate(self) -> Fate:

@@ -40,6 +40,7 @@ class PairSearch:
     def search(self, pair: Pair) -> PairResult:
         result = PairResult(pair.digest)
         self._code_of_tries.clear()
+        replays = self._setups.replays.count
         try:
             self._search_steadily(pair, result)
         except NotReplayable as error:
@@ -52,6 +53,7 @@ class PairSearch:
         result.code.append(frozenset(self._code_of_tries))
         for operation in (pair.first, pair.second):
             result.code.append(frozenset(self._setups.code.get(operation.id, ())))
+        result.replays = self._setups.replays.count - replays
         result.relies_on.discard(result.digest)
         return result
 

@@ -110,6 +110,10 @@ class SuiteResult:
     def tries(self) -> int:
         return sum(result.tries for result in self.results.values())
 
+    @property
+    def replays(self) -> int:
+        return sum(result.replays for result in self.results.values())
+
     def fates(self) -> Counter[Fate]:
         """Counts each chosen pair once."""
         fates = Counter(result.fate for result in self.results.values())

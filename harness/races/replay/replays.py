@@ -84,6 +84,8 @@ class Replays:
     def __init__(self, site: Site, is_own_file: Callable[[str], bool]) -> None:
         self.effects = SideEffects(site.caches)
         self.always_fresh: set[str] = set()
+        self.count = 0
+        """The number of requests that have been sent."""
         self._is_own_file = is_own_file
         self._database = site.database
         self._open = ExitStack()
@@ -149,6 +151,7 @@ class Replays:
     def _start(
         self, replay: Replay, operation: int = 0, is_watched: bool = True, lists_code: bool = False
     ) -> Execution:
+        self.count += 1
         try:
             worker = self._worker_of(replay.capture.address)
             self._busy.append(worker)
