@@ -8,9 +8,11 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import cache
 from typing import Final, NamedTuple
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.facts import READS
@@ -18,14 +20,12 @@ from stormcellar.harness.races.code import digest_of, is_own_file, unit_of
 from stormcellar.harness.races.replay import clients, hook, views
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.worker import application_frames
+from stormcellar.harness.statements.accesses import EVERYTHING, Access
+from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
-_TABLE: Final = r'\s+(?:ONLY\s+)?(?:["`]?\w+["`]?\.)?["`]?(\w+)'
-_INSERTS: Final = re.compile(rf"\b(?:INSERT|REPLACE|IGNORE)\s+INTO{_TABLE}", re.IGNORECASE)
-_CHANGES: Final = re.compile(rf"(?:^|[();])\s*(?:UPDATE|DELETE\s+FROM|MERGE\s+INTO){_TABLE}", re.IGNORECASE)
-_READS: Final = re.compile(rf"\b(?:FROM|JOIN){_TABLE}", re.IGNORECASE)
 _MAKES_TABLES: Final = re.compile(r"CREATE TABLE|create table|alembic_version")
 
 
@@ -39,9 +39,19 @@ class RequestId(NamedTuple):
     number: int
 
 
+class Sql(NamedTuple):
+    """The text of a statement as its driver gets it, without the parameters."""
+
+    vendor: str
+    text: str
+
+
 class Operation(Struct, frozen=True):
     """Requests with the same `signature` have taken the same path through the same view, as far as their
-    writes show. The sets have the tables that it reads, inserts into, and updates or deletes from."""
+    writes show. The sets have the tables that it reads, inserts into, and changes in other ways.
+
+    A statement that we do not understand counts as all three, for `EVERYTHING`. A `Suite` adds the name of
+    each table that it knows to such an operation, so that comparing the sets is enough."""
 
     id: RequestId
     route: str
@@ -92,6 +102,17 @@ class Suite(Struct):
         self.writing_views |= other.writing_views
         self.files |= other.files
         self.functions |= other.functions
+        self.name_everything()
+
+    def name_everything(self) -> None:
+        """Gives each operation that may use any table the names of those that the others use."""
+        tables = frozenset[str]().union(*(each.reads | each.writes for each in self.operations))
+        self.operations = [
+            replace(each, reads=tables, inserts=tables, changes=tables)
+            if EVERYTHING in each.changes
+            else each
+            for each in self.operations
+        ]
 
 
 class Numbering(clients.Watcher):
@@ -121,13 +142,16 @@ class Numbering(clients.Watcher):
 
 
 class Observer(Numbering):
-    """Watches this process from its creation until `finish`."""
+    """Watches this process from its creation until `finish`. The statements are only parsed then, so that the
+    parser cannot disturb a test."""
 
     def __init__(self) -> None:
         super().__init__()
         self.suite = Suite()
         self._began_s = time.monotonic()
-        self._statements: dict[str, hook.Statement] = {}
+        self._requests: list[tuple[RequestId, str, int, set[Sql]]] = []
+        self._texts: set[Sql] = set()
+        """Those of the present request."""
         self._functions: set[tuple[str, str]] = set()
         clients.watch(self)
         hook.listen(self._note)
@@ -145,6 +169,12 @@ class Observer(Numbering):
         self.suite.files.update(file for file in files if file and is_own_file(file))
         self.suite.functions.update(unit_of(*function) for function in self._functions)
         self.suite.writing_views |= views.writing_views()
+        for id, route, status, texts in self._requests:
+            statements = [hook.Statement(vendor, None, sql) for vendor, sql in texts]
+            operation = operation_of(id, route, status, statements)
+            if operation.writes or id.method not in READS:
+                self.suite.operations.append(operation)
+        self.suite.name_everything()
         return self.suite
 
     @contextmanager
@@ -158,10 +188,9 @@ class Observer(Numbering):
             try:
                 yield
             finally:
-                statements, self._statements = list(self._statements.values()), {}
-                operation = operation_of(id, call.route, call.status, statements)
-                if self.test and (operation.writes or id.method not in READS):
-                    self.suite.operations.append(operation)
+                if self.test:
+                    self._requests.append((id, call.route, call.status, self._texts))
+                self._texts = set()
 
     def _note(self, statement: hook.Statement) -> AbstractContextManager[None]:
         if not self.suite.makes_tables:
@@ -169,20 +198,33 @@ class Observer(Numbering):
         if self.is_in_request:
             self.suite.vendors.add(statement.vendor)
             self.suite.is_async |= hasattr(statement.connection, "run_async")
-            self._statements[statement.sql] = statement
+            self._texts.add(Sql(statement.vendor, sys.intern(str.__str__(statement.sql))))
             self._functions.update((file, function) for file, _, function in application_frames())
         return nullcontext()
 
 
 def operation_of(id: RequestId, route: str, status: int, statements: list[hook.Statement]) -> Operation:
-    """Patterns are enough to choose pairs, and cost the tests much less than a parser."""
-
-    def tables(pattern: re.Pattern[str], sql: str) -> frozenset[str]:
-        return frozenset(pattern.findall(sql)) - {SESSIONS}
-
-    shapes = {each.shape for each in statements if tables(_INSERTS, each.sql) or tables(_CHANGES, each.sql)}
-    text = "; ".join(statement.sql for statement in statements)
+    reads, inserts, changes, shapes = set[str](), set[str](), set[str](), set[str]()
+    for statement in statements:
+        shape, accesses = _read(Sql(statement.vendor, statement.sql))
+        for access in accesses:
+            if not access.changes or access.name == EVERYTHING:
+                reads.add(access.name)
+            if access.use in ("insert", "write"):
+                inserts.add(access.name)
+            if access.use in ("update", "delete", "write"):
+                changes.add(access.name)
+            if access.changes:
+                shapes.add(shape)
     signature = digest_of(route, status, sorted(shapes))
-    return Operation(
-        id, route, status, signature, tables(_READS, text), tables(_INSERTS, text), tables(_CHANGES, text)
-    )
+    return Operation(id, route, status, signature, frozenset(reads), frozenset(inserts), frozenset(changes))
+
+
+@cache
+def _read(sql: Sql) -> tuple[str, list[Access]]:
+    """The shape of a statement, and its accesses to anything but Django's sessions."""
+    statement = hook.Statement(sql.vendor, None, sql.text)
+    if sql_text.is_chatter(statement.template):
+        return statement.shape, []
+    accesses = statement.store.accesses(statement.template)
+    return statement.shape, [access for access in accesses if access.name != SESSIONS]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import pickle
-import re
 import runpy
 import sys
 from collections.abc import Iterator
@@ -22,7 +21,6 @@ from stormcellar.harness.races.replay.messages import Capture, Site
 
 BEGUN: Final = None
 """The key of the journal's entries that name a test as it begins."""
-_USES_ROWS: Final = re.compile(r"\b(SELECT|INSERT|UPDATE|DELETE)\b", re.IGNORECASE)
 
 
 class Command(NamedTuple):
@@ -101,7 +99,7 @@ class Capturer(Numbering):
         if (
             self._rows is not None
             and id(connection) not in self._connections
-            and _USES_ROWS.search(statement.sql)
+            and statement.store.dialect.uses_data(statement.template)
         ):
             self._connections.add(id(connection))
             if (database := private.name_of(connection)) not in self._rows:

@@ -17,11 +17,19 @@ from typing import Any, Final
 from weakref import WeakSet
 
 from stormcellar.harness.statements import passwords
+from stormcellar.harness.statements.datastores.mysql.store import MYSQL
+from stormcellar.harness.statements.datastores.postgres.store import POSTGRES
+from stormcellar.harness.statements.datastores.sql_store import SqlStore
+from stormcellar.harness.statements.datastores.sqlite.store import SQLITE
 from stormcellar.harness.statements.drivers.imports import after_import
 from stormcellar.harness.statements.sql import text as sql_text
 
 ROWS_MAX: Final = 5
-_PLACEHOLDER: Final = re.compile(r"'[^']*'|%%|%\((?P<name>[^)]+)\)s|\$(?P<number>\d+)|(?P<next>%s|\?)")
+_PLACEHOLDER: Final = re.compile(
+    r"""'[^']*'|"[^"]*"|--[^\n]*|/\*.*?\*/|%%|%\((?P<name>[^)]+)\)s|\$(?P<number>\d+)|(?P<next>%s\b|\?)""",
+    re.DOTALL,
+)
+_STORES: Final = {"postgresql": POSTGRES, "mysql": MYSQL, "sqlite": SQLITE}
 
 
 @dataclass
@@ -35,26 +43,41 @@ class Statement:
     cursor: Any = None
 
     @property
+    def store(self) -> SqlStore:
+        """The SQL of a database that we do not know is read as PostgreSQL's."""
+        return _STORES.get(self.vendor, POSTGRES)
+
+    @property
     def text(self) -> str:
-        """The statement with its parameters in their places. It is for reading, and is never executed."""
+        """The statement with standard quotes, and with its parameters in their places. It is for reading, and
+        is never executed."""
         if not self.parameters:
-            return self.sql
-        positions = count()
+            return self.store.standard(self.sql)
+        return self._filled(lambda key: _literal(self.parameters[key]))
 
-        def filled(found: re.Match[str]) -> str:
-            if found.lastgroup is None:
-                return found[0].replace("%%", "%")
-            key = found["name"] or (int(found["number"]) - 1 if found["number"] else next(positions))
-            try:
-                return _literal(self.parameters[key])
-            except (LookupError, TypeError):
-                return found[0]
-
-        return _PLACEHOLDER.sub(filled, self.sql)
+    @property
+    def template(self) -> str:
+        """As `text`, but with `$1` in the place of each parameter."""
+        return self._filled(lambda key: "$1")
 
     @property
     def shape(self) -> str:
-        return sql_text.shape(_PLACEHOLDER.sub("?", self.sql))
+        return sql_text.shape(self.template)
+
+    def _filled(self, literal_of: Callable[[int | str], str]) -> str:
+        positions = count()
+
+        def filled(found: re.Match[str]) -> str:
+            is_operator = found[0] == "?" and self.vendor == "postgresql"
+            if found.lastgroup is None or is_operator:
+                return found[0].replace("%%", "%")
+            key = found["name"] or (int(found["number"]) - 1 if found["number"] else next(positions))
+            try:
+                return literal_of(key)
+            except (LookupError, TypeError):
+                return "$1"
+
+        return _PLACEHOLDER.sub(filled, self.store.standard(self.sql))
 
     @property
     def row_count(self) -> int:
@@ -82,7 +105,7 @@ class Statement:
         """SQLite only finds rows while they are fetched, so a query is sent once more."""
         if hasattr(self.cursor, "_rows"):
             return list(self.cursor._rows)
-        if not self.sql.lstrip().upper().startswith("SELECT"):
+        if not self.shape.upper().startswith("SELECT"):
             return None
         arguments = [] if self.parameters is None else [self.parameters]
         with closing(self.connection.cursor(type(self.cursor))) as cursor:

@@ -201,7 +201,7 @@ class Replays:
             self._note_end(execution, message)
 
     def _note_sent(self, execution: Execution, sent: Sent) -> None:
-        text = self._database.standard(sent.text)
+        text = sent.text
         content = Decoded(sql_text.masked(text), sql_text.shape(text))
         content.is_chatter = sql_text.is_chatter(text)
         own = [frame for frame in sent.frames if self._is_own_file(frame[0])]

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from typing import Final
 
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
 from stormcellar.harness.statements.datastores.base import DataStore, Role
-from stormcellar.harness.statements.sql import text as sql_text
+from stormcellar.harness.statements.sql.dialects import Dialect
 from stormcellar.harness.statements.wire import Content
 
 _FIRST_VALUES: Final = re.compile(r"(?:^|\), )\(('[^']*'|\d+)[,)]")
@@ -26,28 +25,17 @@ class SqlStore(DataStore):
     is_cache = False
     has_tables = True
     shapes = _SHAPES
+    dialect: Dialect
+
+    def standard(self, sql: str) -> str:
+        """Rewrites what an application hands to its driver with the quotes and comments of standard SQL, and
+        with `$1`, `$2` and so on in the places of the database's own placeholders."""
+        return sql
 
     def accesses(self, text: str) -> list[Access]:
-        from stormcellar.harness.statements.sql import (
-            accesses as sql_accesses,  # because importing sqlglot takes long
-        )
+        from stormcellar.harness.statements.sql.accesses import accesses  # importing sqlglot takes long
 
-        return sql_accesses.accesses(text)
-
-    def _accesses_in_dialect(
-        self, text: str, equivalents: Mapping[str, str], unclear: re.Pattern[str] | None = None
-    ) -> list[Access]:
-        """`equivalents` replace patterns by something that the parser knows, and that has the same accesses.
-        It would misread a statement that is `unclear`."""
-        template, values = sql_text.separated(text)
-        for pattern, equivalent in equivalents.items():
-            template = re.sub(pattern, equivalent, template, flags=re.IGNORECASE)
-        if unclear and unclear.search(template):
-            return [Access("write", EVERYTHING)]
-        found = SqlStore.accesses(self, sql_text.bound(template, values))
-        if any(value.startswith("$") for value in values):  # a bulk execution, whose values we do not read
-            return [access._replace(rows={}, is_exact=False) for access in found]
-        return found
+        return accesses(text, self.dialect)
 
     def jobs(self, statement: Content) -> list[str]:
         """The table and the id of each row."""

@@ -1,13 +1,15 @@
 """Finds the tables and rows that an SQL statement uses, with the parser sqlglot.
 
-Parsing takes a millisecond or more, so a statement is parsed once with placeholders, and its values are
-filled in afterwards.
+Parsing takes a millisecond or more, so a statement is parsed once with the positions of its values in their
+places, and the values are filled in afterwards.
 """
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -16,27 +18,21 @@ from sqlglot import exp
 
 from stormcellar.harness.statements.accesses import EVERYTHING, Access, Use
 from stormcellar.harness.statements.sql import text as sql_text
+from stormcellar.harness.statements.sql.dialects import POSTGRES, Dialect
 
 ADVISORY_LOCK: Final = "advisory lock"
-_WITHOUT_DATA: Final = re.compile(
-    r"$|(BEGIN|START|COMMIT|END|ROLLBACK|ABORT|SAVEPOINT|RELEASE|SET|RESET|SHOW|LISTEN|UNLISTEN|NOTIFY|FETCH"
-    r"|MOVE|CLOSE|DEALLOCATE|DISCARD|PREPARE)\b",
+_QUERY: Final = re.compile(r"\(|(?:SELECT|WITH|INSERT|UPDATE|DELETE|MERGE|VALUES)\b", re.IGNORECASE)
+_LOCK: Final = re.compile(r"LOCK (?:TABLE )?(?:ONLY )?(.*?)(?: IN .*| NOWAIT)?$", re.IGNORECASE)
+_REPLACE: Final = re.compile(r"(?:INSERT OR )?REPLACE (?:INTO )?", re.IGNORECASE)
+_MISREAD: Final = re.compile(r"[ (]TABLE |\$\d+[a-z_]", re.IGNORECASE)
+"""sqlglot takes `(TABLE t)` for a column or a table with an alias, and `sql_text` takes the first digits of a
+name such as `2fa_codes` for a number."""
+_QUOTED_OR_VALUE: Final = re.compile(r'"(?P<name>(?:[^"]|"")*)"|(?<![\w$])\$(?P<position>\d+)')
+_NAME: Final = re.compile(
+    r'(?P<is_type>::|\bAS )?(?P<schema>(?:(?:[\w$]+|"[^"]*") ?\. ?)*)'
+    r'(?P<name>[\w$]+|"[^"]*")(?P<is_call> ?\()?',
     re.IGNORECASE,
 )
-_QUERY: Final = re.compile(
-    r"(?:DECLARE .*? FOR )?((?:\(|(?:SELECT|WITH|INSERT|UPDATE|DELETE|MERGE|VALUES)\b).*)", re.I
-)
-_LOCK: Final = re.compile(r"LOCK (?:TABLE )?(?:ONLY )?(.*?)(?: IN .*| NOWAIT)?$", re.IGNORECASE)
-_TABLE_COMMAND: Final = re.compile(r"[ (]TABLE ", re.IGNORECASE)
-"""sqlglot takes `(TABLE t)` for a column or a table with an alias."""
-_HARMLESS: Final = re.compile(
-    r"pg_|jsonb?_|array_|txid_|hashtext|uuid_generate_v|(next|curr|last)val$|gen_(random_uuid|random_bytes|salt)$"
-    r"|to_(ascii|char|date|hex|jsonb?|number|regclass|regtype|timestamp|tsquery|tsvector)$"
-    r"|make_(date|interval|time|timestamp|timestamptz)$|(clock|statement|transaction)_timestamp$"
-    r"|(set_config|current_setting|timezone|age|row_to_json|cardinality|num_nonnulls)$"
-)
-"""Functions of PostgreSQL that sqlglot does not know. Any other one may be the user's, and change
-anything."""
 _ANYTHING: Final = Access("write", EVERYTHING)
 
 
@@ -58,12 +54,16 @@ class Pattern(NamedTuple):
     rows: Mapping[str, Sequence[Slot | str]] = {}
 
 
-def accesses(sql: str) -> list[Access]:
-    """A statement that cannot be parsed counts as a write of everything."""
+def accesses(sql: str, dialect: Dialect = POSTGRES) -> list[Access]:
+    """Takes one or several statements with standard quotes. One that we do not understand writes
+    everything."""
     template, values = sql_text.separated(sql)
+    patterns = _patterns(template, tuple(value[-1].isdigit() for value in values), dialect)
+    if any(value.startswith("$") for value in values):  # these are parameters, whose values we do not know
+        return [access._replace(is_exact=False) for access, _ in patterns]
     return [
         access._replace(rows={column: tuple(_filled(slots, values)) for column, slots in rows.items()})
-        for access, rows in _patterns(template)
+        for access, rows in patterns
     ]
 
 
@@ -79,49 +79,101 @@ def _filled(slots: Sequence[Slot | str], values: Sequence[str]) -> Iterator[str]
 
 
 @lru_cache(sql_text.CACHED)
-def _patterns(template: str) -> list[Pattern]:
-    return [pattern for statement in template.split(";") for pattern in _of_statement(statement.strip())]
+def _patterns(template: str, are_numbers: Sequence[bool], dialect: Dialect) -> list[Pattern]:
+    patterns: list[Pattern] = []
+    for statement in sql_text.statements(template):
+        patterns += _of_statement(dialect.noise.sub("", statement), are_numbers, dialect)
+    return patterns
 
 
-def _of_statement(statement: str) -> list[Pattern]:
-    if _WITHOUT_DATA.match(statement):
+def _of_statement(statement: str, are_numbers: Sequence[bool], dialect: Dialect) -> list[Pattern]:
+    if dialect.without_data.match(statement):
         return []
-    if lock := _LOCK.match(statement):
+    if dialect is POSTGRES and (lock := _LOCK.match(statement)):
         names = [name.strip().rpartition(".")[2] for name in lock[1].split(",")]
-        return [Pattern(Access("lock", name[1:-1] if name[:1] == '"' else name.lower())) for name in names]
-    if (query := _QUERY.match(statement)) is None:
+        return [Pattern(Access("lock", dialect.table_name(name.strip('"'), '"' in name))) for name in names]
+    if replace := _REPLACE.match(statement):  # it deletes any row that has one of its unique values
+        insert = _of_statement(f"INSERT INTO {statement[replace.end() :]}", are_numbers, dialect)
+        return [
+            Pattern(Access("write", each.access.name)) if each.access.changes else each for each in insert
+        ]
+    if not _QUERY.match(statement) or _MISREAD.search(statement):
         return [Pattern(_ANYTHING)]
     try:
-        tree = sqlglot.parse_one(re.sub(r"(::\w+)\(\$\d+(, ?\$\d+)?\)", r"\1", query[1]), "postgres")
-        if _TABLE_COMMAND.search(statement) or tree.find(exp.Command):
-            return [Pattern(_ANYTHING)]
-        return [*_of_tables(tree), *_of_functions(tree)]
-    except (sqlglot.errors.SqlglotError, RecursionError):
+        with _without_warnings():
+            tree = sqlglot.parse_one(_for_parser(statement, are_numbers, dialect), dialect.parser)
+        patterns = [*_of_tables(tree, dialect), *_of_locks(tree)]
+    except Exception:  # besides its own errors, sqlglot raises many others for text that it does not expect
         return [Pattern(_ANYTHING)]
+    if tree.find(exp.Command) or _has_unknown_function(statement, tree, dialect):
+        patterns.append(Pattern(_ANYTHING))
+    return patterns
 
 
-def _of_functions(tree: exp.Expr) -> Iterator[Pattern]:
+def _for_parser(statement: str, are_numbers: Sequence[bool], dialect: Dialect) -> str:
+    """Each value becomes a number or a string that holds its position."""
+
+    def rewritten(token: re.Match[str]) -> str:
+        if position := token["position"]:
+            return position if are_numbers[int(position) - 1] else f" '{position}'"
+        name = token["name"].replace('""', '"').replace(dialect.quote, 2 * dialect.quote)
+        return f"{dialect.quote}{name}{dialect.quote}"
+
+    return _QUOTED_OR_VALUE.sub(rewritten, statement)
+
+
+@contextmanager
+def _without_warnings() -> Iterator[None]:
+    logger = logging.getLogger("sqlglot")
+    was_disabled, logger.disabled = logger.disabled, True
+    try:
+        yield
+    finally:
+        logger.disabled = was_disabled
+
+
+def _has_unknown_function(statement: str, tree: exp.Expr, dialect: Dialect) -> bool:
+    """The calls are taken from the text, because sqlglot mistakes an application's function for a built-in
+    one if any other database has one of that name, such as `transform`."""
+    tables = {table.name.lower() for table in tree.find_all(exp.Table, exp.TableAlias)}
+    tables -= {call.name.lower() for call in tree.find_all(exp.Anonymous)}
+    for found in _NAME.finditer(statement):
+        name = found["name"].strip('"').lower()
+        if found["is_call"] and not found["is_type"] and name not in tables:
+            is_built_in = found["schema"].lower() in ("", "pg_catalog.") and dialect.functions.fullmatch(name)
+            if not is_built_in:
+                return True
+    return False
+
+
+def _of_locks(tree: exp.Expr) -> Iterator[Pattern]:
     for call in tree.find_all(exp.Anonymous):
         name = call.name.lower()
         if "advisory" in name and name.startswith("pg_"):
-            keys = {f"#{number}": _values([key]) for number, key in enumerate(call.expressions, 1)}
-            yield Pattern(Access("lock", ADVISORY_LOCK), {key: slots for key, slots in keys.items() if slots})
-        elif not _HARMLESS.match(name):
-            yield Pattern(_ANYTHING)
+            arguments = call.expressions
+        elif name in ("get_lock", "release_lock"):
+            arguments = call.expressions[:1]
+        else:
+            continue
+        keys = {f"#{number}": _values([key]) for number, key in enumerate(arguments, 1)}
+        yield Pattern(Access("lock", ADVISORY_LOCK), {key: slots for key, slots in keys.items() if slots})
 
 
-def _of_tables(tree: exp.Expr) -> Iterator[Pattern]:
+def _of_tables(tree: exp.Expr, dialect: Dialect) -> Iterator[Pattern]:
     for table in tree.find_all(exp.Table):
         query = table.find_ancestor(exp.Select, exp.Insert, exp.Update, exp.Delete, exp.Merge)
         is_table = isinstance(table.this, exp.Identifier) and not isinstance(table.parent, exp.Lock)
         if not is_table:
             continue
-        name = _name(table.this)
-        if query is None or isinstance(table.parent, exp.Into):
+        name = dialect.table_name(table.name, table.this.quoted)
+        if query is None or isinstance(table.parent, exp.Into) or name.isdecimal():
             yield Pattern(_ANYTHING)
+        elif _changes_several_tables(query):
+            if table.arg_key != "tables":  # these only refer to the others, perhaps by an alias
+                yield Pattern(Access("write", name))
         elif isinstance(query, exp.Merge) and query.this is table:
             yield Pattern(Access("write", name))
-        elif isinstance(query, exp.Insert) and query.this in (table, table.parent):
+        elif isinstance(query, exp.Insert) and (query.this is table or query.this is table.parent):
             yield _insert(query, name)
         elif isinstance(query, exp.Update) and query.this is table:
             yield _update(query, name, _conditions(query, table))
@@ -132,6 +184,20 @@ def _of_tables(tree: exp.Expr) -> Iterator[Pattern]:
             rows = _conditions(query, table)
             is_exact = len(rows) == len(_conjuncts(query)) and not query.args.get("joins")
             yield Pattern(Access(use, name, columns=_returned(query, table), is_exact=is_exact), rows)
+
+
+def _changes_several_tables(query: exp.Expr) -> bool:
+    """MySQL can update or delete from any of the tables that a statement joins."""
+    if not isinstance(query, exp.Update | exp.Delete):
+        return False
+    is_join = not isinstance(query.this, exp.Table) or query.this.args.get("joins")
+    return bool(is_join or query.args.get("tables") or (query.args.get("using") and _is_used_again(query)))
+
+
+def _is_used_again(delete: exp.Expr) -> bool:
+    """In MySQL's `DELETE FROM a USING t AS a`, the first name only refers to a table after `USING`."""
+    tables = [table for table in delete.find_all(exp.Table) if table.parent_select is delete.parent_select]
+    return [table.alias_or_name for table in tables].count(delete.this.alias_or_name) > 1
 
 
 def _is_cte(table: exp.Table) -> bool:
@@ -245,7 +311,7 @@ def _values(expressions: Sequence[exp.Expr]) -> list[Slot | str]:
 
 def _value(value: exp.Expr) -> list[Slot | str]:
     match value:
-        case exp.Parameter():
+        case exp.Literal():
             return [Slot(int(value.name) - 1)]
         case exp.Boolean():
             return [str(value.this).lower()]
@@ -261,5 +327,5 @@ def _value(value: exp.Expr) -> list[Slot | str]:
 
 
 def _name(identifier: exp.Expr) -> str:
-    """PostgreSQL folds a name to lower case unless it is quoted."""
+    """The name of a column or a CTE, which is folded to lower case unless it is quoted."""
     return identifier.name if identifier.args.get("quoted") else identifier.name.lower()

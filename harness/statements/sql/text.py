@@ -28,6 +28,7 @@ _PIECE: Final = re.compile(
     | .""",
     re.VERBOSE | re.DOTALL,
 )
+_STATEMENT: Final = re.compile(r'(?:"[^"]*"|[^;])+')
 _MAY_HAVE_PASSWORD: Final = re.compile(rf"{passwords.NAME}|crypt\s*\(|://", re.IGNORECASE)
 _BEFORE_PASSWORD: Final = re.compile(
     rf"""(?:{passwords.NAME}"?\s*(?:=|<>|!=|LIKE)?\s*(?:\w*\(\s*)*|\bcrypt\s*\(\s*)$""", re.IGNORECASE
@@ -63,6 +64,9 @@ _CHATTER: Final = re.compile(
     | SELECT\ CAST\(\?\ AS\ VARCHAR\(\?\)\)\ AS\ anon_1$""",
     re.IGNORECASE | re.VERBOSE,
 )
+_RESETS: Final = re.compile(r"(?:CLOSE|UNLISTEN|RESET|SET|BEGIN|COMMIT|ROLLBACK)\b", re.IGNORECASE)
+"""What may follow chatter in the same message."""
+_CHANGES: Final = re.compile(r"\b(?:INSERT|UPDATE|DELETE|MERGE)\b", re.IGNORECASE)
 _PING: Final = re.compile(r"\s*SELECT 1[\s;]*$", re.IGNORECASE)
 _DRIVER_SETTING: Final = re.compile(r"\s*SELECT\b.*\bset_config\('(?:TimeZone|jit)'", re.I | re.DOTALL)
 
@@ -123,6 +127,19 @@ def separated(sql: str) -> tuple[str, list[str]]:
     return " ".join("".join(template).split()).rstrip("; "), values
 
 
+def statements(template: str) -> list[str]:
+    """Splits a template or a shape at its semicolons."""
+    return [statement.strip() for statement in _STATEMENT.findall(template)]
+
+
+def plain_comment(comment: str) -> str:
+    """Rewrites a comment of MySQL or SQLite, so that it ends in the same place for `pieces`. Their comments
+    do not nest, and only a line feed ends one that begins with dashes."""
+    if comment.startswith("/*"):
+        return f"/*{comment[2:-2].replace('/*', '/ *').removesuffix('/')}*/"
+    return comment.replace("\r", " ")
+
+
 def unquoted(literal: str) -> str:
     """The value of a number or of an ordinary string."""
     return literal[1:-1].replace("''", "'") if literal.startswith("'") else literal
@@ -143,7 +160,9 @@ def _shape(template: str) -> str:
 
 @lru_cache(CACHED)
 def _has_chatters_shape(shape: str) -> bool:
-    return _CHATTER.match(shape) is not None
+    if not _CHATTER.match(shape) or _CHANGES.search(shape):
+        return False
+    return all(_CHATTER.match(later) or _RESETS.match(later) for later in statements(shape)[1:])
 
 
 def is_chatter(sql: str) -> bool:

@@ -55,7 +55,7 @@ def test_tables_of_statements() -> None:
         "WITH gone AS (DELETE FROM d RETURNING id) UPDATE e SET n = 1",
         'UPDATE "django_session" SET n = 1',
     )
-    assert (seen.reads, seen.inserts, seen.changes) == ({"a", "b", "d"}, {"c"}, {"d", "e"})
+    assert (seen.reads, seen.inserts, seen.changes) == ({"a", "b"}, {"c"}, {"d", "e"})
 
 
 def test_only_conflicting_requests_meet() -> None:

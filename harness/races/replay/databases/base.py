@@ -77,10 +77,6 @@ class PrivateDatabase(ABC, Generic[C]):
     def mixed(self, contents: C, other: C, mixing: Mixing) -> C:
         """Both have the same tables. Raises `NotRestorable`."""
 
-    def standard(self, text: str) -> str:
-        """The statement as the `store` reads it."""
-        return text
-
     # In the process of the tests ---------------------------------------------------------------------
 
     def provide_driver(self) -> None:

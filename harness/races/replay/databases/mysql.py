@@ -21,12 +21,11 @@ from stormcellar.harness.races.replay.databases.base import (
 from stormcellar.harness.races.replay.databases.server import PrivateServer
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.statements.datastores.mysql.client import TIMEOUT_S, MySQLClient, Row, identifier
-from stormcellar.harness.statements.datastores.mysql.dialect import Mode, standard
 from stormcellar.harness.statements.datastores.mysql.schema import IS_OWN, Layout, read_structure
 from stormcellar.harness.statements.datastores.mysql.state import MySQLContents, MySQLState, Stored
 from stormcellar.harness.statements.datastores.mysql.store import MYSQL
 
-_INSERT: Final = re.compile(r"\s*INSERT\s+(?:IGNORE\s+)?INTO\s+((?:`[^`]+`|[\w.])+)", re.IGNORECASE)
+_INSERT: Final = re.compile(r'INSERT (?:IGNORE )?INTO ((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
 _WAITERS: Final = (
     "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'",
     "SELECT 'others', COUNT(*) FROM information_schema.processlist WHERE state RLIKE '^(User|Wait).* lock'",
@@ -78,9 +77,6 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
                 tables[name] = table._replace(rows=rows)
         return contents._replace(tables=tables)
 
-    def standard(self, text: str) -> str:
-        return standard(text.encode(errors="replace"), Mode(has_escapes=False))
-
     def create(self, name: str) -> None:
         with self._client() as client:
             client.run(f"CREATE DATABASE IF NOT EXISTS {identifier(name)}")
@@ -101,8 +97,9 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
 
     def act_like_sqlite(self, statement: Statement) -> None:
         """Resetting the table's counter would commit the test's transaction."""
-        if insert := _INSERT.match(statement.sql):
-            fetch(statement.connection, f"SET insert_id = {_next_id(statement.connection, insert[1]) or 0}")
+        if insert := _INSERT.match(statement.shape):
+            next_id = _next_id(statement.connection, insert[1].replace('"', "`"))
+            fetch(statement.connection, f"SET insert_id = {next_id or 0}")
 
     def name_of(self, connection: Any) -> str:
         return str(fetch(connection, "SELECT DATABASE()")[0][0])

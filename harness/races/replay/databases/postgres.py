@@ -59,8 +59,8 @@ BEGIN
     RETURN 0;
 END $$"""
 """Every database inherits these from the template."""
-_INSERT: Final = re.compile(r'\s*INSERT\s+INTO\s+((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
-_DROP: Final = re.compile(r"\s*DROP\s+TABLE\b", re.IGNORECASE)
+_INSERT: Final = re.compile(r'INSERT INTO ((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
+_DROP: Final = re.compile(r"DROP TABLE\b", re.IGNORECASE)
 _END_READERS: Final = """
 SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
 WHERE datname = current_database() AND state LIKE 'idle in transaction%' AND pid != pg_backend_pid()"""
@@ -153,10 +153,11 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
 
     def act_like_sqlite(self, statement: Statement) -> None:
         """A forgotten reader does not keep SQLite from dropping a table either."""
-        if insert := _INSERT.match(statement.sql):
+        shape = statement.shape
+        if insert := _INSERT.match(shape):
             table = f"to_regclass({quoted(insert[1])})"
             _value(statement.connection, f"SELECT information_schema.stormcellar_next_ids({table})")
-        elif _DROP.match(statement.sql):
+        elif _DROP.match(shape):
             _value(statement.connection, _END_READERS)
 
     def name_of(self, connection: Any) -> str:

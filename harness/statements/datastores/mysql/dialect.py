@@ -6,6 +6,8 @@ import re
 from itertools import count
 from typing import Final, NamedTuple
 
+from stormcellar.harness.statements.sql.text import plain_comment
+
 _OTHERS: Final = (
     r"|`(?:[^`]|``)*+`|/\*M?!\d*(?P<code>.*?)\*/|/\*.*?\*/|(?:#|--\s)[^\n]*|-(?=-)|\?|\b0x[0-9a-fA-F]+\b"
 )
@@ -44,7 +46,9 @@ def standard(sql: bytes, mode: Mode = USUAL) -> str:
             case "`":
                 return '"' + text[1:-1].replace("``", "`").replace('"', '""') + '"'
             case "#":
-                return f"--{text[1:]}"
+                return plain_comment(f"--{text[1:]}")
+            case "/" | "-" if text != "-":
+                return plain_comment(text)
             case "?":
                 return f"${next(numbers)}"
             case "0":

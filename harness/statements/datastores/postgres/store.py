@@ -7,6 +7,7 @@ from typing import Final
 
 from stormcellar.harness.statements.datastores.postgres.wire import STARTUP, PostgresWire
 from stormcellar.harness.statements.datastores.sql_store import SqlStore
+from stormcellar.harness.statements.sql import dialects
 from stormcellar.harness.statements.wire import Wire
 
 _SETTING: Final = re.compile(r"_timeout'?\s*(?:=|TO|,)\s*'?(\d+\s*[a-z]*)", re.IGNORECASE)
@@ -19,6 +20,7 @@ _UNITS_S: Final = {"ms": 0.001, "mil": 0.001, "s": 1, "m": 60, "min": 60, "h": 3
 
 class PostgresStore(SqlStore):
     protocol = "sql"
+    dialect = dialects.POSTGRES
     startup = STARTUP
 
     def wire(self) -> Wire:

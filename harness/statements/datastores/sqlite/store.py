@@ -5,23 +5,18 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from stormcellar.harness.statements.accesses import Access
 from stormcellar.harness.statements.datastores.sql_store import SqlStore
-from stormcellar.harness.statements.datastores.sqlite.wire import STARTUP, SQLiteWire
+from stormcellar.harness.statements.datastores.sqlite.wire import STARTUP, SQLiteWire, standard
+from stormcellar.harness.statements.sql import dialects
 from stormcellar.harness.statements.wire import Wire
 
-_EQUIVALENTS: Final = {
-    r"\b(?:last_insert_rowid|changes|datetime|strftime|julianday|unixepoch|total|django_\w+)\(": "age(",
-    r"\b(INSERT|UPDATE) OR (?:IGNORE|ABORT|FAIL|ROLLBACK) ": r"\1 ",
-    r"^(?:INSERT OR )?REPLACE (INTO [^;]*)$": r"INSERT \1 ON DUPLICATE KEY UPDATE any_column = NULL",
-    r"^PRAGMA ": "SET ",
-}
 _MODIFIER: Final = re.compile(r"'[-+]?(\d+(?:\.\d+)?) (second|minute|hour|day)s?'", re.IGNORECASE)
 _UNITS_S: Final = {"second": 1, "minute": 60, "hour": 3_600, "day": 86_400}
 
 
 class SQLiteStore(SqlStore):
     protocol = "sqlite"
+    dialect = dialects.SQLITE
     startup = STARTUP
     has_snapshots = True
     has_row_locks = False
@@ -30,10 +25,8 @@ class SQLiteStore(SqlStore):
     def wire(self) -> Wire:
         return SQLiteWire()
 
-    def accesses(self, text: str) -> list[Access]:
-        """SQLite ignores the letter case of a table's name, even in quotes."""
-        found = self._accesses_in_dialect(text, _EQUIVALENTS)
-        return [access._replace(name=access.name.lower()) for access in found]
+    def standard(self, sql: str) -> str:
+        return standard(sql)[0]
 
     def timeouts_s(self, text: str) -> list[float]:
         return [float(amount) * _UNITS_S[unit.lower()] for amount, unit in _MODIFIER.findall(text)]

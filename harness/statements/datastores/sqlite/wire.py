@@ -15,6 +15,7 @@ import msgspec
 
 from stormcellar.harness.statements import passwords
 from stormcellar.harness.statements.sql.statement import CHANGES, Outcome, Statement
+from stormcellar.harness.statements.sql.text import plain_comment
 from stormcellar.harness.statements.wire import Content, Wire
 
 STARTUP: Final = re.compile(rb'\{"sqlite": ')
@@ -102,6 +103,8 @@ def standard(sql: str, literals: Sequence[str] | Mapping[str, str] = ()) -> tupl
         text = token[0]
         if token["name"]:
             return '"' + text[1:-1].replace('"', '""') + '"'
+        if text.startswith(("/*", "--")):
+            return plain_comment(text)
         if not token["parameter"]:
             return text
         number = int(text[1:] or highest + 1) if text[0] == "?" else numbers.setdefault(text, highest + 1)

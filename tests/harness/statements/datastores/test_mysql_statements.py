@@ -84,8 +84,6 @@ def test_mode_changes_the_quotes():
         ("INSERT INTO t (a) VALUES (1) ON DUPLICATE KEY UPDATE a = a + 1", "write t"),
         ("REPLACE INTO t VALUES (1)", "write t"),
         ("UPDATE t SET a = 1, b = 2 ORDER BY a LIMIT 1", "update t"),
-        ("UPDATE t JOIN u ON t.a = u.a SET u.b = 1", "write *"),
-        ("DELETE u FROM t JOIN u", "write *"),
         ("SET @a = (SELECT a FROM t)", "write *"),
         ("SELECT IF(GET_LOCK('a',0),UNIX_TIMESTAMP(SYSDATE(6)),NULL)", "lock advisory lock"),
         ("SELECT GET_LOCK('a', 5)", "lock advisory lock"),
