@@ -13,6 +13,7 @@ from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple, Self
 
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces.cluster import Cluster, Power, Rewinds
 from stormcellar.harness.core.interleaving.naming import Names
 from stormcellar.harness.core.interleaving.turns import Turn
@@ -64,6 +65,8 @@ class Tries:
         self._kept: Cluster | None = None
         self._kind: object = None
         self._played: list[Case] = []
+        self._proved: list[Cause] = []
+        """The causes with which those cases have failed."""
         self._has_kept = False
 
     @property
@@ -79,15 +82,15 @@ class Tries:
 
     def close(self) -> None:
         """Stops the cluster. The next try starts a new one."""
-        self._kept, self._played = None, []
+        self._kept, self._played, self._proved = None, [], []
         self._open.close()
 
     def play(self, case: Case) -> Tried:
         """Raises `PlanError`."""
         pieces = catalog.assemble(case.plan, self.definition)
-        return self._play(
-            case, self._placed(case, pieces._replace(recorded=case.operations, turns=case.turns))
-        )
+        pieces = self._placed(case, pieces._replace(recorded=case.operations, turns=case.turns))
+        pieces.workload.proved = [cause for cause in self._proved if str(cause) not in case.plan.accept]
+        return self._play(case, pieces)
 
     def play_afresh(self, case: Case) -> Tried:
         """Plays a case on a cluster of its own, just as a recorded run does. Without operations, the case
@@ -110,6 +113,8 @@ class Tries:
         trial = trial_of(plan, pieces.workload, summarized)
         gate, before = recorded.gate, tuple(self._played[-BEFORE_MAX:])
         self._played.append(case)
+        if trial.reason is not None and trial.reason not in self._proved:
+            self._proved.append(trial.reason)
         if self._kept is None or not trial.operations:
             self.close()
         tried = Tried(case, trial, recorded.history, recorded.recording, gate.names, gate.missed(), before)

@@ -3,142 +3,145 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Any, Final
 
-from msgspec.structs import replace
-
-from stormcellar.checkers.serial.facts import Crash, Experiment, Facts, Habits, Known, Outcome, Reply, Span
-from stormcellar.checkers.serial.findings import Judged, Needs, Undecided
-from stormcellar.checkers.serial.judge import judge
+from stormcellar.checkers.serial.facts import Experiment, Habits, Known, Outcome, Reply
+from stormcellar.checkers.serial.findings import Judged, Undecided
 from stormcellar.checkers.serial.references import ROUNDS
-from stormcellar.harness.core.interleaving.traffic import WAITED_NS, Traffic
+from stormcellar.harness.core.interleaving.turns import StepName, Turn
+from stormcellar.harness.definitions.journey.comparison import Comparison
 from stormcellar.harness.definitions.journey.experiments import Experiments, Left
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response, listed
 from stormcellar.harness.definitions.journey.recording import Stop
-from stormcellar.harness.definitions.journey.stage import Stage, reply_of
+from stormcellar.harness.definitions.journey.session import Session, Setting
+from stormcellar.harness.definitions.journey.stage import Contents, Stage
 from stormcellar.harness.definitions.journey.survey import RecordedJourney, Survey
 from stormcellar.harness.races.causes import Played
-from stormcellar.harness.races.replay.replays import Execution
+from stormcellar.harness.races.replay.replays import PATIENCE_S, Kill, OnEnd, Replays
 from stormcellar.harness.races.replay.side_effects import MAILS
-from stormcellar.harness.races.setups import PairSetup, Setups, Unsteady
+from stormcellar.harness.races.setups import PairSetup, Setups, SoloRun, Unsteady
 from stormcellar.harness.search.aim.observations import Seen
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
 JITTER_S: Final = 1.0
+HOLD_MAX_S: Final = 10.0
+"""How long a request is held for another one that neither ends nor waits for a lock of the database."""
 
 
 class ScheduleRunner:
-    """A pair's setup as a journey of one or two requests. It is the `Transport` of its stage, on which the
-    target of a request is its position."""
+    """A pair's setup as a journey of one or two requests."""
 
     def __init__(self, setups: Setups, setup: PairSetup, ignored: tuple[str, ...]) -> None:
         self.requests = [setup.host] if setup.host is setup.guest else [setup.host, setup.guest]
-        self._replays, self._contents, self._ignored = setups.replays, setup.contents, ignored
-        self._stage = Stage(self, setups.states, list(setups.states), steer=self._steer)
-        self._known = tuple(
-            Known(solo.execution.replay.request.title, solo.operation.route, tuple(sorted(solo.tables)))
-            for solo in self.requests
+        self._replays = setups.replays
+        transport = _ReplayTransport(setups.replays, self.requests)
+        stage = Stage(transport, setups.states, list(setups.states), steer=self._steer)
+        recording = _as_journey(self.requests, setup.contents)
+        experiments = _SteadyExperiments(stage, recording, transport)
+        self._setting = Setting(
+            stage, recording, experiments, ignored=ignored, mails=(MAILS,), jitter_s=JITTER_S
         )
-        stops = [
-            Stop(RecordedRequest("REPLAY", str(position), (), b""), solo.execution.status, setup.contents)
-            for position, solo in enumerate(self.requests)
-        ]
-        recording = RecordedJourney(
-            stops, setup.contents, self._known, Habits(), Survey([], 0.0, False, [], [])
-        )
-        self._experiments = Experiments(self._stage, recording)
-        self._left = Left(setup.contents, 0.0)
-        self._waits_s: dict[str, float] = {}
-        self._repeats_waits = False
-        self._takes_new_workers = False
+        self._comparison: Comparison | None = None
+
+    def overlap(self, held: int, at: Seen, other: int) -> Played:
+        """Holds one request before a statement, until the other one has ended or waits for a lock."""
+        return self._try([held, other], _turns_of_hold(at.name))
+
+    def crash(self, before: Seen) -> Played:
+        """Kills the first request before a statement."""
+        return self._try([0], _turns_of_hold(before.name), Kill())
+
+    def guess(self) -> Judged | Undecided:
+        """Judges the last try with few serial plays. That is no proof of a finding."""
+        assert self._comparison is not None
+        return self._comparison.guess().answer
+
+    def prove(self) -> Judged | Undecided:
+        """Judges the last try with all serial plays."""
+        assert self._comparison is not None
+        return self._comparison.prove().answer
+
+    def _steer(self, method: Callable[..., Any], *arguments: Any) -> Any:
+        return method(self._replays.traffic, *arguments)
+
+    def _try(self, positions: Sequence[int], turns: Sequence[Turn], *faults: Kill) -> Played:
+        session, requests = Session(self._setting, 0), [self.requests[position] for position in positions]
+
+        def on_start(operation: int) -> OnEnd:
+            end = session.begin_request(positions[operation])
+            return lambda response: end(None if response is None else _without_page(response))
+
+        replays = [solo.execution.replay for solo in requests]
+        executions = self._replays.play([*replays, *faults], turns, on_start)
+        session.settle(has_crashed=bool(faults))
+        self._comparison = session.comparison()
+        return Played(self._comparison.facts, requests, executions)
+
+
+class _ReplayTransport:
+    """A `Transport` on which the target of a request is its position."""
+
+    def __init__(self, replays: Replays, requests: Sequence[SoloRun]) -> None:
+        self.requests = requests
+        self.takes_new_workers = False
+        self._replays = replays
 
     def send(self, request: RecordedRequest) -> Response:
         solo = self.requests[int(request.target)]
-        if self._takes_new_workers:
+        if self.takes_new_workers:
             self._replays.retire(solo.execution.replay.capture.address)
-        execution = self._replays.run(solo.execution.replay, self._waits_s if self._repeats_waits else {})
+        execution = self._replays.run(solo.execution.replay)
         assert execution.ended is not None
         if re.search(r"Stop(Async)?Iteration", execution.ended.error):
             raise Unsteady(solo.operation, "a mock of its test has run out of answers")
         return _without_page(execution.ended.response)
 
-    def overlap(self, held: int, at: Seen, other: int) -> Played:
-        first, second = self.requests[held].execution.replay, self.requests[other].execution.replay
-        return self._try([held, other], partial(self._replays.overlap, first, at.name, second))
 
-    def crash(self, before: Seen) -> Played:
-        played = self._try([0], lambda: [self._replays.crash(self.requests[0].execution.replay, before.name)])
-        return played._replace(facts=replace(played.facts, crash=Crash(played.facts.got.changes)))
+class _SteadyExperiments(Experiments):
+    """Raises `Unsteady` if the first request of an order no longer does what it did by itself."""
 
-    def judged(self, facts: Facts, play: Callable[[Experiment], Outcome]) -> Judged | Undecided:
-        """An outcome that we have is never guessed."""
-        answer = judge(replace(facts, serial=tuple(self._experiments.kept.items())), play)
-        assert not isinstance(answer, Needs)
-        return answer
+    def __init__(self, stage: Stage, recording: RecordedJourney, transport: _ReplayTransport) -> None:
+        super().__init__(stage, recording)
+        self._transport = transport
 
-    def play(self, experiment: Experiment) -> Outcome:
+    def play(self, experiment: Experiment, left: Left) -> Outcome:
         """An overlap takes two workers, whereas one can serve a whole serial order. So the last repetition
         gets new workers, which shows the values that depend on the process, such as its id."""
-        self._takes_new_workers = experiment.round == ROUNDS
-        outcome = self._experiments.play(experiment, self._left)
+        self._transport.takes_new_workers = experiment.round == ROUNDS
+        outcome = super().play(experiment, left)
         if experiment.order and experiment.manner in ("plain", "spaced", "latest"):
-            solo, status = self.requests[experiment.order[0]], outcome.statuses[0]
+            solo, status = self._transport.requests[experiment.order[0]], outcome.statuses[0]
             if status != solo.execution.status:
                 raise Unsteady(
                     solo.operation, f"a later replay got {status} instead of {solo.execution.status}"
                 )
         return outcome
 
-    def guess(self, facts: Facts, experiment: Experiment) -> Outcome:
-        """Gives the outcome of an order's first play for each of its repetitions that has not been played.
-        The requests after a race only show its harm, so they are taken to work as they do by themselves."""
-        if facts.crash is None and (experiment.manner == "continued" or len(experiment.order) > 2):
-            return self._by_itself(experiment.order[-1])
-        if len(experiment.order) == 1 and experiment.round > ROUNDS:  # it only checks that a restore works
-            return self._by_itself(experiment.order[0])
-        if experiment.manner in ("shifted", "continued", "expired"):
-            return self.play(experiment)
-        return self.play(Experiment(0, experiment.order))
 
-    def _by_itself(self, position: int) -> Outcome:
-        solo = self.requests[position]
-        return Outcome((Reply(solo.execution.status),), tuple(solo.changes), 0.0, 0.0)
+def _turns_of_hold(step: StepName) -> list[Turn]:
+    """The operation 0 waits before this step while the operation 1 takes place. The script never gives up on
+    that step, because the replays run out of patience first."""
+    return [
+        Turn("start", 0),
+        Turn("sent", 0, step, wait_ns=round(2 * PATIENCE_S * 1e9)),
+        Turn("start", 1),
+        Turn("end", 1, wait_ns=round(HOLD_MAX_S * 1e9)),
+        Turn("request", 0, step),
+    ]
 
-    def _steer(self, method: Callable[..., Any], *arguments: Any) -> None:
-        if method is Traffic.repeat_waits:
-            [self._repeats_waits] = arguments
 
-    def _try(self, positions: Sequence[int], send: Callable[[], list[Execution]]) -> Played:
-        self._stage.restore(self._contents)
-        began_s = time.time()
-        executions = send()
-        self._left = Left(self._stage.read(), began_s)
-        events = sorted(
-            moment for execution in executions for moment in (execution.began_ns, execution.ended_ns)
-        )
-        released_ns = executions[0].held.arrived_ns if executions[0].held else None
-        spans, replies, self._waits_s = [], [], {}
-        for position, execution in zip(positions, executions, strict=True):
-            is_in_hold = execution.ended_ns < (released_ns or 0) and execution.status >= 500
-            spans.append(
-                Span(position, events.index(execution.began_ns), events.index(execution.ended_ns), is_in_hold)
-            )
-            reply = reply_of(_without_page(execution.ended.response) if execution.ended else None, 0.0)
-            replies.append(replace(reply, took_s=(execution.ended_ns - execution.began_ns) / 1e9))
-            for step in execution.steps:
-                if step.answered_ns and (step.interference or step.answered_ns - step.sent_ns > WAITED_NS):
-                    self._waits_s[step.shape] = (step.answered_ns - step.sent_ns) / 1e9
-        changes = self._stage.changes(self._contents, self._left.contents)
-        got = Outcome(tuple(replies), tuple(changes), began_s, time.time())
-        facts = Facts(
-            self._known, 0, tuple(spans), got, ignored=self._ignored, mails=(MAILS,), jitter_s=JITTER_S
-        )
-        return Played(facts, [self.requests[position] for position in positions], executions)
+def _as_journey(requests: Sequence[SoloRun], contents: Contents) -> RecordedJourney:
+    stops, known, alone = [], [], []
+    for position, solo in enumerate(requests):
+        status, title = solo.execution.status, solo.execution.replay.request.title
+        stops.append(Stop(RecordedRequest("REPLAY", str(position), (), b""), status, contents))
+        known.append(Known(title, solo.operation.route, tuple(sorted(solo.tables))))
+        alone.append(Outcome((Reply(status),), tuple(solo.changes), 0.0, 0.0))
+    survey = Survey([], 0.0, False, [], [])
+    return RecordedJourney(stops, contents, tuple(known), Habits(), survey, alone=alone)
 
 
 def _without_page(response: Response) -> Response:

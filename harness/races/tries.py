@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
-from functools import partial
 from itertools import chain
 
 from stormcellar.checkers.serial.excuses import SESSIONS
@@ -150,7 +149,7 @@ class PairSearch:
         self._code_of_tries.update(
             unit_of(line.file, line.function) for line in lines if is_own_file(line.file)
         )
-        answer = runner.judged(played.facts, partial(runner.guess, played.facts))
+        answer = runner.guess()
         if isinstance(answer, Undecided):
             return self._prove(runner, played, result)
         symptoms = [blamed.symptom for blamed in self._blamed(answer, played)]
@@ -164,7 +163,7 @@ class PairSearch:
         route = played.requests[0].operation.route
         found: list[Finding] = []
         try:
-            answer = runner.judged(played.facts, runner.play)
+            answer = runner.prove()
             if isinstance(answer, Undecided):
                 advice = f"; to compare the rest, add --races-ignore {','.join(answer.ignore)}"
                 result.gaps[route] = answer.reason + (advice if answer.ignore else "")

@@ -221,7 +221,10 @@ ATTRIBUTES = {
     },
     "harness.races.options": {"Options": "harness.races.options:RaceOptions"},
     "harness.races.phase": {"Overlaps": "harness.races.phase:SuitePhase"},
-    "harness.races.replay.replays": {"Flight": "harness.races.replay.replays:Execution"},
+    "harness.races.replay.replays": {
+        "Flight": "harness.races.replay.replays:Execution",
+        "HOLD_MAX_S": "harness.races.schedules",
+    },
     "harness.races.results": {
         "Found": "harness.races.results:Finding",
         "Searched": "harness.races.results:PairResult",

@@ -18,7 +18,7 @@ from typing import Any, Protocol
 
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import Op
-from stormcellar.checkers.verdict import Checker, Verdict
+from stormcellar.checkers.verdict import Cause, Checker, Verdict
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.interfaces.calls import Call, Refused
 
@@ -82,6 +82,9 @@ class Workload(ABC):
     held_up_s: float = 0.0
     """The time that a node has lost to the simulator's own delays, which is set before `final_generator`. A
     worker may be that far behind, so anything that waits for it must wait that much longer."""
+    proved: Sequence[Cause] | None = None
+    """In a try of a search, the causes with which earlier tries have failed, and which this one does not
+    accept. If it fails with one of them again, the workload need not prove that."""
     knows_reads: bool = True
     """Whether `is_read_only` recognizes every read, or a user may have forgotten to declare one."""
     declared_operations: tuple[str, ...] = ()

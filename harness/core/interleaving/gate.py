@@ -1,5 +1,8 @@
-"""Makes a run follow its script. The gate does no I/O: a cluster tells it of each step, and asks whether the
-step must wait."""
+"""Makes a run follow its script.
+
+The gate does no I/O. Whatever carries the steps tells it of each one, and asks whether that step must wait:
+the simulator's network, the relay between real processes, or the hook in a copy of a test's process.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,11 @@ from stormcellar.harness.statements.step import Step
 
 SHOWN_NS: Final = 1_000_000
 """A shorter hold is not worth a mention in a report."""
+LOCK_CHECK_NS: Final = 20_000_000
+"""A step that has had no response for this long may be waiting for a lock."""
+
+WaitsForLock = Callable[[float], bool]
+"""Tells whether a statement that has taken this many seconds is waiting for a lock."""
 
 
 class Clock(Protocol):
@@ -49,11 +57,17 @@ class Gate:
         self._alarm_ns = -1
         self._occurred: set[Key] = set()
         self._held: dict[Key, Held] = {}
+        self._sent: list[Step] = []
+        """The steps that may be waiting for a lock."""
         self._clock: Clock | None = None
+        self._waits_for_lock: WaitsForLock | None = None
         self._is_advancing = False
 
-    def begin(self, clock: Clock) -> None:
-        self._clock, self._since_ns = clock, clock.now
+    def begin(self, clock: Clock, waits_for_lock: WaitsForLock | None = None) -> None:
+        """A held operation may have a lock that another one needs, so the script skips a turn that is
+        blocked. It takes a turn for blocked when its `wait_ns` are over, or as soon as `waits_for_lock` says
+        so."""
+        self._clock, self._since_ns, self._waits_for_lock = clock, clock.now, waits_for_lock
         self._advance()
 
     def end(self) -> None:
@@ -87,9 +101,11 @@ class Gate:
 
     # Steps -------------------------------------------------------------------------------------------
 
-    def holds_request(self, steps: Iterable[Step], release: Callable[[], None]) -> bool:
+    def holds_request(self, steps: Sequence[Step], release: Callable[[], None]) -> bool:
         """Takes the steps of one write. If it returns True, the write must wait until `release` is called,
         which may happen at once."""
+        if self._waits_for_lock is not None:
+            self._sent += steps
         named = [(step, found) for step in steps if (found := self.names.request(step))]
         return self._holds(named, "sent", "request", release)
 
@@ -144,13 +160,27 @@ class Gate:
                 self.on_cue()
             has_ended = ("end", turn.operation, None) in self._occurred
             is_over = turn.turn == "pause" or turn.key in self._occurred or has_ended
-            if not is_over and clock.now < due_ns + turn.wait_ns:
-                self._wake_at(clock, due_ns + turn.wait_ns)
+            end_ns = due_ns + turn.wait_ns
+            if not is_over and clock.now < end_ns and not self._is_blocked(turn, clock.now):
+                checks_locks = self._held and self._waits_for_lock
+                self._wake_at(clock, min(end_ns, clock.now + LOCK_CHECK_NS) if checks_locks else end_ns)
                 break
             self._place, self._since_ns = self._place + 1, clock.now
             if self.is_over or turn.turn == "start":  # which may start at any time from now on
                 self.on_cue()
         self._is_advancing = False
+
+    def _is_blocked(self, turn: Turn, now_ns: int) -> bool:
+        """Whether the operation of this turn waits for a lock while the script holds a step."""
+        if not self._held or self._waits_for_lock is None:
+            return False
+        self._sent = [step for step in self._sent if step.answered_ns is None]
+        for step in self._sent:
+            operation = None if step.operation is None else self.names.operations.get(step.operation)
+            if operation == turn.operation and step.arrived_ns is not None:
+                waited_ns = now_ns - step.arrived_ns
+                return waited_ns >= LOCK_CHECK_NS and self._waits_for_lock(waited_ns / 1e9)
+        return False
 
     def _wake_at(self, clock: Clock, time_ns: int) -> None:
         if time_ns != self._alarm_ns:

@@ -122,6 +122,9 @@ class Traffic:
         self._first_wait_ns = max([WAITED_NS, *self._waits.values()])
         self._repeated = dict(self._waits) if is_on else {}
 
+    def is_repeating_waits(self) -> bool:
+        return bool(self._repeated)
+
     def longest_wait_s(self) -> float:
         return max(self._waits.values(), default=0) / 1e9
 

@@ -47,6 +47,10 @@ class Experiments:
             del self.kept[next(iter(self.kept))]
         return outcome
 
+    def alone(self, position: int) -> Outcome:
+        """What a request did by itself before the first try."""
+        return self._recording.alone[position]
+
     def send_reads(self) -> dict[int, Reply]:
         """Sends each different read of the journey."""
         replies = {at: self._stage.send(self._recording.stops[at].request) for at in self._reads}

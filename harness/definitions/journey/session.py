@@ -1,10 +1,9 @@
-"""One try of a journey: it sends the requests when the script says so, and then collects the facts."""
+"""Collects the facts of one try, for a journey and for `pytest --races` alike."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
-from functools import partial
+from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Final, NamedTuple
 
@@ -12,9 +11,11 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Crash, Experiment, Facts, Outcome, Reply, Span
-from stormcellar.checkers.serial.judge import completed, has_serial_data
+from stormcellar.checkers.serial.judge import has_serial_data
 from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.definitions.journey.comparison import Comparison
 from stormcellar.harness.definitions.journey.experiments import Experiments, Left
+from stormcellar.harness.definitions.journey.messages import Response
 from stormcellar.harness.definitions.journey.stage import Contents, Stage, reply_of
 from stormcellar.harness.definitions.journey.survey import RecordedJourney
 from stormcellar.harness.definitions.journey.transports import Transport
@@ -30,7 +31,7 @@ JITTER_S: Final = {True: 0.04, False: 0.4}
 
 class Setting(NamedTuple):
     """What all tries of a journey share. Jobs get up to `horizon_s` before their work counts as missing. The
-    last three are as in `Facts`."""
+    last four are as in `Facts`."""
 
     stage: Stage
     recording: RecordedJourney
@@ -39,11 +40,14 @@ class Setting(NamedTuple):
     ignored: tuple[str, ...] = ()
     mails: tuple[str, ...] = ()
     calls: tuple[str, ...] = ()
+    jitter_s: float = JITTER_S[False]
 
 
 class Session:
-    """The constructor restores the contents before the request at the position `base`. It and the methods
-    raise `NotRestorable`."""
+    """One try. Its owner sends the requests, lets it `settle`, and then asks for its `comparison`.
+
+    The constructor restores the contents before the request at the position `base`. It and the methods raise
+    `NotRestorable`."""
 
     def __init__(self, setting: Setting, base: int) -> None:
         self._setting, self._stage, self._base = setting, setting.stage, base
@@ -61,16 +65,26 @@ class Session:
 
     def send(self, position: int, transport: Transport) -> int:
         """Returns the status, or raises OSError. Several threads may call it at once."""
-        began, began_s, response = next(self._events), time.monotonic(), None
+        end, response = self.begin_request(position), None
         try:
             response = transport.send(self._setting.recording.stops[position].request)
             return response.status
         finally:
+            end(response)
+
+    def begin_request(self, position: int) -> Callable[[Response | None], None]:
+        """Notes that a request is being sent. Returns the function that takes its response, or None if its
+        connection breaks."""
+        began, began_s = next(self._events), time.monotonic()
+
+        def end(response: Response | None) -> None:
             reply, ended = reply_of(response, began_s), next(self._events)
             in_hold = reply.is_error and bool(self._stage.steer(Traffic.is_holding))
             self._replies[Span(position, began, ended, in_hold)] = reply
             if response is None:
                 self._when_broken = self._stage.changes(self._before)
+
+        return end
 
     def settle(self, has_crashed: bool = False) -> None:
         """Waits for the jobs. If some of their work seems to be missing then, a job may still be on its way,
@@ -87,37 +101,37 @@ class Session:
         self._stage.settle()
         if has_crashed:
             self._wait_for_recovery()
-        elif self._is_judged and self._setting.recording.of_jobs:
+        elif self.is_judged and self._setting.recording.of_jobs:
             self._wait_until_explained(self._setting.horizon_s)
 
-    def facts(self) -> Facts | None:
-        """Plays the experiments that the judge needs, which changes the contents. Returns None if the
-        requests were only observed: one at a time, without a hold or a crash."""
-        experiments = self._setting.experiments
-        left = Left(self._stage.read(), self._began_s, self._changed_s)
-        if not self._is_judged:
-            self._prepare(left)
-            return None
-        facts = self._so_far(left.contents)
-        facts = replace(facts, got=replace(facts.got, reads=experiments.send_reads()))
-        return completed(facts, partial(experiments.play, left=left))
-
     @property
-    def _is_judged(self) -> bool:
+    def is_judged(self) -> bool:
+        """False if the requests were only observed: one at a time, without a hold or a crash."""
         has_overlap = any(span.overlaps(other) for span in self._replies for other in self._replies)
         return has_overlap or self._was_held or self._crash is not None
 
-    def _prepare(self, left: Left) -> None:
+    def comparison(self) -> Comparison:
+        """Reads what the try has left, and sends the journey's reads."""
+        experiments, left = self._setting.experiments, self._left()
+        facts = self._so_far(left.contents)
+        facts = replace(facts, got=replace(facts.got, reads=experiments.send_reads()))
+        return Comparison(facts, experiments, left)
+
+    def prepare(self) -> None:
         """Plays the orders that the tries after an observation will need, so that they can stop waiting
         early."""
         if not (self._setting.horizon_s and (self._setting.recording.of_jobs or self._stage.workers)):
             return
+        left = self._left()
         order = tuple([span.position for span in self._replies])
         for length in range(max(0, len(order) - 2), len(order) + 1):
             plain = Experiment(self._base, order[:length])
             self._setting.experiments.play(plain, left)
             if length:
                 self._setting.experiments.play(replace(plain, manner="shifted"), left)
+
+    def _left(self) -> Left:
+        return Left(self._stage.read(), self._began_s, self._changed_s)
 
     def _wait_for_recovery(self) -> None:
         """A job may still be pending after the horizon, because its queue waits for a lease to expire. The
@@ -169,5 +183,5 @@ class Session:
             ignored=setting.ignored,
             mails=setting.mails,
             calls=setting.calls,
-            jitter_s=JITTER_S[self._stage.is_simulated],
+            jitter_s=setting.jitter_s,
         )

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from stormcellar.checkers.serial.changes import Change
-from stormcellar.checkers.serial.facts import READS, Habits, Known, Reply
+from stormcellar.checkers.serial.facts import READS, Habits, Known, Outcome, Reply
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.times import NUMBER
 from stormcellar.harness.core.interleaving.traffic import Traffic
@@ -75,6 +75,8 @@ class RecordedJourney(NamedTuple):
     survey: Survey
     of_jobs: frozenset[str] = frozenset()
     """The tables that jobs write."""
+    alone: Sequence[Outcome] = ()
+    """What each request does by itself."""
 
     def before(self, position: int) -> Contents:
         return self.stops[position].before if position < len(self.stops) else self.end
@@ -119,7 +121,8 @@ def surveyed(stage: Stage, stops: Sequence[Stop], horizon_s: float) -> RecordedJ
     of_jobs: set[str] = set()
     for play in plays:
         of_jobs.update(change.table for change in play.with_jobs if change not in play.own)
-    return RecordedJourney(stops, end, tuple(known), habits, survey, frozenset(of_jobs))
+    alone = [Outcome((play.reply,), tuple(play.with_jobs), 0.0, 0.0) for play in plays]
+    return RecordedJourney(stops, end, tuple(known), habits, survey, frozenset(of_jobs), alone)
 
 
 def _may_queue(request: RequestSummary) -> bool:

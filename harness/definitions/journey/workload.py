@@ -8,7 +8,8 @@ Its set-up records the requests of the user's function. A try then consists of t
 - `overlap-probe` asks for a missing page, to see whether the application responds during a hold. Such a try
   is not compared.
 - `settle`, or `recover` after a crash, waits for all jobs.
-- `compare` plays the serial orders, and returns the facts, from which the checker judges.
+- `compare` plays the serial orders, and returns the facts, from which the checker judges. In a search, its
+  value lists the findings that earlier tries have proved.
 """
 
 from __future__ import annotations
@@ -24,6 +25,8 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.serial.facts import Facts
+from stormcellar.checkers.serial.findings import Judged, Undecided
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import once, phases
 from stormcellar.harness.core.generators.generator import Generator
@@ -32,13 +35,13 @@ from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.definitions.database.database import parameter_name
 from stormcellar.harness.definitions.database.function_session import service_values
 from stormcellar.harness.definitions.database.node import Node
-from stormcellar.harness.definitions.journey.checker import OWN, PROBE, LikeOneAtATime
+from stormcellar.harness.definitions.journey.checker import NAME, OWN, PROBE, LikeOneAtATime
 from stormcellar.harness.definitions.journey.declaration import OWN_PARAMETERS, Journey
 from stormcellar.harness.definitions.journey.experiments import NEXT_SECOND_S, Experiments
 from stormcellar.harness.definitions.journey.messages import NO_PAGE, RecordedRequest
 from stormcellar.harness.definitions.journey.proxy import Proxy
 from stormcellar.harness.definitions.journey.recording import Recorder
-from stormcellar.harness.definitions.journey.session import Session, Setting
+from stormcellar.harness.definitions.journey.session import JITTER_S, Session, Setting
 from stormcellar.harness.definitions.journey.stage import Stage
 from stormcellar.harness.definitions.journey.survey import WATCH_S, surveyed
 from stormcellar.harness.definitions.journey.transports import SocketTransport
@@ -52,6 +55,7 @@ keep_attributes(__name__)
 SURVEY: Final = Op(process=0, f="survey", key="0")
 DEFERS: Final = "defers"
 """With this in its value, a request's jobs wait for the operation `jobs`."""
+PROVED: Final = "proved"
 HORIZON_S: Final = {(True, True): 60.0, (True, False): 5.0, (False, True): 5.0, (False, False): 0.5}
 """The longest time for which a job is awaited, by whether the service has workers and whether it is
 simulated."""
@@ -146,8 +150,9 @@ class JourneyWorkload(Workload):
         recording = surveyed(stage, self._recorder.stops, horizon_s)
         experiments = Experiments(stage, recording)
         horizon_s = max(horizon_s, 2 * stage.pause_s)
+        jitter_s = JITTER_S[node.is_simulated]
         self._setting = Setting(
-            stage, recording, experiments, horizon_s, options.ignore, parts.mails, parts.calls
+            stage, recording, experiments, horizon_s, options.ignore, parts.mails, parts.calls, jitter_s
         )
         stage.pass_time(max(0.0, NEXT_SECOND_S - horizon_s))
 
@@ -177,7 +182,10 @@ class JourneyWorkload(Workload):
         has_crashed = any(op.process == NEMESIS for op in history)
         wait = Op(f="recover" if has_crashed else "settle", key="0w", final=True)
         rules = [self._rules.final_generator([])] if self._rules else []
-        return phases(wait, *rules, Op(f="compare", key="0c", final=True))
+        value = None
+        if self.proved is not None:
+            value = {PROVED: [cause.kinds[0] for cause in self.proved if cause.checker == NAME]}
+        return phases(wait, *rules, Op(f="compare", key="0c", value=value, final=True))
 
     async def perform(self, op: Op, node: Target) -> Any:
         if self._rules and op.key is None:
@@ -202,12 +210,27 @@ class JourneyWorkload(Workload):
             self._has_probed = True
             stage.send(RecordedRequest("GET", NO_PAGE, (), b""), is_traced=True)
         elif op.f == "compare":
-            return (
-                None if self._has_probed else {"facts": msgspec.to_builtins(session.facts(), str_keys=True)}
-            )
+            if not self._has_probed:
+                facts = self._facts(session, op.value[PROVED] if op.value else None)
+                return {"facts": msgspec.to_builtins(facts, str_keys=True)}
         else:
             session.settle(has_crashed=op.f == "recover")
         return None
+
+    def _facts(self, session: Session, proved: Collection[str] | None) -> Facts | None:
+        """A guess only stands if the try fails anyway, and only with findings that are already `proved`.
+        Outside of a search, a run uses no play of an earlier one. Returns None if it is not judged."""
+        if not session.is_judged:
+            session.prepare()
+            return None
+        if proved is None:
+            self._setting.experiments.kept.clear()
+        comparison = session.comparison()
+        if proved:
+            guessed = comparison.guess()
+            if guessed.is_proved or only_repeats(guessed.answer, proved, self.journey.options.strict):
+                return guessed.facts
+        return comparison.prove().facts
 
     def _position(self, op: Op) -> int:
         """A restore may also name the journey's end."""
@@ -230,6 +253,14 @@ class JourneyWorkload(Workload):
 
     def checkers(self) -> list[Checker]:
         return [LikeOneAtATime(self.journey.options.strict), *(self._rules.checkers() if self._rules else ())]
+
+
+def only_repeats(answer: Judged | Undecided, proved: Collection[str], is_strict: bool) -> bool:
+    """Whether a try fails, and only with findings of these names."""
+    if isinstance(answer, Undecided):
+        return False
+    failing = {found.name for found in answer.findings if found.kind != "other" or is_strict}
+    return bool(failing) and failing.issubset(proved)
 
 
 def number_of(op: Op) -> int:

@@ -14,7 +14,7 @@ sockets                 our own connections, in a suite that forbids sockets
 In the process of the search:
 
 databases/              the private database, and the rows that a request has found
-replays                 the sending and holding of requests
+replays, alarms         the sending of requests, and the way of their statements through the gate
 messages, side_effects  what both sides share: the protocol, and the mails and caches
 sandbox                 the namespaces around all of this
 """

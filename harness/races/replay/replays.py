@@ -1,20 +1,27 @@
-"""Sends the requests of tests to their workers, records their steps, and holds or kills them at one."""
+"""Sends the requests of tests to their workers, and carries their statements through the gate.
+
+It decides nothing. The gate says when a request starts and which statement waits, as it does for a journey.
+"""
 
 from __future__ import annotations
 
 import os
 import signal
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from multiprocessing.connection import Client, Connection
 from select import select
 from typing import Final, NamedTuple
 
+from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.interleaving.naming import Names
-from stormcellar.harness.core.interleaving.turns import StepName
-from stormcellar.harness.definitions.journey.messages import RecordedRequest
+from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.core.interleaving.turns import Turn
+from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
+from stormcellar.harness.races.replay.alarms import Alarms
 from stormcellar.harness.races.replay.messages import Answered, Capture, Ended, Order, Sent, Site
 from stormcellar.harness.races.replay.side_effects import SideEffects
 from stormcellar.harness.statements.recording import Decoded
@@ -24,11 +31,15 @@ from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
+APP: Final = "app"
+DB: Final = "db"
+"""The sender and the receiver of all steps."""
 PATIENCE_S: Final = 60.0
-HOLD_MAX_S: Final = 10.0
-"""How long a request is held for another one that neither ends nor waits for a lock of the database."""
-POLL_S: Final = 0.02
+POLL_S: Final = 1.0
 IDLE_MAX: Final = 64
+
+OnEnd = Callable[[Response | None], None]
+"""Gets the response to a request, or None if its worker was killed."""
 
 
 class Stuck(Exception):
@@ -41,6 +52,10 @@ class Replay(NamedTuple):
     capture: Capture
     request: RecordedRequest
     is_guest: bool = False
+
+
+class Kill:
+    """An operation of a schedule, which kills the workers that are within a request."""
 
 
 class _Worker(NamedTuple):
@@ -56,18 +71,18 @@ class _Worker(NamedTuple):
 
 @dataclass(eq=False)
 class Execution:
-    """A request that has been sent. `held` is its step with the name `hold`, once it has got there. `models`
-    has the model of each step that saves a whole row. `ended` stays None if it is killed."""
+    """A request that has been sent. `names` are those of all steps of its schedule, and `held` is the first
+    of its own that the gate has held. `models` has the model of each step that saves a whole row. `ended`
+    stays None if it is killed."""
 
     replay: Replay
     worker: _Worker
     operation: int
-    hold: StepName | None = None
-    delays_s: Mapping[str, float] = field(default_factory=dict)
+    names: Names
+    on_end: OnEnd = lambda response: None
     began_ns: int = field(default_factory=time.monotonic_ns)
     ended_ns: int = 0
     steps: list[Step] = field(default_factory=list)
-    names: Names = field(default_factory=Names)
     models: dict[Step, str] = field(default_factory=dict)
     held: Step | None = None
     ended: Ended | None = None
@@ -90,46 +105,41 @@ class Replays:
         self._database = site.database
         self._open = ExitStack()
         self._waits_for_lock = self._open.enter_context(site.database.watching_locks())
+        self._clock = Alarms()
+        self.traffic = Traffic(self._clock)
+        self.traffic.watch(workers=(), stores=(DB,))
+        self._gate = Gate()
         self._idle: list[_Worker] = []
-        self._busy: list[_Worker] = []
+        self._running: list[Execution] = []
 
-    def run(self, replay: Replay, delays_s: Mapping[str, float]) -> Execution:
-        """The first statement of each shape in `delays_s` waits that long. Without any, no steps are
-        recorded."""
-        execution = self._start(replay, is_watched=bool(delays_s))
-        execution.delays_s = delays_s
-        self._follow([execution])
-        return execution
+    def run(self, replay: Replay) -> Execution:
+        """Records no steps, unless the `traffic` makes them wait."""
+        return self._run_alone(replay, is_watched=self.traffic.is_repeating_waits())
 
     def observe(self, replay: Replay, lists_code: bool = False) -> Execution:
-        execution = self._start(replay, lists_code=lists_code)
-        self._follow([execution])
-        return execution
+        return self._run_alone(replay, lists_code=lists_code)
 
-    def overlap(self, first: Replay, hold: StepName, second: Replay) -> list[Execution]:
-        """Holds the first request until the second one has ended, or waits for a lock."""
-        held = self._run_until(first, hold)
-        other = self._start(second, operation=1)
-        end_s = time.monotonic() + HOLD_MAX_S
-        self._follow([other], lambda: time.monotonic() > end_s or self._is_blocked(other))
-        if held.held is not None:
-            held.held.interference = f"held for {(time.monotonic_ns() - held.held.sent_ns) / 1e6:,.0f} ms"
-            self._let_pass(held, held.held)
-        self._follow([held, other])
-        return [held, other]
-
-    def crash(self, replay: Replay, before: StepName) -> Execution:
-        execution = self._run_until(replay, before)
-        if execution.ended is None:
-            execution.ended_ns = time.monotonic_ns()
-            execution.steps.pop()
-            self.abandon()
-        return execution
+    def play(
+        self, operations: Sequence[Replay | Kill], turns: Sequence[Turn], on_start: Callable[[int], OnEnd]
+    ) -> list[Execution]:
+        """Plays a schedule, whose turns name the operations by their positions. `on_start` gets the position
+        of each request that is sent. Returns the requests in the order of their starts."""
+        gate, waiting, executions = self._begin(turns), dict(enumerate(operations)), []
+        while waiting or self._running:
+            self._follow(until=lambda: any(map(gate.may_start, waiting)))
+            if (position := next(filter(gate.may_start, waiting), None)) is None:
+                continue
+            if isinstance(operation := waiting.pop(position), Kill):
+                self._kill(position)
+            else:
+                executions.append(self._start(operation, position))
+                executions[-1].on_end = on_start(position)
+        return executions
 
     def abandon(self) -> None:
         """Kills the workers that are within a request."""
-        while self._busy:
-            self._busy.pop().kill()
+        while self._running:
+            self._running.pop().worker.kill()
 
     def retire(self, address: str | None = None) -> None:
         """Kills the idle workers of one copy, or of all."""
@@ -142,25 +152,44 @@ class Replays:
         self.retire()
         self._open.close()
 
-    def _run_until(self, replay: Replay, hold: StepName) -> Execution:
-        execution = self._start(replay)
-        execution.hold = hold
-        self._follow([execution])
+    def _begin(self, turns: Sequence[Turn] = ()) -> Gate:
+        self._clock.clear()
+        self._gate = Gate(turns)
+        self._gate.begin(self._clock, self._waits_for_lock)
+        return self._gate
+
+    def _run_alone(self, replay: Replay, is_watched: bool = True, lists_code: bool = False) -> Execution:
+        self._begin()
+        execution = self._start(replay, 0, is_watched, lists_code)
+        self._follow(until=lambda: execution.ended is not None)
         return execution
 
     def _start(
-        self, replay: Replay, operation: int = 0, is_watched: bool = True, lists_code: bool = False
+        self, replay: Replay, operation: int, is_watched: bool = True, lists_code: bool = False
     ) -> Execution:
         self.count += 1
         try:
-            worker = self._worker_of(replay.capture.address)
-            self._busy.append(worker)
-            worker.channel.send(Order(replay.request, replay.is_guest, is_watched, lists_code))
+            execution = Execution(
+                replay, self._worker_of(replay.capture.address), operation, self._gate.names
+            )
+            self._running.append(execution)
+            execution.worker.channel.send(Order(replay.request, replay.is_guest, is_watched, lists_code))
         except (EOFError, OSError):
             raise Stuck("the copy of its test's process did not start") from None
-        execution = Execution(replay, worker, operation)
-        execution.names.operations[operation] = operation
+        self._gate.started(operation, operation)
         return execution
+
+    def _kill(self, operation: int) -> None:
+        """A statement that was still held has never reached the database, so it is forgotten."""
+        killed = list(self._running)
+        self.abandon()
+        for execution in killed:
+            execution.ended_ns = self._clock.now
+            execution.steps = [step for step in execution.steps if step.arrived_ns is not None]
+            execution.on_end(None)
+        self._gate.started(operation, operation)
+        for ended in (operation, *(execution.operation for execution in killed)):
+            self._gate.ended(ended)
 
     def _worker_of(self, address: str) -> _Worker:
         if idle := [worker for worker in self._idle if worker.address == address]:
@@ -171,22 +200,17 @@ class Replays:
             raise TimeoutError
         return _Worker(address, channel, channel.recv())
 
-    def _follow(self, executions: Sequence[Execution], is_enough: Callable[[], bool] = lambda: False) -> None:
-        """Returns once each of them has ended or is held, or if they are silent and that `is_enough`."""
-        end_s = time.monotonic() + PATIENCE_S
-        while moving := [execution for execution in executions if _is_moving(execution)]:
+    def _follow(self, until: Callable[[], bool]) -> None:
+        """Serves the workers and the alarms. It also returns when a request ends."""
+        end_s, running = time.monotonic() + PATIENCE_S, len(self._running)
+        while not until() and len(self._running) == running:
             if time.monotonic() > end_s:
                 raise Stuck(f"it did not end within {PATIENCE_S:g} s")
-            ready, _, _ = select([execution.worker.channel for execution in moving], [], [], POLL_S)
-            if not ready and is_enough():
-                return
-            for execution in moving:
-                if execution.worker.channel in ready:
-                    self._receive(execution)
-
-    def _is_blocked(self, execution: Execution) -> bool:
-        began_ns = [step.sent_ns for step in execution.steps if step.answered_ns is None]
-        return bool(began_ns) and self._waits_for_lock((time.monotonic_ns() - began_ns[0]) / 1e9)
+            by_channel = {execution.worker.channel: execution for execution in self._running}
+            ready, _, _ = select(list(by_channel), [], [], self._clock.wait_s(POLL_S))
+            for channel in ready:
+                self._receive(by_channel[channel])
+            self._clock.ring()
 
     def _receive(self, execution: Execution) -> None:
         try:
@@ -206,18 +230,19 @@ class Replays:
         content.is_chatter = sql_text.is_chatter(text)
         own = [frame for frame in sent.frames if self._is_own_file(frame[0])]
         lines = [Origin(*frame) for frame in own or sent.frames]
-        who = "app", "db", _connection(execution, sent), self._database.store.protocol, execution.operation
+        who = APP, DB, _connection(execution, sent), self._database.store.protocol, execution.operation
         step = Step(*who, next(iter(lines), None), content, time.monotonic_ns(), callers=lines[1:])
         execution.steps.append(step)
         if sent.model:
             execution.models[step] = sent.model
-        named = execution.names.request(step)
-        if named and named.name == execution.hold:
-            execution.held = step
-            return
-        if named and named.name.number == 1 and step.shape in execution.delays_s:
-            time.sleep(execution.delays_s[step.shape])
-        self._let_pass(execution, step)
+        if not self.traffic.holds([step], partial(self._meet_gate, execution, step)):
+            self._meet_gate(execution, step)
+
+    def _meet_gate(self, execution: Execution, step: Step) -> None:
+        if self._gate.holds_request([step], partial(self._let_pass, execution, step)):
+            execution.held = execution.held or step
+        else:
+            self._let_pass(execution, step)
 
     def _let_pass(self, execution: Execution, step: Step) -> None:
         step.arrived_ns = time.monotonic_ns()
@@ -228,7 +253,9 @@ class Replays:
         """A request that leaves a transaction open would keep its locks in an idle worker."""
         execution.ended, execution.ended_ns = ended, time.monotonic_ns()
         self.effects.mails += ended.mails
-        self._busy.remove(execution.worker)
+        self._running.remove(execution)
+        execution.on_end(ended.response)
+        self._gate.ended(execution.operation)
         if any(
             step.is_in_transaction for step in {step.connection: step for step in execution.steps}.values()
         ):
@@ -239,10 +266,6 @@ class Replays:
         self._idle.append(execution.worker)
         if len(self._idle) > IDLE_MAX:
             self._idle.pop(0).kill()
-
-
-def _is_moving(execution: Execution) -> bool:
-    return execution.ended is None and (execution.held is None or execution.held.arrived_ns is not None)
 
 
 def _connection(execution: Execution, message: Sent | Answered) -> int:

@@ -92,3 +92,31 @@ def test_file_names_operations_by_line():
     lines, turns = split_turns(schedule_text(operations, [request(3), Turn("end", 7)]))
     assert [op.f for op in decode_invocations(lines, 2)] == ["turn", "b"]
     assert turns == [request(1), Turn("end", 0)]
+
+
+def behind_a_hold(waits_for_lock):
+    """The operation 0 is held until the operation 1 ends, whose statement has had no response."""
+    gate, world, passed = Gate([Turn("end", 1), request(0)]), World(0), []
+    gate.begin(world, waits_for_lock)
+    for operation in (0, 1):
+        gate.started(operation, operation)
+    send(gate, passed, 0)
+    waiting = step("BEGIN IMMEDIATE", operation=1)
+    waiting.arrived_ns, waiting.answered_ns = world.now, None
+    assert not gate.holds_request([waiting], lambda: None)
+    return waiting, world, passed
+
+
+def test_lock_ends_a_hold_early():
+    _, world, passed = behind_a_hold(lambda seconds: seconds > 0.1)
+    world.run_until(100 * MS)
+    assert passed == []
+    world.run_until(120 * MS)
+    assert passed == [0]
+
+
+def test_answered_step_waits_for_no_lock():
+    waiting, world, passed = behind_a_hold(lambda seconds: True)
+    waiting.answered_ns = world.now
+    world.run_until(SECOND)
+    assert passed == []
