@@ -35,13 +35,20 @@ class Harm(IntEnum):
     LESSER = 7
 
 
+class Discrepancy(Struct, frozen=True):
+    """One way in which a try differs from a serial order. The `table` is empty for a response."""
+
+    table: str
+    description: str
+
+
 class SerialAnomaly(Struct, frozen=True):
     """`kind` is `data` for lasting wrong data, `response` for a wrong response, `error` for a new server
     error, and `other` for a lesser difference, which only fails a strict test.
 
     The `name` consists of the `family`, such as `race`, and of the `columns` or the routes concerned. It has
     nothing that depends on a run or on a line of the code. `lines` have the details, and `tables` are those
-    with wrong data, beginning with extra and missing rows."""
+    with wrong data, beginning with extra and missing rows. The `differences` are those among the lines."""
 
     kind: Literal["data", "response", "error", "other"]
     name: str
@@ -51,6 +58,7 @@ class SerialAnomaly(Struct, frozen=True):
     family: str = ""
     columns: list[str] = []
     harm: Harm = Harm.LESSER
+    differences: list[Discrepancy] = []
 
 
 class Judged(Struct, frozen=True):
@@ -78,23 +86,31 @@ def names_of(differences: Iterable[Difference]) -> list[str]:
 
 
 def about_rows(
-    family: str, claim: str, differences: Sequence[Difference], lines: list[str], harm: Harm
+    family: str,
+    claim: str,
+    differences: Sequence[Difference],
+    lines: list[str],
+    harm: Harm,
+    generated: Collection[tuple[str, str]] = (),
 ) -> SerialAnomaly:
     columns = names_of(differences)
     what = ", ".join(columns)
     whole_rows_first = sorted(differences, key=lambda difference: difference.kind == "other")
     tables = list(dict.fromkeys(difference.table for difference in whole_rows_first))
-    if harm is Harm.LESSER:
-        return SerialAnomaly("other", f"{family}: {what}", f"{claim}: {what}", lines, tables, family, columns)
-    return SerialAnomaly(
-        "data", f"{family}: {what}", f"{claim}: {what}", lines, tables, family, columns, harm
-    )
+    shown = [Discrepancy(each.table, describe(each, generated)) for each in differences[:LINES_MAX]]
+    kind: Literal["other", "data"] = "other" if harm is Harm.LESSER else "data"
+    name, sentence = f"{family}: {what}", f"{claim}: {what}"
+    return SerialAnomaly(kind, name, sentence, lines, tables, family, columns, harm, shown)
 
 
-def about_replies(family: str, routes: str, sentence: str, lines: list[str], harm: Harm) -> SerialAnomaly:
+def about_replies(
+    family: str, routes: str, sentence: str, lines: list[str], harm: Harm, differences: Sequence[str] = ()
+) -> SerialAnomaly:
     kinds: dict[Harm, Literal["error", "other"]] = {Harm.SINGLE_ERROR: "error", Harm.LESSER: "other"}
+    kind: Literal["error", "other", "response"] = kinds.get(harm, "response")
     name = f"{family}: {routes}"
-    return SerialAnomaly(kinds.get(harm, "response"), name, sentence, lines, family=family, harm=harm)
+    shown = [Discrepancy("", description) for description in differences]
+    return SerialAnomaly(kind, name, sentence, lines, family=family, harm=harm, differences=shown)
 
 
 def listed(differences: Sequence[Difference], generated: Collection[tuple[str, str]] = ()) -> list[str]:

@@ -170,13 +170,14 @@ class Replies:
                 wrong = [(span, mismatch) for span, mismatch in wrong if mismatch.path in paths]
         span = (wrong or own)[0][0]
         told = describe_mismatches([mismatch for other, mismatch in wrong or own if other == span])
-        lines = [f"compared with {nearest}:", f"  the response to request {span.position + 1}: {told}"]
+        difference = f"the response to request {span.position + 1}: {told}"
+        lines = [f"compared with {nearest}:", f"  {difference}"]
         route = self._rows.routes([span])
         if wrong:
             sentence = f"the response to {route} has a value that no order of the requests gives"
-            return about_replies("response", route, sentence, lines, Harm.WRONG_RESPONSE)
+            return about_replies("response", route, sentence, lines, Harm.WRONG_RESPONSE, [difference])
         sentence = f"the response to {route} shows data from the middle of another request"
-        return about_replies("glimpse", route, sentence, lines, Harm.LESSER)
+        return about_replies("glimpse", route, sentence, lines, Harm.LESSER, [difference])
 
     def _was_true(self, span: Span, mismatch: Mismatch) -> bool:
         """Whether a read came between two commits of another request or of a job, or a change has answered

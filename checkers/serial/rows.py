@@ -95,12 +95,11 @@ class Rows:
         once, after_retry = self._after_retry()
         if not after_retry.wrong:
             claim, wrong = "a crash leaves a half-done change that a retry repairs", self.compare(whole).wrong
-            return [about_rows("crash", claim, wrong, _lines(whole, wrong), Harm.LESSER), *after_retry.lesser]
+            return [_anomaly("crash", claim, whole, wrong, Harm.LESSER), *after_retry.lesser]
         if any(each.is_extra_new_row and each.table in self._facts.calls for each in after_retry.wrong):
             claim = "a retry after the crash calls an outside service again, without the same Idempotency-Key"
             self.check_repeatable(once, after_retry.wrong)
-            lines = _lines(once, after_retry.wrong)
-            return [about_rows("retry", claim, after_retry.wrong, lines, Harm.DUPLICATE)]
+            return [_anomaly("retry", claim, once, after_retry.wrong, Harm.DUPLICATE)]
         found = self._finding("crash", "the request is half done, and a retry does not repair that", whole)
         if new := [each for each in after_retry.wrong if not set(each.names) <= set(found.columns)]:
             found = replace(
@@ -181,7 +180,7 @@ class Rows:
 
         def keep_only(left: list[Difference], family: str, claim: str) -> list[Difference]:
             if excused := [difference for difference in wrong if difference not in left]:
-                lesser.append(about_rows(family, claim, excused, _lines(reference, excused), Harm.LESSER))
+                lesser.append(_anomaly(family, claim, reference, excused, Harm.LESSER))
             return left
 
         harmless = [each for each in self._of_restart(wrong) if not excuses.destroys(each, crash)]
@@ -223,7 +222,7 @@ class Rows:
         else:
             harm = min(map(_harm_of, wrong))
             harm = max(harm, Harm.HALF_DONE) if self._unanswered and self._facts.crash else harm
-        return about_rows(family, claim, wrong, [*_lines(nearest, wrong), *lines], harm)
+        return _anomaly(family, claim, nearest, wrong, harm, lines)
 
     def _consequences(self, nearest: Reference) -> Iterator[tuple[str, Reply, Reply]]:
         """The reads and the racing requests that get another status now than after the nearest order."""
@@ -281,9 +280,7 @@ class Rows:
             return []
         self.check_repeatable(once, after_retry.wrong)
         claim = "a retry after the crash gives another result than a single request"
-        return [
-            about_rows("retry", claim, after_retry.wrong, _lines(once, after_retry.wrong), Harm.HALF_DONE)
-        ]
+        return [_anomaly("retry", claim, once, after_retry.wrong, Harm.HALF_DONE)]
 
     def _forgotten(self, position: int) -> set[str]:
         """The tables that a request changed in the journey, but no longer changes after a restore. An
@@ -312,8 +309,17 @@ def _paths(differences: Sequence[Difference]) -> set[Path]:
     return {mismatch.path for difference in differences for mismatch in difference.mismatches}
 
 
-def _lines(reference: Reference, differences: Sequence[Difference]) -> list[str]:
-    return [f"compared with {reference}:", *listed(differences, reference.model.generated)]
+def _anomaly(
+    family: str,
+    claim: str,
+    reference: Reference,
+    differences: Sequence[Difference],
+    harm: Harm,
+    consequences: Sequence[str] = (),
+) -> SerialAnomaly:
+    generated = reference.model.generated
+    lines = [f"compared with {reference}:", *listed(differences, generated), *consequences]
+    return about_rows(family, claim, differences, lines, harm, generated)
 
 
 def _harm_of(difference: Difference) -> Harm:

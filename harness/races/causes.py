@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Facts
 from stormcellar.checkers.serial.findings import Harm, SerialAnomaly
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.times import TIME, seconds_of
-from stormcellar.harness.one_run.analysis.node_errors import short_path
-from stormcellar.harness.one_run.report.explanation import remedies
 from stormcellar.harness.one_run.report.explanation.build import Fault, explain
-from stormcellar.harness.one_run.report.explanation.causes import StaleRead, stale_reads
+from stormcellar.harness.one_run.report.explanation.causes import (
+    Blame,
+    StaleRead,
+    likeliest_first,
+    place_of,
+    stale_reads,
+)
+from stormcellar.harness.one_run.report.explanation.patterns import HALF_DONE
 from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene
 from stormcellar.harness.one_run.report.explanation.value import Explanation
 from stormcellar.harness.races.replay.replays import Execution
@@ -55,7 +60,7 @@ class Blamed:
         elif self.kind == "error" and played.executions[0].status < 500:
             self._at = 1
         self.route = played.requests[self._at].operation.route
-        self._table = "the response"
+        self._table = ""
         if finding.tables:
             self._table = self._stale.read.access.name if self._stale else finding.tables[0]
         self._model = ""
@@ -66,26 +71,31 @@ class Blamed:
         self.symptom = Symptom(self.kind, as_in_file, self._cause(), self.route, self.harm)
 
     def explained(self) -> Finding:
-        finding, played, stale = self._finding, self._played, self._stale
-        explanation = _explanation(finding, played)
-        headline = finding.sentence
+        played, stale = self._played, self._stale
         steps = [execution.held for execution in played.executions]
         if stale:
             steps[self._at], steps[1 - self._at] = (stale.own or stale.read).step, stale.change.step
-        if stale and finding.tables:
-            headline, remedy = self._of_stale_read(stale)
-        elif explanation.diagnosis:
-            remedy = explanation.diagnosis.remedy
-        elif self.kind == "crash":
-            remedy = "Make all changes of the request in one transaction."
-        else:
-            remedy = remedies.in_users_words(remedies.LOCK_SHARED_ROW, played.steps)
         parties = [
-            Party(_title(solo), execution.status, solo.operation.id.test, _place(step))
+            Party(_title(solo), execution.status, solo.operation.id.test, place_of(step))
             for solo, execution, step in zip(played.requests, played.executions, steps, strict=True)
         ]
-        details = headline, tuple(parties), self._difference(), remedy, explanation
+        details = tuple(parties), self._difference(), self._explanation()
         return Finding(self.kind, self.symptom.names, self.symptom.cause, self.route, self.harm, *details)
+
+    def _explanation(self) -> Explanation:
+        finding, played = self._finding, self._played
+        blame = Blame(self._stale, self._model) if self._stale else None
+        first = played.executions[0]
+        kill = Fault("the kill of app", "the kill of app", first.ended_ns, ["app"])
+        recording, faults = Recording(played.steps, start_ns=first.began_ns), [] if first.ended else [kill]
+        made = explain(
+            finding.sentence, recording, _attempts(played), faults, (), finding.tables, blame=blame
+        )
+        made = replace(made, assertion=tuple(finding.lines))
+        if blame and finding.tables:
+            lines = sentence(finding.sentence), *finding.lines
+            return replace(made, headline=blame.headline(self.route), assertion=lines)
+        return replace(made, diagnosis=HALF_DONE) if self.kind == "crash" else made
 
     def _subjects(self) -> list[str]:
         """What is wrong. A timestamp is only named if nothing else is, because it depends on the speed of the
@@ -107,37 +117,18 @@ class Blamed:
             return ""
         if self._model:
             return f"save() of {self._model}"
-        return f"stale read of {self._table} at {_place(self._stale.read.step) or self.route}"
-
-    def _of_stale_read(self, stale: StaleRead) -> tuple[str, str]:
-        """The headline and the remedy."""
-        table, played = self._table, self._played
-        if model := self._model:
-            store = stale.read.step.store
-            lock = "select_for_update()" if store and store.has_row_locks else "an IMMEDIATE transaction"
-            return (
-                f"{model}.save() writes a whole row of {table} that is out of date",
-                f"Use save(update_fields=[...]). If a new value depends on the old row, also use {lock}.",
-            )
-        is_update = stale.change.access.use != "insert"
-        remedy = remedies.in_users_words(
-            remedies.LOCK_ROW if is_update else remedies.LOCK_SHARED_ROW, played.steps
-        )
-        if not is_update:
-            remedy += " Against duplicates, a unique constraint works, too."
-        where = f" at {_place(stale.read.step)}" if stale.read.step.origin else ""
-        return f"{self.route} acts on a read of {table}{where} that is out of date", remedy
+        return f"stale read of {self._table} at {place_of(self._stale.read.step) or self.route}"
 
     def _difference(self) -> str:
-        """The judge indents each difference below the order with which it has compared."""
+        """One in the table that is to blame, if there is any."""
         ended = self._played.executions[self._at].ended
         if self.kind == "error" and ended and ended.error:
             return ended.error
-        differences = [line.strip() for line in self._finding.lines if line.startswith(" ")]
-        differences.sort(key=lambda line: not re.match(rf"{re.escape(self._table)}\b", line))
-        if len(differences) > 1:
-            return f"{differences[0]}, among other differences"
-        return differences[0] if differences else "; ".join(self._finding.lines)
+        differences = self._finding.differences
+        if not differences:
+            return "; ".join(self._finding.lines)
+        telling = min(differences, key=lambda difference: difference.table != self._table)
+        return f"{telling.description}, among other differences" if differences[1:] else telling.description
 
 
 def _kind_of(finding: SerialAnomaly, facts: Facts) -> Kind:
@@ -149,26 +140,13 @@ def _kind_of(finding: SerialAnomaly, facts: Facts) -> Kind:
 
 
 def _stale_read(finding: SerialAnomaly, played: Played) -> StaleRead | None:
-    """The likeliest one: it has missed more than a timestamp, its reader then writes that table, and the
-    table has wrong data. Both requests of a lost update have read too early, but only the later write does
-    the harm."""
-
-    def doubt(stale: StaleRead) -> tuple[int, ...]:
-        is_first = bool(
-            stale.own and (stale.own.step.answered_ns or 0) < (stale.change.step.answered_ns or 0)
-        )
-        is_spoiled = stale.read.access.name in finding.tables
+    def only_missed_times(stale: StaleRead) -> bool:
         changes = played.requests[stale.change.step.operation or 0].changes
-        missed = [change for change in changes if change.table == stale.read.access.name]
-        is_slight = not is_spoiled and all(map(_only_renews_times, missed))
-        return is_slight, stale.own is None, not is_spoiled, is_first, (stale.own or stale.read).step.sent_ns
+        return all(_only_renews_times(change) for change in changes if change.table == stale.read.access.name)
 
     reads = stale_reads(Scene(played.steps, ()))
-    return min(
-        [stale for stale in reads if stale.read.access.name not in played.facts.ignored],
-        key=doubt,
-        default=None,
-    )
+    compared = [stale for stale in reads if stale.read.access.name not in played.facts.ignored]
+    return next(iter(likeliest_first(compared, finding.tables, only_missed_times)), None)
 
 
 def _timestamps(change: Change) -> Iterator[str]:
@@ -186,24 +164,16 @@ def _only_renews_times(change: Change) -> bool:
     return change.kind == "changed" and all(TIME.fullmatch(change.before[column] or "") for column in written)
 
 
-def _explanation(finding: SerialAnomaly, played: Played) -> Explanation:
+def _attempts(played: Played) -> list[RequestAttempt]:
     requests = []
     for span, execution in zip(played.facts.spans, played.executions, strict=True):
         outcome = f"got {execution.status or 'no response'}"
         times = execution.began_ns, execution.ended_ns
         title, name = f"request {span.position + 1}", execution.replay.request.title
         requests.append(RequestAttempt(execution.operation, title, *times, outcome, name=name))
-    first = played.executions[0]
-    faults = [] if first.ended else [Fault("the kill of app", "the kill of app", first.ended_ns, ["app"])]
-    recording = Recording(played.steps, start_ns=first.began_ns)
-    made = explain(finding.sentence, recording, requests, faults, spoiled=finding.tables)
-    return replace(made, assertion=tuple(finding.lines))
+    return requests
 
 
 def _title(solo: SoloRun) -> str:
     title = solo.execution.replay.request.title
     return title if len(title) <= TITLE_CHARS else solo.operation.route
-
-
-def _place(step: Step | None) -> str:
-    return f"{short_path(step.origin.file)}:{step.origin.line}" if step and step.origin else ""

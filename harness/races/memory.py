@@ -19,7 +19,7 @@ from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
-FORMAT: Final = 4
+FORMAT: Final = 5
 
 
 class _Stored(msgspec.Struct):

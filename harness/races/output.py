@@ -85,10 +85,10 @@ class Output:
             lines.append(f"not accepted: {_some(sorted(new), NAMED_MAX)}")
         if callers := list(dict.fromkeys(found.route for found in alike))[1:]:
             lines.append(f"also in: {_some(callers, 2 * NAMED_MAX)}")
-        if worst.remedy:
-            lines.append(f"fix: {worst.remedy}")
+        if diagnosis := worst.explanation.diagnosis:
+            lines += [f"why: {diagnosis.title}: {diagnosis.account}", f"fix: {diagnosis.remedy}"]
         lines.append(f"repeat: {self._repetition(worst)}")
-        return [one_line(worst.headline), *[f"  {one_line(line)}" for line in lines]]
+        return [one_line(worst.explanation.headline), *[f"  {one_line(line)}" for line in lines]]
 
     def coverage(self, is_whole: bool = False) -> list[str]:
         result, suite = self._result, self._result.suite

@@ -57,12 +57,11 @@ class Symptom(Struct, frozen=True, tag=True):
 
 
 class Finding(Symptom, frozen=True):
-    """A symptom that the judge has proved."""
+    """A symptom that the judge has proved. Its headline and its remedy are those of the `explanation`, which
+    the terminal, the page and JUnit all print. `difference` is the most telling one."""
 
-    headline: str
     parties: tuple[Party, ...]
     difference: str
-    remedy: str
     explanation: Explanation
 
 

@@ -20,6 +20,7 @@ from stormcellar.harness.core.interleaving.turns import WAIT_NS, Key, StepName, 
 from stormcellar.harness.core.plan.plan import SIMULATED
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.virtual import FollowsScripts
+from stormcellar.harness.definitions.journey.checker import findings_in
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
@@ -51,7 +52,8 @@ def tested_patterns(case: Case, cause: Cause | None, tries: Tries) -> list[Patte
 
 def has_patterns(tried: Tried) -> bool:
     scene = Scene(tried.recording.steps, ())
-    return any(pattern.order for pattern in find_patterns(scene, jobs_in(scene.steps)))
+    spoiled = [table for finding in findings_in(tried.history) for table in finding.tables]
+    return any(pattern.order for pattern in find_patterns(scene, jobs_in(scene.steps), spoiled=spoiled))
 
 
 def with_tested_patterns(
@@ -103,7 +105,7 @@ def try_suspects(
 def _order_against(suspect: Suspect, tried: Tried) -> Order | None:
     """The order that would prevent the pattern, if the try has it."""
     scene = Scene(tried.recording.steps, ())
-    patterns = find_patterns(scene, jobs_in(scene.steps), suspect.table)
+    patterns = find_patterns(scene, jobs_in(scene.steps), suspect.table, spoiled=[suspect.table])
     return next((pattern.order for pattern in patterns if pattern.suspect == suspect), None)
 
 

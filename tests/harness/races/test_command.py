@@ -1,6 +1,8 @@
 """`pytest --races` and Django's runner, as a user starts them, on the projects in `projects/`."""
 
+import html
 import os
+import re
 import shlex
 import shutil
 import socket
@@ -220,7 +222,15 @@ def test_django_races_guard_ci() -> None:
     assert "between two commits: POST /advertise" in output
     assert "No test reached a write in 1 view: /refund/<int:id>" in output
     assert len(ElementTree.parse("junit.xml").findall(".//failure")) == 3
-    assert "box_till" in Path("runs/races/report.html").read_text()
+    page = html.unescape(Path("runs/races/report.html").read_text())
+    assert "box_till" in page
+    junit = "".join(ElementTree.parse("junit.xml").getroot().itertext())
+    remedies = re.findall(r"fix: (.*)", output)
+    assert remedies == re.findall(r"fix: (.*)", junit)
+    assert len(remedies) == 3
+    for remedy, notice in zip(remedies, re.findall(r'class="notice">(.*) See <code>', page), strict=False):
+        assert notice.endswith(remedy)
+    assert "Use save(update_fields=[...])." in "".join(remedies)
     assert not Path("developer.sqlite3").exists()
 
     assert "Searching" not in run(f"{command} --races-accept", 0, BUG="1")

@@ -9,7 +9,7 @@ import pytest
 from stormcellar.checkers.serial.findings import Harm
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.definitions.service import servers
-from stormcellar.harness.one_run.report.explanation.value import Explanation
+from stormcellar.harness.one_run.report.explanation.value import Diagnosis, Explanation
 from stormcellar.harness.races.code import unit_of, unwatched_libraries
 from stormcellar.harness.races.memory import SuiteMemory
 from stormcellar.harness.races.operations import Operation, RequestId, Suite, operation_of
@@ -134,12 +134,15 @@ def test_changed_code_is_searched_again(tmp_path: Path, old: str, new: str, kept
 @pytest.mark.parametrize("causes", [1, 8, 200])
 def test_output_fits_one_screen(tmp_path: Path, causes: int) -> None:
     suite = suite_of(operation("test", "buy", "UPDATE a SET n = 1"))
-    details = (Party("POST /<b>", 200, "test"),) * 2, "two\nlines", "Lock it.", Explanation("<b>")
+    details = (Party("POST /<b>", 200, "test"),) * 2, "two\nlines"
+    slight = Explanation("<b>", diagnosis=Diagnosis("lost update", "A overwrote it.", "Lock it."))
     found = [
-        Finding("race", (str(at),), f"cause {at}", "buy", Harm.BOOKKEEPING, "slight", *details)
+        Finding("race", (str(at),), f"cause {at}", "buy", Harm.BOOKKEEPING, *details, slight)
         for at in range(causes)
     ]
-    found.append(Finding("race", ("z",), "cause", "buy", Harm.LOST_CHANGE, "the worst", *details))
+    found.append(
+        Finding("race", ("z",), "cause", "buy", Harm.LOST_CHANGE, *details, Explanation("the worst"))
+    )
     searched = PairResult("pair", 1, found, gaps={str(at): "it cannot" for at in range(causes)})
     result = SuiteResult(RaceOptions(tmp_path, COMMAND, {}, 1), suite, pairs_of(suite), {"pair": searched})
     lines = "\n".join(Output(result, "pytest").lines()).splitlines()
@@ -149,7 +152,7 @@ def test_output_fits_one_screen(tmp_path: Path, causes: int) -> None:
 
 
 def test_wrong_status_joins_its_view() -> None:
-    details = Harm.DUPLICATE, "", (), "", "", Explanation("")
+    details = Harm.DUPLICATE, (), "", Explanation("")
     status, other = (Finding("race", (route,), "", route, *details) for route in ("buy", "pay"))
     data = Finding("race", ("seats in buy",), "stale read", "buy", *details)
     assert by_cause([status, other, data]) == [[data, status], [other]]
@@ -160,7 +163,7 @@ def result_with(root: Path, *names: str, accepts: bool = False) -> SuiteResult:
     suite = suite_of(operation("test", "buy", "UPDATE a SET n = 1"))
     result = SuiteResult(RaceOptions(root, COMMAND, {}, 1, accepts=accepts), suite, pairs_of(suite))
     [pair] = result.waiting
-    found = Finding("race", names, "save()", "buy", Harm.LOST_CHANGE, "", (), "", "", Explanation(""))
+    found = Finding("race", names, "save()", "buy", Harm.LOST_CHANGE, (), "", Explanation(""))
     result.results[pair.digest] = PairResult(pair.digest, 1, [found] if names else [])
     return result
 

@@ -9,9 +9,10 @@ from typing import Final, NamedTuple
 
 from stormcellar.harness.one_run.analysis.node_errors import short_path
 from stormcellar.harness.one_run.report.explanation import wording
+from stormcellar.harness.one_run.report.explanation.causes import Blame
 from stormcellar.harness.one_run.report.explanation.jobs import jobs_in
 from stormcellar.harness.one_run.report.explanation.lanes import Lanes
-from stormcellar.harness.one_run.report.explanation.patterns import Pattern, find_patterns
+from stormcellar.harness.one_run.report.explanation.patterns import Pattern, find_patterns, pattern_of
 from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene, is_blocking, time_of
 from stormcellar.harness.one_run.report.explanation.source import source
 from stormcellar.harness.one_run.report.explanation.value import (
@@ -69,6 +70,7 @@ def explain(
     values: Collection[str] = (),
     spoiled: Collection[str] = (),
     tested: Mapping[Suspect, bool] | None = None,
+    blame: Blame | None = None,
 ) -> Explanation:
     """Without `requests`, each operation is named after the first step that the clients sent for it. Steps
     that have one of the `values`, such as the words of an assertion, are less likely to be folded.
@@ -76,9 +78,9 @@ def explain(
     for one of them, races for other tables, such as sessions and counters, are not blamed.
 
     `tested` says which patterns have proved to be a cause (`search/shrink/serializing.py`), and no other race
-    is named. Without it, the likeliest pattern is named."""
+    is named. Without it, the likeliest pattern is named, or the one behind the caller's `blame`."""
     requests = _requests_of(recording.steps) if requests is None else requests
-    return _Builder(recording, requests, faults, values, spoiled, tested).build(headline)
+    return _Builder(recording, requests, faults, values, spoiled, tested, blame).build(headline)
 
 
 def _requests_of(steps: Sequence[Step]) -> list[RequestAttempt]:
@@ -104,6 +106,7 @@ class _Builder:
         values: Collection[str],
         spoiled: Collection[str],
         tested: Mapping[Suspect, bool] | None,
+        blame: Blame | None,
     ) -> None:
         known = {None, *(request.operation for request in requests)}
         steps = [
@@ -116,7 +119,10 @@ class _Builder:
         self._stops = [stop for stop in recording.stops if stop.operation in scene.requests]
         self._jobs = {job.take: job for job in jobs_in(scene.steps)}
         focus = _focus(scene, spoiled)
-        patterns = find_patterns(scene, list(self._jobs.values()), focus, spoiled)
+        if blame is None:
+            patterns = find_patterns(scene, list(self._jobs.values()), focus, spoiled)
+        else:
+            patterns = iter([pattern_of(scene, blame, spoiled)])
         self._pattern, self._suspects = _proven(patterns, tested)
         self._acknowledgements = {
             step: job for job in self._jobs.values() for step in scene.steps if job.is_acknowledged_by(step)

@@ -7,9 +7,10 @@ then acts on what it has read.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from stormcellar.harness.one_run.analysis.node_errors import short_path
 from stormcellar.harness.one_run.report.explanation.scene import Scene, Touch
 from stormcellar.harness.statements.accesses import EVERYTHING, may_meet
 from stormcellar.harness.statements.footprints import footprint
@@ -36,6 +37,27 @@ class StaleRead(NamedTuple):
     def cause(self) -> RaceCause:
         columns = (self.own or self.change).access.columns
         return RaceCause(self.read.access.name, tuple(sorted(self.read.access.rows)), tuple(sorted(columns)))
+
+
+class Blame(NamedTuple):
+    """The stale read that a caller holds responsible for a failure. `model` is set if the reader's own write
+    is known to be Django's `save()` of a whole row."""
+
+    stale: StaleRead
+    model: str = ""
+
+    def headline(self, request: str) -> str:
+        """Says what the reader, which is called `request`, does wrong."""
+        read = self.stale.read
+        if self.model:
+            return f"{self.model}.save() writes a whole row of {read.access.name} that is out of date"
+        where = f" at {place_of(read.step)}" if read.step.origin else ""
+        return f"{request} acts on a read of {read.access.name}{where} that is out of date"
+
+
+def place_of(step: Step | None) -> str:
+    """The line of the application that has sent a step, if that is known."""
+    return f"{short_path(step.origin.file)}:{step.origin.line}" if step and step.origin else ""
 
 
 def race_cause(
@@ -86,6 +108,25 @@ def stale_reads(scene: Scene) -> Iterator[StaleRead]:
             for change in writes:
                 if change not in own and _outdates(scene, change, read, last_writes[actor]):
                     yield StaleRead(read, change, later)
+
+
+def likeliest_first(
+    reads: Iterable[StaleRead],
+    spoiled: Collection[str],
+    only_missed_times: Callable[[StaleRead], bool] = lambda stale: False,
+) -> list[StaleRead]:
+    """The likeliest cause has missed more than a timestamp, its reader then writes that table, and the table
+    is `spoiled`. Both requests of a lost update have read too early, but only the later write does the
+    harm."""
+
+    def doubt(stale: StaleRead) -> tuple[int, ...]:
+        own, change = stale.own, stale.change
+        is_first = own is not None and (own.step.answered_ns or 0) < (change.step.answered_ns or 0)
+        is_spoiled = stale.read.access.name in spoiled
+        is_slight = not is_spoiled and only_missed_times(stale)
+        return is_slight, own is None, not is_spoiled, is_first, (own or stale.read).step.sent_ns
+
+    return sorted(reads, key=doubt)
 
 
 def _outdates(scene: Scene, change: Touch, read: Touch, act: Step) -> bool:

@@ -11,14 +11,15 @@ import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from itertools import combinations, islice, permutations
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from stormcellar.harness.one_run.report.explanation import remedies
+from stormcellar.harness.one_run.report.explanation.causes import Blame, likeliest_first, stale_reads
 from stormcellar.harness.one_run.report.explanation.jobs import Job
 from stormcellar.harness.one_run.report.explanation.remedies import in_users_words
 from stormcellar.harness.one_run.report.explanation.rows import assigned, changed_columns
 from stormcellar.harness.one_run.report.explanation.scene import Scene, Touch, time_of
-from stormcellar.harness.one_run.report.explanation.value import Suspect
+from stormcellar.harness.one_run.report.explanation.value import Diagnosis, Suspect
 from stormcellar.harness.statements.accesses import EVERYTHING, may_meet
 from stormcellar.harness.statements.datastores.base import Role
 from stormcellar.harness.statements.footprints import footprint
@@ -26,8 +27,12 @@ from stormcellar.harness.statements.step import Step
 from stormcellar.harness.statements.traces.recorder import CLIENTS
 
 DEADLOCK, UNIQUE_VIOLATION = "40P01", "23505"
-
-"""The Redis commands whose repetition changes the key again."""
+HALF_DONE: Final = Diagnosis(
+    "half-done change",
+    "A had committed a part of its changes when its process was killed.",
+    "Make all changes of the request in one transaction.",
+)
+"""Explains the wrong rows after the crash of a single request that uses nothing but its database."""
 
 Namer = Callable[[Step], str]
 """Returns the letter of a step's lane."""
@@ -68,7 +73,8 @@ def find_patterns(
     database, they must concern something that it has read, because a race elsewhere may be harmless. For the
     same reason, `only` may name the one table that they must concern.
 
-    A repeated change cannot be tested, so its table must be one that the check has read, or be `spoiled`."""
+    A repeated change cannot be tested, so its table must be one that the check has read, or be `spoiled`.
+    Stale reads are common and mostly harmless, so they come last, and only if some table is `spoiled`."""
     has_check = any(request.is_check for request in scene.requests.values())
     checked = _checked_names(scene)
     tables = {
@@ -77,14 +83,34 @@ def find_patterns(
         if only in (None, name) and (not checked or (touches[0].step.uses_tables, name) in checked)
     }
     yield from _deadlocks(scene)
-    for find in (_lost_updates, _checks_then_inserts, partial(_early_tasks, jobs=jobs), _write_skews):
-        for touches in tables.values():
-            yield from islice(find(scene, touches), 1)
+    unexplained = {name for _, name in tables} if spoiled else set()
+    for pattern in _races(scene, tables.values(), jobs):
+        unexplained.discard(pattern.table)
+        yield pattern
     yield from _repeated_calls(scene, jobs)
     for (server, name), touches in tables.items():
         is_wrong = bool(checked) or name in spoiled or f"{server}:{name}" in spoiled
         if is_wrong or not (has_check or spoiled):
             yield from _repeated_changes(scene, touches, jobs)
+    for stale in likeliest_first(stale_reads(scene), spoiled) if unexplained else ():
+        read = stale.read
+        if read.access.name in unexplained and read.step.uses_tables and read.step.operation is not None:
+            unexplained.remove(read.access.name)
+            yield _stale_read(scene, Blame(stale), spoiled)
+
+
+def pattern_of(scene: Scene, blame: Blame, spoiled: Collection[str]) -> Pattern:
+    """The well-known race in the table that was read too early, or else just that stale read."""
+    read = blame.stale.read
+    races = _races(scene, [scene.by_name[read.step.receiver, read.access.name]], ())
+    return next(races, None) or _stale_read(scene, blame, spoiled)
+
+
+def _races(scene: Scene, tables: Collection[Sequence[Touch]], jobs: Sequence[Job]) -> Iterator[Pattern]:
+    """One of each kind for each table."""
+    for find in (_lost_updates, _checks_then_inserts, partial(_early_tasks, jobs=jobs), _write_skews):
+        for touches in tables:
+            yield from islice(find(scene, touches), 1)
 
 
 def _checked_names(scene: Scene) -> set[tuple[bool, str]]:
@@ -177,6 +203,8 @@ def _lost_update(scene: Scene, read: Touch, other: Touch, write: Touch) -> Patte
     subject, is_sql = read.describe(write), read.step.uses_tables
     is_whole_row = is_sql and _only_writes_back(read, other, write)
     remedy = remedies.SAVE_CHANGES if is_whole_row else remedies.LOCK_ROW
+    is_save = is_whole_row and remedies.framework_of((read.step, write.step)) == "Django"
+    how = ", because save() writes the whole row" if is_save else ""
     return Pattern(
         "lost update",
         "a lost update of",
@@ -184,7 +212,7 @@ def _lost_update(scene: Scene, read: Touch, other: Touch, write: Touch) -> Patte
         (read.step, other.step, write.step),
         lambda name: (
             f"{name(read.step)} read {subject}, {name(other.step)} changed it, and {name(write.step)} then "
-            "overwrote that change without having seen it."
+            f"overwrote that change without having seen it{how}."
         ),
         in_users_words(remedy, (read.step, write.step))
         if is_sql
@@ -309,6 +337,35 @@ def _write_skew(scene: Scene, read: Touch, write: Touch, other_read: Touch, othe
         in_users_words(remedies.LOCK_SHARED_ROW, (read.step, write.step)),
         write.access.name,
         _winner_first(scene, read, write, other_read, other_write),
+    )
+
+
+def _stale_read(scene: Scene, blame: Blame, spoiled: Collection[str]) -> Pattern:
+    read, change, own = blame.stale
+    subject = read.describe(change)
+    of_reader = [touch for touch in scene.touches if scene.actor(touch.step) == scene.actor(read.step)]
+    later = [touch for touch in of_reader if touch.changes and scene.precedes(read.step, touch.step)]
+    act = own or next((touch for touch in later if touch.access.name in spoiled), None)
+    steps = [touch.step for touch in of_reader]
+    if blame.model:
+        remedy = in_users_words(remedies.SAVE_CHANGES, steps)
+    elif change.access.use == "insert":
+        remedy = in_users_words(remedies.LOCK_SHARED_ROW, steps)
+        remedy += " Against duplicates, a unique constraint works, too."
+    else:
+        remedy = in_users_words(remedies.LOCK_ROW, steps)
+    return Pattern(
+        "stale read",
+        "a stale read of",
+        subject,
+        [touch.step for touch in (read, change, act) if touch],
+        lambda name: (
+            f"{name(read.step)} read {subject} before {name(change.step)}'s change was committed, and then "
+            "acted on what it had read."
+        ),
+        remedy,
+        read.access.name,
+        _after_commit(scene, change.step, read.step),
     )
 
 

@@ -21,7 +21,14 @@ LOCK_ROW: Final[Remedy] = {
 }
 SAVE_CHANGES: Final[Remedy] = {
     "": "Write only the columns that have changed.",
-    "Django": "Write only the columns that have changed, with save(update_fields=[...]).",
+    "Django": "Use save(update_fields=[...]).",
+}
+LOCK_AS_WELL: Final[Remedy] = {
+    "": "If a new value depends on the old row, also read it with SELECT ... FOR UPDATE.",
+    "Django": "If a new value depends on the old row, also use select_for_update().",
+}
+LOCK_DATABASE_AS_WELL: Final[Remedy] = {
+    "": "If a new value depends on the old row, also use an IMMEDIATE transaction."
 }
 ADD_INDEX: Final[Remedy] = {
     "": "Add a unique index, and handle its violation, for example with INSERT ... ON CONFLICT.",
@@ -73,6 +80,8 @@ def in_users_words(remedy: Remedy, steps: Sequence[Step]) -> str:
     if lacks_row_locks and remedy in (LOCK_ROW, LOCK_SHARED_ROW, ORDER_LOCKS):
         remedy = LOCK_DATABASE
     text = remedy.get(framework_of(steps), remedy[""])
+    if remedy is SAVE_CHANGES:
+        text += " " + in_users_words(LOCK_DATABASE_AS_WELL if lacks_row_locks else LOCK_AS_WELL, steps)
     for store in {step.store for step in steps if step.store}:
         for usual, own in store.spellings:
             text = text.replace(usual, own)

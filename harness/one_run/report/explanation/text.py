@@ -6,7 +6,6 @@ import textwrap
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.operations import counted
 from stormcellar.escape import brief, one_line
 from stormcellar.harness.one_run.report.explanation.value import Explanation, Row
@@ -146,7 +145,7 @@ def _excerpts(explanation: Explanation, width: int) -> Iterator[Line]:
 
 def _diagnosis(explanation: Explanation, width: int) -> Iterator[Line]:
     if found := explanation.diagnosis:
-        text = f"{sentence(found.name)[:-1]}: {found.account} {found.remedy} See {found.page}"
+        text = f"{found.title}: {found.account} {found.remedy} See {found.page}"
         yield from map(Line, _wrapped(text, width))
 
 

@@ -71,6 +71,10 @@ class Diagnosis(NamedTuple):
     is_whole_row: bool = False
 
     @property
+    def title(self) -> str:
+        return self.name[0].upper() + self.name[1:]
+
+    @property
     def page(self) -> str:
         return f"{REMEDIES}#{self.name.replace(' ', '-')}"
 

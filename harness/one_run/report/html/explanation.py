@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.operations import counted
 from stormcellar.escape import brief, for_html
 from stormcellar.harness.one_run.report.explanation.text import MARKS, legend
@@ -61,7 +60,7 @@ def _diagnosis(explanation: Explanation) -> str:
     if (found := explanation.diagnosis) is None:
         return ""
     return (
-        f'<p class="notice"><b>{for_html(sentence(found.name))}</b> {for_html(found.account)} '
+        f'<p class="notice"><b>{for_html(found.title)}.</b> {for_html(found.account)} '
         f"{for_html(found.remedy)} See <code>{for_html(found.page)}</code>.</p>"
     )
 

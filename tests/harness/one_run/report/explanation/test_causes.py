@@ -3,7 +3,13 @@
 import pytest
 
 from stormcellar.harness.one_run.report.explanation.build import Fault, explain
-from stormcellar.harness.one_run.report.explanation.causes import race_cause
+from stormcellar.harness.one_run.report.explanation.causes import (
+    Blame,
+    likeliest_first,
+    race_cause,
+    stale_reads,
+)
+from stormcellar.harness.one_run.report.explanation.scene import Scene
 from stormcellar.harness.one_run.report.explanation.value import Suspect
 from stormcellar.harness.statements.recording import Recording
 from tests.harness.one_run.report.explanation.test_build import (
@@ -124,3 +130,28 @@ def test_later_job_changes_no_cause():
     job = "W SELECT id FROM orders => (1)\nW INSERT INTO payments VALUES (1) => 1 row\n"
     oversold = race("items.stock", then=f"{job}A INSERT INTO orders VALUES (2) => 1 row\n{job}")
     assert race_cause(oversold, ["orders", "payments"]) == race_cause(race("items.stock"), ["items"])
+
+
+USED_COUPON = """
+A SELECT is_used FROM coupons WHERE id = 1 => (false)
+B UPDATE coupons SET is_used = true WHERE id = 1 => 1 row
+A INSERT INTO discounts (coupon) VALUES (1) => 1 row
+"""
+
+
+def test_stale_read_needs_wrong_data():
+    assert explained(USED_COUPON).diagnosis is None
+    assert explained(USED_COUPON, spoiled=["discounts"], tested={}).diagnosis is None
+    found = explained(USED_COUPON, spoiled=["discounts"], tested={Suspect("stale read", "coupons"): True})
+    assert "FOR UPDATE" in found.diagnosis.remedy
+    assert len([row for row in found.rows if row.mark]) == 3
+
+
+@pytest.mark.parametrize("script", [USED_COUPON, LOST_UPDATE, CHECK_THEN_INSERT])
+def test_blame_changes_no_diagnosis(script):
+    """The flag blames a stale read, whereas a journey leaves the choice to the explanation."""
+    steps = play(script)
+    spoiled = [touch.access.name for touch in Scene(steps, ()).touches if touch.changes][-1:]
+    stale = likeliest_first(stale_reads(Scene(steps, ())), spoiled)[0]
+    of_flag = explain("", Recording(steps), spoiled=spoiled, blame=Blame(stale))
+    assert of_flag.diagnosis == explain("", Recording(steps), spoiled=spoiled).diagnosis is not None
