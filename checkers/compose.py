@@ -11,6 +11,7 @@ import msgspec
 
 from stormcellar.checkers.faults import FaultTimeline, with_faults
 from stormcellar.checkers.history import Op, PairedHistory
+from stormcellar.checkers.unknown_writes import with_unknown_write
 from stormcellar.checkers.verdict import Checker, Status, Verdict, deciding, worst
 
 FIELDS: Final[dict[str, tuple[type, ...]]] = {
@@ -44,7 +45,8 @@ def check_all(checkers: Iterable[Checker], history: list[Op], name: str = "all")
     faults = FaultTimeline(history)
     parts: list[Verdict] = []
     for checker in checkers:
-        parts.append(with_faults(_guarded(checker, PairedHistory(history)), faults))
+        verdict = _guarded(checker, PairedHistory(history))
+        parts.append(with_faults(with_unknown_write(verdict, history), faults))
         if _fingerprint(mutable) != before:
             error = CheckerError("it changed values of the history, so no further checker was run")
             parts[-1] = _unknown(checker, error)
@@ -52,6 +54,12 @@ def check_all(checkers: Iterable[Checker], history: list[Op], name: str = "all")
     status = worst(part.status for part in parts)
     telling = [f"{title(part)}: {part.summary}" for part in deciding(status, parts)]
     return Verdict(name, status, "; ".join(telling) if telling else "nothing was checked", {}, tuple(parts))
+
+
+def in_context(verdict: Verdict, history: list[Op]) -> Verdict:
+    """The verdict of a single checker with what `check_all` adds to each: the faults of the nodes, and both
+    explanations if a write has an unknown outcome."""
+    return with_faults(with_unknown_write(verdict, history), FaultTimeline(history))
 
 
 def title(verdict: Verdict) -> str:

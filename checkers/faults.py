@@ -9,6 +9,7 @@ were not applied.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from copy import copy
 from math import inf
 from typing import Any, Final, NamedTuple
 
@@ -153,6 +154,13 @@ class FaultTimeline:
             heals = op.f in STARTED or op.f in UNDONE or "ended" in value
             self._apply(op.f, value, Moment(begun if heals else position, op.time))
 
+    def begun_before(self, position: float) -> FaultTimeline:
+        """The timeline without the faults that began later, which cannot have caused harm that was visible at
+        `position`."""
+        earlier = copy(self)
+        earlier._periods = [period for period in self._periods if period.since.position < position]
+        return earlier
+
     def situation(self, node: str | None, operation: OpPair) -> str:
         """The faults of `node` during `operation`, such as `cut off from n1 and n2 since 24.4 s`. Without
         any, the last one that had ended shortly before. A recent restart is always named. Empty if there is
@@ -282,7 +290,9 @@ class FaultTimeline:
 def with_faults(verdict: Verdict, faults: FaultTimeline) -> Verdict:
     """Adds the faults of the answering nodes in its counterexamples to a verdict: to their operations
     (`situation`) and to the summary. Operations that have a `situation` already stay as they are. If changes
-    were lost, the summary names only the faults of the node that acknowledged the first."""
+    were lost, the summary names only the faults of the node that acknowledged the first. It names no other
+    faults if the violation rests on a write with an unknown outcome, because it is then not known which
+    operation went wrong (`unknown_writes.py`)."""
     return with_forgetting(_with_situations(verdict, faults), faults)
 
 
@@ -315,13 +325,24 @@ def _with_situations(verdict: Verdict, faults: FaultTimeline) -> Verdict:
     operations = verdict.details.get("operations")
     if not isinstance(operations, list) or not all(map(_is_complete, operations)):
         return replace(verdict, parts=parts, summary=summary)
+    faults = faults.begun_before(_visible_at(operations))
     operations = [operation | {"situation": _situation(operation, faults)} for operation in operations]
     lost = [operation for operation in operations if operation.get("lost")]
-    found = [f"{_server(each)}: {each['situation']}" for each in lost[:1] or operations if each["situation"]]
+    blamed = lost[:1] or operations
+    if "unknown_write" in verdict.details:
+        blamed = [operation for operation in lost if operation["outcome"] == "ok"][:1]
+    found = [f"{_server(each)}: {each['situation']}" for each in blamed if each["situation"]]
     if found and "lost_by_node" not in verdict.details:  # that summary names the fault already
         summary += f" ({'; '.join(list(dict.fromkeys(found))[-FAULTS_MAX:])})"
     details = verdict.details | {"operations": operations}
     return replace(verdict, parts=parts, summary=summary, details=details)
+
+
+def _visible_at(operations: Sequence[Mapping[str, Any]]) -> float:
+    """The position by which the successful operations of a counterexample have shown its harm. There is none
+    if another operation began later, because the harm may be that this one did not succeed."""
+    last = max([each["end"] or 0 for each in operations if each.get("outcome") == "ok"], default=-1)
+    return last if all(each["start"] < last for each in operations) else inf
 
 
 def _is_complete(details: Any) -> bool:

@@ -38,9 +38,12 @@ def where_lost(
     adds: Sequence[OpPair], read: OpPair | None, history: Iterable[Op], element: Value = None
 ) -> str:
     """`; n1 (primary at 8.0 s) acknowledged them; the first read to miss 5 for good was at n2 at 12.310 s`,
-    as far as that is known. Only the node that lost the most comes with its fault. `adds` are the lost ones,
-    and `read` is the `first_missing` of the `earliest`, which added `element`."""
+    as far as that is known. Only the node that lost the most comes with its fault, and only if that began
+    before `read` had shown a loss. `adds` are the lost ones, and `read` is the `first_missing` of the
+    `earliest`, which added `element`."""
     faults = FaultTimeline(history)
+    if read is not None and read.end is not None:
+        faults = faults.begun_before(read.end)
     acknowledged = sorted((add for add in adds if add.outcome == "ok"), key=lambda add: add.end or 0)
     clauses: list[str] = []
     for node, count in lost_by_node(adds).get("lost_by_node", {}).items():

@@ -17,6 +17,7 @@ from stormcellar.checkers.operations import (
     operation_details,
     refuse_others,
 )
+from stormcellar.checkers.unknown_writes import UnknownWrite, naming_both
 from stormcellar.checkers.verdict import Status, Verdict
 
 
@@ -80,11 +81,40 @@ class Monotonic:
                 f"process {first.later.process} found {_before(first.later):,} after "
                 f"{earlier} had found {_after(first.earlier):,}"
             )
-            return Verdict(self.name, Status.INVALID, text, details)
+            verdict = Verdict(self.name, Status.INVALID, text, details)
+            unknown = _unknown_increment(first, pair(history))
+            return verdict if unknown is None else naming_both(verdict, unknown, history)
         if all(len(operations) < 2 for operations in by_key.values()):
             return Verdict(self.name, Status.VACUOUS, "no counter was observed twice", details)
         text = f"none of the {details['observations']:,} observations decreased"
         return Verdict(self.name, Status.VALID, text, details)
+
+
+def _unknown_increment(decrease: Decrease, operations: list[OpPair]) -> UnknownWrite | None:
+    """The last increment with an unknown outcome, if the earlier value needs one, and the later value would
+    be right without any."""
+    earlier, later = decrease
+    begun = [
+        operation
+        for operation in operations
+        if operation.f in ("add", "increment") and operation.key == later.key
+        if operation.start < later.start
+    ]
+    acknowledged = [operation for operation in begun if operation.outcome == "ok"]
+    seen_at = earlier.end or 0
+    most = sum(_amount(each) for each in acknowledged if each.start < seen_at)
+    least = sum(_amount(each) for each in acknowledged if (each.end or 0) < later.start)
+    unknown = [each for each in begun if each.outcome == "info" and each.start < seen_at]
+    if not unknown or _after(earlier) <= most or _before(later) < least:
+        return None
+    return UnknownWrite(unknown[-1], _after(earlier), earlier, later, is_certain=len(unknown) == 1)
+
+
+def _amount(increment: OpPair) -> int:
+    amount = increment.invoke.value
+    if increment.f == "add":
+        return int(amount)
+    return amount if isinstance(amount, int) and amount > 0 else 1
 
 
 def _grows(operation: OpPair) -> bool:
@@ -115,8 +145,7 @@ def _before(operation: OpPair) -> int:
     """The counter's value before the operation."""
     if operation.f != "increment":
         return _after(operation)
-    amount = operation.invoke.value
-    return _after(operation) - (amount if isinstance(amount, int) and amount > 0 else 1)
+    return _after(operation) - _amount(operation)
 
 
 def _decreases(operations: list[OpPair]) -> list[Decrease]:

@@ -46,6 +46,7 @@ from stormcellar.checkers.shapes import (
     demand_request,
     is_number,
 )
+from stormcellar.checkers.unknown_writes import UnknownWrite, naming_both
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.checkers.violations import Violation, judged
 
@@ -135,7 +136,9 @@ class Revisions:
             for violation in self._violations(name, key)
         ]
         count = sum([len(key.sightings) for key in keys.values()])
-        return judged(self.name, found, count, f"results on {len(keys):,} keys fit their revisions")
+        verdict = judged(self.name, found, count, f"results on {len(keys):,} keys fit their revisions")
+        unknown = found[0].unknown if found else None
+        return verdict if unknown is None else naming_both(verdict, unknown, history)
 
     def _by_key(self, history: list[Op]) -> dict[str, KeyHistory]:
         keys: dict[str, KeyHistory] = defaultdict(KeyHistory)
@@ -193,7 +196,8 @@ class Revisions:
                 return
             if key.revisions.get(each.value, 0) > revision:
                 text = f"revision {revision} came after revision {key.revisions[each.value]}"
-                yield Violation("older-revision", text, [each.by, seen.by])
+                unknown = _unknown_put(key, each, seen, earlier)
+                yield Violation("older-revision", text, [each.by, seen.by], unknown)
                 return
         put = key.puts[seen.value]
         if self.right_clocks and _ttl_ns(put) and seen.by.f in ("entry", "scan", "renew"):
@@ -215,10 +219,29 @@ class Revisions:
             for value, put in key.puts.items()
             if _ttl_ns(put) and put.start < seen.end and key.revisions.get(value, inf) >= newest
         ]
+        unknown = _unknown_put(key, last, seen, earlier)
         if not expiring:
-            yield Violation("lost-value", f"value {last.value} is gone", [last.by, seen.by])
+            yield Violation("lost-value", f"value {last.value} is gone", [last.by, seen.by], unknown)
         elif self.right_clocks and all(_end_ns(seen.by) < _lives_until_ns(key, *each) for each in expiring):
-            yield Violation("early-expiry", f"value {last.value} has expired early", [last.by, seen.by])
+            text = f"value {last.value} has expired early"
+            yield Violation("early-expiry", text, [last.by, seen.by], unknown)
+
+
+def _unknown_put(
+    key: KeyHistory, newer: Sighting, later: Sighting, earlier: list[Sighting]
+) -> UnknownWrite | None:
+    """The put of the `newer` value, if its outcome is unknown, and `later` has missed no acknowledged one."""
+    put = key.puts.get(newer.value)
+    if put is None or put.outcome != "info":
+        return None
+    acknowledged = [each for each in earlier if each.by is key.puts.get(each.value)]
+    if later.value is None:
+        absent_at = max([each.start for each in earlier if each.value is None], default=-1)
+        is_missed = any(each.end > absent_at for each in acknowledged)
+    else:
+        revision = key.revisions.get(later.value, inf)
+        is_missed = any(key.revisions[each.value] > revision for each in acknowledged)
+    return None if is_missed else UnknownWrite(put, newer.value, newer.by, later.by)
 
 
 def _demand_shapes(operation: OpPair) -> None:

@@ -31,6 +31,7 @@ from stormcellar.checkers.shapes import (
     demand_answer,
     demand_request,
 )
+from stormcellar.checkers.unknown_writes import UnknownWrite, naming_both
 from stormcellar.checkers.verdict import Status, Verdict
 
 UNTOLD: Final = -1
@@ -99,12 +100,14 @@ class Streams:
         if logs.names_offsets:
             details["lag_s"] = logs.lag_s()
         if found:
-            names = [name for name, _, _ in found]
+            names = [violation.name for violation in found]
             details["anomalies"] = {name: names.count(name) for name in dict.fromkeys(names)}
-            details["explanation"] = [text for _, text, _ in found[:SHOWN]]
-            details["operations"] = counterexample(found[0][2])
-            text = f"{counted(len(found), 'violation')}; the first ({found[0][0]}): {found[0][1]}"
-            return Verdict(self.name, Status.INVALID, text, details)
+            details["explanation"] = [violation.text for violation in found[:SHOWN]]
+            details["operations"] = counterexample(found[0].operations)
+            text = f"{counted(len(found), 'violation')}; the first ({found[0].name}): {found[0].text}"
+            verdict = Verdict(self.name, Status.INVALID, text, details)
+            unknown = logs.unknown_send(found[0])
+            return verdict if unknown is None else naming_both(verdict, unknown, history)
         if not sent or not polled:
             return Verdict(self.name, Status.VACUOUS, "no message was both sent and polled", details)
         if details["unseen"]:
@@ -115,8 +118,14 @@ class Streams:
         return Verdict(self.name, Status.VALID, text, details)
 
 
-Violation = tuple[str, str, list[OpPair]]
-"""Its name, a sentence, and the operations that show it."""
+class Violation(NamedTuple):
+    """`text` is a sentence, and `operations` show the violation. `missed`: the key and the message that the
+    first of them has seen, and that the last one contradicts."""
+
+    name: str
+    text: str
+    operations: list[OpPair]
+    missed: tuple[str, Value] | None = None
 
 
 class _Logs:
@@ -174,7 +183,7 @@ class _Logs:
             for offset, placed_at in sorted(sent.items()):
                 if offset < last and offset not in self.polled[key]:
                     text = f"no poll returned {show(placed_at.message)} of {key}, which has offset {offset}"
-                    yield "lost message", text, [placed_at.seen, self.polled[key][last].seen]
+                    yield Violation("lost message", text, [placed_at.seen, self.polled[key][last].seen])
 
     def _out_of_order(self, access: Access, known: list[int]) -> Iterator[Violation]:
         key, placed, operation, after = access
@@ -184,35 +193,32 @@ class _Logs:
             if other.offset <= one.offset:
                 before = [entry.offset for entry in placed[:at]]
                 is_repeated = after is not None and (other.offset <= after or other.offset in before)
-                yield "repeated message" if is_repeated else "wrong order", text, [operation]
+                yield Violation("repeated message" if is_repeated else "wrong order", text, [operation])
                 continue
             missed = known[bisect_right(known, one.offset)]
             if missed < other.offset:
                 first = self._first(key, missed)
                 name = "ignored condition" if operation.f == "send" else "skipped offset"
-                yield name, f"{text}, past {missed}, which has {show(first.message)}", [first.seen, operation]
+                text += f", past {missed}, which has {show(first.message)}"
+                yield Violation(name, text, [first.seen, operation], (key, first.message))
             if one.time_ms is not None and other.time_ms is not None and other.time_ms < one.time_ms:
                 text = f"offset {other.offset} of {key} has a time {one.time_ms - other.time_ms:,} ms before "
                 text += f"offset {one.offset}, so reads as of a time between the two miss it"
-                yield "time that went back", text, [operation]
+                yield Violation("time that went back", text, [operation])
 
     def _unexpected(self) -> Iterator[Violation]:
         """Messages that no client sent, or only with a failure."""
         sends = [each for each in self._operations if each.f == "send" and each.outcome != "fail"]
         for operation in sends:
             demand_request(operation, LIST)
-        possible = {
-            (str(key), frozen(message))
-            for operation in sends
-            for _, key, message, *_ in operation.invoke.value
-        }
+        possible = {message for operation in sends for message in _asked_to_send(operation)}
         for key, polled in self.polled.items():
             for offset, placed in polled.items():
                 if (key, placed.message) not in possible:
                     text = (
                         f"{key} has {show(placed.message)} at offset {offset}, which no client can have sent"
                     )
-                    yield "unexpected message", text, [placed.seen]
+                    yield Violation("unexpected message", text, [placed.seen])
 
     def _missing_at_the_end(self, known: dict[str, list[int]]) -> Iterator[Violation]:
         """Messages that a final poll lacks, each once."""
@@ -226,11 +232,26 @@ class _Logs:
                 first = self._first(key, offset)
                 text = f"at the end, {NAMES[access.operation.f]} {key} lacks offset {offset}"
                 text += f", which had {show(first.message)}"
-                yield "lost message", text, [first.seen, access.operation]
+                yield Violation("lost message", text, [first.seen, access.operation], (key, first.message))
         for key, placed in self.unplaced:
             if final := self._read_after(key, placed):
                 text = f"at the end, {NAMES[final.operation.f]} {key} lacks {show(placed.message)}"
-                yield "lost message", text, [placed.seen, final.operation]
+                yield Violation("lost message", text, [placed.seen, final.operation])
+
+    def unknown_send(self, violation: Violation) -> UnknownWrite | None:
+        """The send of the message that was polled and then missed, if no send of it was acknowledged."""
+        seen, later = violation.operations[0], violation.operations[-1]
+        if violation.missed is None or (seen.end or 0) > later.start:
+            return None
+        sends = [
+            operation
+            for operation in self._operations
+            if operation.f == "send" and operation.outcome != "fail"
+            if violation.missed in _asked_to_send(operation)
+        ]
+        if not sends or any(send.outcome == "ok" for send in sends):
+            return None
+        return UnknownWrite(sends[0], violation.missed[1], seen, later, is_certain=len(sends) == 1)
 
     def _first(self, key: str, offset: int) -> Placed:
         return self.sent[key].get(offset) or self.polled[key][offset]
@@ -262,7 +283,12 @@ class _Logs:
             text = f"{key} has {show(one.message)} twice, at offsets {one.offset} and {other.offset}"
         else:
             text = f"{key} had {show(one.message)} at offset {one.offset}, and then {show(other.message)}"
-        self._conflicts.append((name, text, [one.seen, other.seen]))
+        missed = None if one.message == other.message else (key, one.message)
+        self._conflicts.append(Violation(name, text, [one.seen, other.seen], missed))
+
+
+def _asked_to_send(send: OpPair) -> list[tuple[str, Value]]:
+    return [(str(key), frozen(message)) for _, key, message, *_ in send.invoke.value or ()]
 
 
 def _is_before(placed: Placed, access: Access) -> bool:

@@ -8,15 +8,18 @@ from typing import NamedTuple
 
 from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.operations import counterexample, describe
+from stormcellar.checkers.unknown_writes import UnknownWrite
 from stormcellar.checkers.verdict import Status, Verdict
 
 
 class Violation(NamedTuple):
-    """`kind` names the broken rule, and `text` says what happened in these `operations`."""
+    """`kind` names the broken rule, and `text` says what happened in these `operations`. It may rest on an
+    `unknown` write."""
 
     kind: str
     text: str
     operations: Sequence[OpPair]
+    unknown: UnknownWrite | None = None
 
 
 def judged(checker: str, violations: Sequence[Violation], count: int, what_holds: str) -> Verdict:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
+from math import inf
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.faults import FaultTimeline
@@ -23,11 +24,13 @@ from stormcellar.checkers.linear.search import MemoizedSearch, SearchResult
 from stormcellar.checkers.linear.stale import reads_of, stale_reads_of
 from stormcellar.checkers.models import ILLEGAL, Counter, Illegal, Model, State, frozen, show
 from stormcellar.checkers.stale_reads import StaleRead
+from stormcellar.checkers.unknown_writes import UnknownWrite, unknown_write
 
 EXPLAIN_STEPS: Final = 10_000
 LISTED_MAX: Final = 12
 """Operations that the sentences list; the others are counted."""
 STALE: Final = "stale read"
+DIRTY_OR_STALE: Final = "dirty or stale read"
 LOST: Final = "lost write"
 TAKEN: Final = "taken twice"
 
@@ -42,12 +45,14 @@ class NamedAnomaly(NamedTuple):
 
 class Explanation(NamedTuple):
     """`summary`: the anomaly, and how many reads were stale. `sentences`: the same and the counterexample.
-    `operations`: the counterexample as JSON. `facts`: further details of the verdict."""
+    `operations`: the counterexample as JSON. `facts`: further details of the verdict. `unknown`: the write
+    with an unknown outcome on which the counterexample rests."""
 
     summary: str
     sentences: list[str]
     operations: list[dict[str, Any]]
     facts: dict[str, Any]
+    unknown: UnknownWrite | None = None
 
 
 def explain(
@@ -61,7 +66,7 @@ def explain(
     """`operations` and `calls` are all those of the key; `every` has the calls of each key."""
     faults = FaultTimeline(history)
     phrases = Phrases(model, faults)
-    described = [describe_event(call, faults) for call in core.calls]
+    described = _described(core, faults)
     if core.out_of:
         sentences = _too_long(core, phrases)
         return Explanation(sentences[0], sentences, described, {})
@@ -70,18 +75,21 @@ def explain(
     blocked = search.problem.required[-1]
     case = _Case(model, core, blocked, operations, calls, every, faults, phrases)
     anomaly = case.anomaly()
+    unknown = unknown_write([call.operation for call in core.calls], operations)
     if anomaly is None:
         sentences = [case.contradiction(), *case.counterexample()]
         is_last = search.problem.required[search.deepest] is blocked
         if answer is SearchResult.IMPOSSIBLE and is_last and (len(core.calls) > 1 or core.begun):
             sentences.append(case.possible(search.reached()))
-        return Explanation(sentences[0], sentences, described, {})
+        return Explanation(sentences[0], sentences, described, {}, unknown)
     figures, count = _stale_reads(anomaly.name, every, model, blocked.operation, phrases)
+    if anomaly.name == STALE and unknown is not None:
+        anomaly, count = case.dirty_or_stale(anomaly, unknown), []
     summary = [anomaly.sentence, *count]
     facts = {"anomaly": anomaly.name, **figures}
     if anomaly.missed is not ILLEGAL:
         facts["missed"] = anomaly.missed
-    return Explanation("; ".join(summary), [*summary, *case.counterexample()], described, facts)
+    return Explanation("; ".join(summary), [*summary, *case.counterexample()], described, facts, unknown)
 
 
 def explain_finding(
@@ -92,7 +100,7 @@ def explain_finding(
     phrases = Phrases(model, faults)
     sentences = [f"{phrases.operation(blocked)}, {clause}"]
     sentences += [f"  {phrases.operation(call)}" for call in core.calls if len(core.calls) > 1]
-    return Explanation(sentences[0], sentences, [describe_event(call, faults) for call in core.calls], {})
+    return Explanation(sentences[0], sentences, _described(core, faults), {})
 
 
 def explain_holders(
@@ -109,6 +117,13 @@ def explain_holders(
     if situations:
         summary += f" ({'; '.join(situations)})"
     return Explanation(summary, [summary], described, facts)
+
+
+def _described(core: Counterexample, faults: FaultTimeline) -> list[dict[str, Any]]:
+    """A call without an end does not get the faults that began after all others had ended."""
+    last = max([call.end for call in core.calls if call.end is not None], default=inf)
+    earlier = faults.begun_before(last)
+    return [describe_event(call, earlier) for call in core.calls]
 
 
 def _stale_reads(
@@ -271,6 +286,13 @@ class _Case:
             changes = f"{stale.versions} change{'s' * (stale.versions != 1)}"
             age = ", stale by " + (changes if stale.age_ns < 0 else f"{duration(stale.age_ns)} and {changes}")
         return NamedAnomaly(STALE, f"{self.phrases.returned(blocked)}{age}: {evidence}", state)
+
+    def dirty_or_stale(self, stale: NamedAnomaly, unknown: UnknownWrite) -> NamedAnomaly:
+        """Blames neither of the two reads. It names no fault of the later one, which may be correct."""
+        seen = next(call for call in self.calls if call.start == unknown.seen.start)
+        later = self.phrases.returned(self.blocked, with_faults=False)
+        sentence = f"{later}, although {self.phrases.returned(seen, 'had already ')}"
+        return NamedAnomaly(DIRTY_OR_STALE, sentence, stale.missed)
 
     def _lost(self, change: Call) -> NamedAnomaly | None:
         """Applies if no client saw the change again, or one that had replaced it before the blocked call, and

@@ -35,6 +35,7 @@ from stormcellar.checkers.linear.witness import linearization
 from stormcellar.checkers.models import FailedCas, Model, show
 from stormcellar.checkers.models.adapter import adapted
 from stormcellar.checkers.remedies import for_search
+from stormcellar.checkers.unknown_writes import naming_both
 from stormcellar.checkers.verdict import Status, Verdict
 
 SLICE_STEPS_MAX: Final = 16_384
@@ -100,6 +101,7 @@ class Linearizable:
     - `key`, `explanation` (sentences), `anomaly`, if it has a name; of a stale read or lost write the newer
       value that was `missed`; with stale reads, `reads`, `stale_reads` and `stalest_s` of all keys; of a lock
       with two `holders`, these, `since_ns` and `until_ns`;
+    - `unknown_write`, if the violation rests on a write with an unknown outcome (`unknown_writes.py`);
     - `operations`, the counterexample; `minimal`, False if the budget for minimizing ran out; `out_of`, above
       the number of `operations` if they are only some of so many;
     - `begins_as`, the state before them; `blocked_at`, the position of the completion that no order explains.
@@ -222,7 +224,8 @@ class Linearizable:
             }
         )
         where = "" if key.key is None or "holders" in found.facts else f"key {key.key}: "
-        return Verdict(self.name, Status.INVALID, where + found.summary, details)
+        verdict = Verdict(self.name, Status.INVALID, where + found.summary, details)
+        return verdict if found.unknown is None else naming_both(verdict, found.unknown, history)
 
     def _unknown(self, run: _Run) -> Verdict:
         parts = []

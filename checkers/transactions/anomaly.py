@@ -54,7 +54,8 @@ class Anomaly(NamedTuple):
 
     A cycle has its `dependencies`, each of which begins where the one before ends. Others have the
     `operations` that show them and the `key`; `value` was read, and `expected` contradicts it: the elements
-    that the other transaction read, or the last ones that the transaction itself wrote.
+    that the other transaction read, or the last ones that the transaction itself wrote. A `G1a` of a
+    crashed writer may name a second reader before that writer, which found `expected` in place of `value`.
 
     A cycle may also have `operations` and a `key`: two transactions that wrote it. The cycle is forbidden
     only because one of them must have seen the other, whichever that is."""

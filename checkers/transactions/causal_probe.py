@@ -12,6 +12,7 @@ from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import refuse_others, succeeded
 from stormcellar.checkers.transactions.probe import AnomalyWitness, invalid
+from stormcellar.checkers.unknown_writes import UnknownWrite, naming_both
 from stormcellar.checkers.verdict import Status, Verdict
 
 READ_INIT: Final = "read-init"
@@ -55,7 +56,8 @@ class CausalReverse:
         reads = succeeded(operations, "read")
         details: dict[str, Any] = {"reads": len(reads)}
         if found:
-            return invalid(self.name, found, details)
+            verdict, unknown = invalid(self.name, found, details), found[0].unknown
+            return verdict if unknown is None else naming_both(verdict, unknown, history)
         if not any(map(_shown, reads)):
             return Verdict(self.name, Status.VACUOUS, "no read shows a write", details)
         summary = f"{len(reads):,} reads: none shows a write but misses one that had ended before it began"
@@ -93,5 +95,8 @@ def _gaps(operations: list[OpPair]) -> list[AnomalyWitness]:
                 f"process {read.process} read {show(frozen(later.invoke.value))} without "
                 f"{show(missing[0])}, whose write had ended before the other one began"
             )
-            findings.append(AnomalyWitness("G-single-realtime", text, (first, later, read)))
+            unknown = None
+            if later.outcome == "info" and (first.end or 0) > read.start:  # else the read is stale anyway
+                unknown = UnknownWrite(later, frozen(later.invoke.value), read, None)
+            findings.append(AnomalyWitness("G-single-realtime", text, (first, later, read), unknown))
     return findings

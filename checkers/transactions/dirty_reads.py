@@ -10,6 +10,7 @@ from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import refuse_others, succeeded
 from stormcellar.checkers.transactions.probe import AnomalyWitness, anomalies, invalid
+from stormcellar.checkers.unknown_writes import UnknownWrite, naming_both
 from stormcellar.checkers.verdict import Status, Verdict
 
 
@@ -45,7 +46,8 @@ class DirtyReads:
         if findings:
             verdict = invalid(self.name, findings, details)
             verdict.details["anomalies"] |= anomalies(fractured)
-            return verdict
+            unknown = findings[0].unknown
+            return verdict if unknown is None else naming_both(verdict, unknown, history)
         details["anomalies"] = anomalies(fractured)
         if not reads and not last:
             return Verdict(self.name, Status.VACUOUS, "nothing was read", details)
@@ -88,7 +90,9 @@ def _lost(
             if value not in shown and (proof.end or 0) < strong.start:
                 did = "written" if proof.f == "write" else "read"
                 text = f"process {strong.process} did not find {show(value)}, which process "
-                yield AnomalyWitness(
-                    "G-single-realtime", f"{text}{proof.process} had {did} before", (proof, strong)
-                )
+                text += f"{proof.process} had {did} before"
+                unknown = None
+                if value in writes and writes[value].outcome == "info":
+                    unknown = UnknownWrite(writes[value], value, proof, strong)
+                yield AnomalyWitness("G-single-realtime", text, (proof, strong), unknown)
                 break

@@ -228,6 +228,9 @@ def _unwritten(anomaly: Anomaly, named: _Named) -> str:
 
 def _aborted(anomaly: Anomaly, named: _Named) -> str:
     writer = anomaly.operations[-1]
+    if len(anomaly.operations) == 3:
+        other = f"{named(anomaly.operations[1])} read {short(anomaly.expected)} in its place"
+        return f"{_reader(anomaly, named)} read {_what(anomaly)}, which {named(writer)} appended, but {other}"
     if writer.outcome != "fail":
         return _torn(anomaly, named)
     return f"{_reader(anomaly, named)} read {_what(anomaly)}, which {named(writer)} wrote, but it failed"

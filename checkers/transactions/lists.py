@@ -129,11 +129,12 @@ class _Lists:
         """Finds elements of failed transactions, which have no place in the order, and removes them.
         Returns the remaining contradictions between reads.
 
-        A crashed transaction has failed too if its elements are the only contradiction between reads."""
+        If reads of a key contradict each other, its crashed transactions may have failed too. Their elements
+        are removed as well, but only one at which two reads begin to differ is an anomaly."""
         for key, writers in self._aborted.items():
             for element in writers.keys() & self._writers.get(key, {}).keys():
                 del writers[element]  # another transaction tried it again
-        self._remove(self._aborted)
+        self._remove(self._aborted, have_failed=True)
         contradictions = self._contradictions()
         crashed = {
             key: {
@@ -145,13 +146,30 @@ class _Lists:
         }
         if not any(crashed.values()):
             return contradictions
-        self._remove(crashed)
+        self._find_disputed(contradictions, crashed)
+        self._remove(crashed, have_failed=False)
         for key, writers in crashed.items():
             for element in writers:
                 del self._writers[key][element]
         return self._contradictions()
 
-    def _remove(self, aborted: dict[Value, dict[Value, int]]) -> None:
+    def _find_disputed(
+        self, contradictions: list[tuple[_Read, _Read]], crashed: dict[Value, dict[Value, int]]
+    ) -> None:
+        """Finds the elements of crashed transactions in whose place another read has a different one."""
+        shown = set()
+        for first, second in contradictions:
+            pairs = zip(first.elements, second.elements, strict=False)
+            at = next(place for place, (one, other) in enumerate(pairs) if one != other)
+            for read, other in ((first, second), (second, first)):
+                element = read.elements[at]
+                writer = crashed[read.key].get(element)
+                if writer is not None and (read.key, element) not in shown:
+                    shown.add((read.key, element))
+                    named = tuple(self._operations[number] for number in (read.reader, other.reader, writer))
+                    self._found.append(Anomaly("G1a", (), named, read.key, element, other.elements[at]))
+
+    def _remove(self, aborted: dict[Value, dict[Value, int]], have_failed: bool) -> None:
         shown = set()
         for number, read in enumerate(self._reads if aborted else ()):
             writers = aborted.get(read.key)
@@ -160,7 +178,7 @@ class _Lists:
             if len(set(read.elements)) < len(read.elements):
                 self._add_anomaly("duplicate-elements", read)
             for element in writers.keys() & set(read.elements):
-                if (read.key, element) not in shown:
+                if have_failed and (read.key, element) not in shown:
                     shown.add((read.key, element))
                     self._add_anomaly("G1a", read, writers[element], element)
             remaining = [element for element in read.elements if element not in writers]

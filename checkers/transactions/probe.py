@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.operations import counterexample
 from stormcellar.checkers.transactions.models import forbidding, weakest
+from stormcellar.checkers.unknown_writes import UnknownWrite
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.old_names import keep_attributes
 
@@ -16,11 +17,13 @@ keep_attributes(__name__)
 
 
 class AnomalyWitness(NamedTuple):
-    """An occurrence of one of `ANOMALIES`, with the `operations` that prove it."""
+    """An occurrence of one of `ANOMALIES`, with the `operations` that prove it. It may rest on an `unknown`
+    write."""
 
     anomaly: str
     explanation: str
     operations: Sequence[OpPair]
+    unknown: UnknownWrite | None = None
 
 
 def anomalies(findings: Iterable[AnomalyWitness]) -> dict[str, int]:
@@ -31,7 +34,7 @@ def anomalies(findings: Iterable[AnomalyWitness]) -> dict[str, int]:
 def invalid(checker: str, findings: Sequence[AnomalyWitness], details: dict[str, Any]) -> Verdict:
     """The verdict that explains the first finding. Adds to `details`: `anomalies`, `breaks` (the weakest
     models that forbid the first one), `explanation` and `operations`."""
-    anomaly, explanation, operations = findings[0]
+    anomaly, explanation, operations, _ = findings[0]
     breaks = [str(model) for model in weakest(forbidding(anomaly))]
     details = details | {
         "anomalies": anomalies(findings),

@@ -17,9 +17,10 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from stormcellar.checkers.choice import Choice, choose, others_of, renamed
+from stormcellar.checkers.compose import in_context
 from stormcellar.checkers.convergence import Convergence
 from stormcellar.checkers.durability import Durability
-from stormcellar.checkers.faults import FaultTimeline, with_faults, with_forgetting
+from stormcellar.checkers.faults import FaultTimeline, with_forgetting
 from stormcellar.checkers.formats import Format, LoadedHistory, Origin, load_history, name_of
 from stormcellar.checkers.formats.call_fields import Shape
 from stormcellar.checkers.hints import (
@@ -189,7 +190,7 @@ class FileCheck:
             return None
         status = worst(part.status for part in parts)
         first = next(part for part in deciding(status, parts) if part.status is status)
-        first = _weighed(with_faults(first, FaultTimeline(history)), history, recording.form, self.min_ok)
+        first = _weighed(in_context(first, history), history, recording.form, self.min_ok)
         return None if first.status is verdict.status else replace(first, summary=f"{first.summary} ({why})")
 
     def _draw(self, verdict: Verdict, history: PairedHistory, title: str) -> None:
@@ -235,7 +236,7 @@ class FileCheck:
                     model_named(guess_model(history)), history, form, progress, limits
                 )
         elif is_lock and _is_ours(history, form) and not self.for_linearizability:
-            verdict = with_faults(Locks(clients_stop=True).check(history), FaultTimeline(history))
+            verdict = in_context(Locks(clients_stop=True).check(history), history)
         elif choice.checker is None:
             model = model_of(self.model or str(choice.model))
             verdict = self._linearizable(model, history, form, progress, limits)
@@ -250,11 +251,11 @@ class FileCheck:
         else:
             initial = {} if self.initial is UNSET else {"initial": self.initial}
             checker = CHECKERS[choice.checker](**initial)
-            verdict = with_faults(checker.check(history), FaultTimeline(history))
+            verdict = in_context(checker.check(history), history)
             if self.checker is None:
                 verdict = replace(verdict, summary=f"{verdict.summary} (--checker {choice.checker})")
                 for other in others_of(choice, history):
-                    further = with_faults(other.check(history), FaultTimeline(history))
+                    further = in_context(other.check(history), history)
                     if worst((verdict.status, further.status)) is not verdict.status:
                         verdict = replace(further, summary=f"{further.summary} (--checker {other.name})")
         if _may_mix_kinds(verdict) and (hint := mixed_kinds(history)):
@@ -287,7 +288,7 @@ class FileCheck:
             verdict = _with_fitting_initial(verdict, None, history, model, Linearizable)
         if form.has_times:
             verdict = _with_losses(verdict, Durability().check(history))
-        return with_faults(verdict, FaultTimeline(history)) if verdict.status is Status.INVALID else verdict
+        return in_context(verdict, history) if verdict.status is Status.INVALID else verdict
 
     def _partly_decided(self, verdict: Verdict, history: list[Op], form: Format, limits: Limits) -> Verdict:
         """An unknown verdict on transactions with what is known. The beginning of a history without times is
@@ -365,7 +366,7 @@ class FileCheck:
         from stormcellar.checkers.promises import Promises  # slow import, for this case only
 
         initial = None if self.initial is UNSET else self.initial
-        return with_faults(Promises(expect=expect, initial=initial).check(history), FaultTimeline(history))
+        return in_context(Promises(expect=expect, initial=initial).check(history), history)
 
 
 def _with_reading(verdict: Verdict, recording: LoadedHistory) -> Verdict:
