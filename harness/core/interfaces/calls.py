@@ -40,7 +40,8 @@ class Refused(Exception):
     """Raise this if an operation definitely had no effect and never will, for example because the service
     turned it down. After any other exception, its outcome is recorded as unknown.
 
-    Do not raise it for a read of a missing key. That read has succeeded, so return None."""
+    Do not raise it for a read of a missing key. That read has succeeded, so return None. But never
+    return None for a read that has failed, because None says that the key had no value."""
 
 
 class Undecided(Exception):

@@ -23,6 +23,11 @@ from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.one_run.analysis.expected_availability import SETTLING_NS
 
 RETURN_NONE: Final = "if the key does not exist, return None"
+"""Only for reads that have succeeded. None for a failed read would claim that the key had no value."""
+FAILED_READS: Final = (
+    "these reads count as failed, which is right unless the error only says that the key does not exist"
+)
+GIVE_REASON: Final = "give Refused the database's error, which tells a failure from a key that does not exist"
 CHECK_ADDRESS: Final = "it never found a value, so its address is probably wrong"
 RETURN_VALUE: Final = "the client must return it"
 NAME_SERVER: Final = (
@@ -80,7 +85,7 @@ def client_errors(
         elif exception.no_value:
             notes.append(f"{sentence}, which counts as no value: {RETURN_NONE}")
         elif exception.refusal and exception.operations.keys() <= READS:
-            notes.append(f"{sentence}; {RETURN_NONE}")
+            notes.append(f"{sentence}; {FAILED_READS}")
         elif exception.refusal:
             notes.append(f"{sentence}; if nothing happened then, {advice}")
         elif worthless.isdisjoint(exception.operations) or _is_judged(exception, history):
@@ -95,7 +100,7 @@ def client_errors(
         notes[SENTENCES_MAX:] = ["the other exceptions of the client are in results.json"]
     refused = Counter(op.f for op in history if op.f in READS and op.type == "fail" and op.error == REFUSED)
     for f, count in refused.items():
-        notes.append(f"{count:,} of {asked[f]:,} {f} were refused without a reason; {RETURN_NONE}")
+        notes.append(f"{count:,} of {asked[f]:,} {f} were refused without a reason; {GIVE_REASON}")
     if doubtful := Counter(op.f for op in history if op.type == "ok" and op.error == RETURNED_FALSE):
         notes.append(f"{_shares(doubtful, asked)} returned False, which counts as done: if not, {advice}")
     if not any(op.type == "ok" and op.f in READS and op.value is not None for op in history):

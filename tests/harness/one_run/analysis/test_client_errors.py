@@ -263,3 +263,10 @@ def test_error_of_node_comes_first():
     [failure] = client_errors(history(BUG, BUG), [], "", of_nodes=["AttributeError at n1"]).failures
     assert failure.index("AttributeError") < failure.index("KeyError")
     assert "the client is broken" not in failure
+
+
+@pytest.mark.parametrize("error", [REFUSAL, "refused"])
+def test_failed_read_gets_no_none(error):
+    reads = [replace(op, type="fail") if op.error else op for op in history(error, None, f="read")]
+    (note,) = client_errors(reads, [], "raise Refused").notes
+    assert "None" not in note
