@@ -8,7 +8,7 @@ effect.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -19,6 +19,8 @@ from stormcellar.checkers.operations import counted
 from stormcellar.checkers.stats import Stats
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.one_run.analysis.node_paths import NodePaths
+from stormcellar.harness.one_run.analysis.notes import in_words
 from stormcellar.harness.one_run.analysis.summary import RunSummary, reason_for
 
 NAME: Final = "search"
@@ -81,8 +83,9 @@ def evidence_of(run: RunSummary, workload: Workload) -> Evidence:
     stats = next((part.details for part in run.verdict.parts if part.checker == Stats.name), {})
     never = {each["f"] for each in stats.get("shortages", ()) if not each["succeeded"]}
     outcomes = stats.get("operations", {})
+    paths = NodePaths(run.plan.nodes)
     operations = {
-        f: Tally(**outcomes[f], has_worked=f not in never, errors=_grouped(stats["errors"].get(f, {})))
+        f: Tally(**outcomes[f], has_worked=f not in never, errors=_grouped(stats["errors"].get(f, {}), paths))
         if f in outcomes
         else Tally()
         for f in workload.declared_operations or outcomes
@@ -97,11 +100,11 @@ def evidence_of(run: RunSummary, workload: Workload) -> Evidence:
     return Evidence(operations, faults, gap, tuple(remarks), tuple(run.typed_notes))
 
 
-def _grouped(errors: Mapping[str, int]) -> dict[str, int]:
-    """Leaves out the address of a request, which would make each error unique."""
+def _grouped(errors: Mapping[str, int], paths: NodePaths) -> dict[str, int]:
+    """Leaves out the address of a request and the folder of a node, which would make each error unique."""
     alike = Counter[str]()
     for error, count in errors.items():
-        alike[without_url(error)[:ERROR_CHARS_MAX]] += count
+        alike[paths.text(without_url(error))[:ERROR_CHARS_MAX]] += count
     return dict(alike.most_common(ERRORS_MAX))
 
 
@@ -161,8 +164,35 @@ class AllEvidence:
             notes.append(f"these faults had no effect on the service: {', '.join(idle)}")
         if untried := [name for name in applicable if name not in self.tried]:
             notes.append(f"the search ended before it had tried these faults: {', '.join(untried)}")
-        remarks = dict.fromkeys(remark for run in self._runs for remark in run.remarks)
-        return [*notes, *[f"in one of the runs, {remark}" for remark in list(remarks)[:REMARKS_MAX]]]
+        remarks = self._remarks()
+        notes += map(_with_count, remarks[:REMARKS_MAX])
+        if len(remarks) > REMARKS_MAX:
+            more = counted(len(remarks) - REMARKS_MAX, "more kind of note is", "more kinds of note are")
+            notes.append(f"{more} not shown")
+        return notes
+
+    def _remarks(self) -> list[list[str]]:
+        """For each topic, one remark of each run that has any. A run that an earlier release has stored may
+        lack the typed note of a remark, whose text then stands for its topic."""
+        by_topic: dict[Hashable, list[str]] = {}
+        for run in self._runs:
+            topics = {in_words(note): note.topic for note in run.notes}
+            own: dict[Hashable, str] = {}
+            for remark in run.remarks:
+                own.setdefault(topics.get(remark, remark), remark)
+            for topic, remark in own.items():
+                by_topic.setdefault(topic, []).append(remark)
+        return list(by_topic.values())
+
+
+def _with_count(remarks: Sequence[str]) -> str:
+    """Remarks on the same topic may differ in their figures, so the first one is only an example."""
+    first, *others = remarks
+    if not others:
+        return f"in one of the runs, {first}"
+    if set(others) == {first}:
+        return f"in {len(remarks):,} of the runs, {first}"
+    return f"in one of the runs, {first} (and likewise in {len(others):,} more)"
 
 
 def _why_idle(f: str, tally: Tally) -> str:

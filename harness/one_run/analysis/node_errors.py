@@ -24,6 +24,7 @@ from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.core.runner.client_exceptions import IO_NAMES, MESSAGE_CHARS_MAX
 from stormcellar.harness.core.runner.node_logs import LogSizes, logs_of, name_of_log
 from stormcellar.harness.one_run.analysis.log_errors import LoggedError, errors_in
+from stormcellar.harness.one_run.analysis.node_paths import NodePaths
 from stormcellar.harness.simulator.inside.sharing import targets_of_pip
 
 NAME: Final = "node-errors"
@@ -180,6 +181,7 @@ def _is_forbidden(group: Group, plan: Plan) -> bool:
 def _groups(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> list[Group]:
     """Failed assertions come first, and then the errors that ended a thread or a task."""
     samples = read_lines(run.log_sizes, LogSizes)
+    paths = NodePaths(plan.nodes)
     groups: dict[tuple[object, ...], Group] = {}
     for log in logs_of(run):
         name = name_of_log(run, log)
@@ -190,6 +192,7 @@ def _groups(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> list[Grou
             for error in errors_in(lines):
                 if error.offset >= end or (node is None and not _is_condition(error)):
                     continue
+                error = error._replace(file=paths.file(error.file), message=paths.text(error.message))
                 # A driver raises all errors of the database at one line.
                 is_lost = is_of_connection(error.kind, error.message, error.cause)
                 condition = error.cause if CONDITIONS.match(error.cause) else ""
