@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Mapping, Sequence
+from typing import Final, cast
 
 from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.harness.statements.datastores.postgres import tracking
@@ -24,6 +24,20 @@ from stormcellar.harness.statements.datastores.postgres.schema import (
 )
 from stormcellar.harness.statements.datastores.sequences import SequenceState
 
+_STAMP: Final = """
+SELECT pg_current_snapshot() || ' ' || (
+    SELECT coalesce(sum(hashtext(seqrelid || ' ' || pg_sequence_last_value(seqrelid))), 0) FROM pg_sequence
+    WHERE (SELECT relpersistence FROM pg_class WHERE oid = seqrelid) != 't')"""
+"""The snapshot changes whenever a transaction ends that has written to any database. Only a sequence can move
+without one."""
+_DATABASES: Final = """
+SELECT datname, pg_stat_get_db_numbackends(oid) FROM pg_database WHERE datallowconn AND NOT datistemplate
+ORDER BY datname != current_database(), datname"""
+_WRITERS: Final = """
+SELECT backend_xid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'
+    AND backend_xid IS NOT NULL
+UNION ALL SELECT transaction FROM pg_prepared_xact()"""
+"""A transaction gets an id when it first writes or locks a row."""
 _SESSION: Final = f"""
 SET role = NONE; SET session_replication_role = replica; SET lock_timeout = '300ms';
 SET statement_timeout = 0;
@@ -31,7 +45,8 @@ SET idle_in_transaction_session_timeout = 0; SET synchronous_commit = on; SET lo
 SET default_transaction_read_only = off; SET default_transaction_isolation = 'read committed';
 SET max_parallel_workers_per_gather = 0; SET jit = off; SET check_function_bodies = off;
 SET client_min_messages = error; {"; ".join(tracking.FORMATS)};
-PREPARE fingerprint AS {FINGERPRINT}; PREPARE versions AS SELECT"""
+PREPARE fingerprint AS {FINGERPRINT}; PREPARE versions AS SELECT; PREPARE stamp AS {_STAMP};
+PREPARE databases AS {_DATABASES}; PREPARE writers AS {_WRITERS}"""
 """As a replica, the session runs no triggers and checks no foreign keys. It gives up on a lock before the
 server looks for deadlocks, so that the application never becomes the victim of one."""
 
@@ -48,6 +63,8 @@ class Reader:
         self._tables: dict[str, Table] = {}
         self._versions: dict[str, str] = {}
         """For each of `_tables`, a value that changes with any of its rows."""
+        self._snapshot = ""
+        """Says which transactions had ended at the last `read`."""
         self._untrackable: set[str] = set()
         """The large tables that a transaction had locked when we wanted to track them."""
         self._first_rows: dict[int, Counter[str]] = {}
@@ -73,6 +90,16 @@ class Reader:
         self.disconnect()
         self._fingerprint = ""
 
+    def poll(self) -> tuple[str, list[list[str]]]:
+        """A stamp that changes with the contents of the whole server, and each of its databases with the
+        number of its sessions."""
+        [stamp], *databases = self.client.texts("EXECUTE stamp; EXECUTE databases")
+        return stamp, databases
+
+    def writers(self) -> set[str]:
+        """The open transactions of the whole server that have written or locked a row."""
+        return {id for [id] in self.client.texts("EXECUTE writers")}
+
     def read(self) -> DatabaseContents:
         """Returns what was committed at one moment."""
         return self.scan("BEGIN ISOLATION LEVEL REPEATABLE READ", "COMMIT")
@@ -90,13 +117,24 @@ class Reader:
             for table in self._schema.relations
             if versions[table.name] != self._versions.get(table.name)
         ]
-        self._fetch(changed, last)
+        self._snapshot = self._fetch(changed, last=last)
         self._versions = versions
         sequences = {}
         for name, (bounds, feeds) in self._schema.sequences.items():
             value, is_called = versions[name].split()
             sequences[name] = SequenceState(int(value), is_called == "true", bounds, feeds)
         return DatabaseContents(dict(self._tables), sequences, self._schema.definitions)
+
+    def read_back(self, writes: str, tables: Sequence[Relation]) -> Mapping[str, Table] | None:
+        """Sends statements that write only these tables, and returns the tables as they are then. Returns
+        None if the server reports that another transaction has ended since the last `read`, because that may
+        have changed any table."""
+        for table in tables:
+            self._versions.pop(table.name, None)
+        snapshot = self._fetch(tables, first=writes)
+        return (
+            {table.name: self._tables[table.name] for table in tables} if snapshot == self._snapshot else None
+        )
 
     def difference(self, old: Table | None, new: Table | None) -> tuple[Counter[str], Counter[str]]:
         """The records that only the old version of a table has, and those that only the new one has."""
@@ -175,7 +213,8 @@ class Reader:
             self._untrackable.add(table.name)
             self._is_prepared = False
 
-    def _fetch(self, tables: Sequence[Relation], last: str) -> None:
+    def _fetch(self, tables: Sequence[Relation], first: str = "", last: str = "") -> str:
+        """Returns the server's snapshot. Rows that the statements `first` return are dropped."""
         queries = []
         for table in tables:
             whole = f"SELECT {table.record('t')}, 1 FROM {table.source} t"
@@ -183,8 +222,12 @@ class Reader:
             queries.append(f"SELECT {quoted(table.name)}, * FROM ({rows}) found")
         added: dict[str, list[str]] = {table.name: [] for table in tables}
         removed: dict[str, list[str]] = {table.name: [] for table in tables}
-        for name, record, weight in self.client.texts("; ".join([*queries, last])):
+        answer = self.client.run("; ".join([first, *queries, "SELECT pg_current_snapshot()", last]))
+        ours = answer.results[-len(queries) - 1 - bool(last)]
+        *rows_found, [snapshot] = cast(list[tuple[str, ...]], answer.rows[ours.first_row :])
+        for name, record, weight in rows_found:
             side = added if int(weight) > 0 else removed
             side[name] += [record] * abs(int(weight))
         for table in tables:
             self._tables[table.name] = Table(table, tuple(added[table.name]), tuple(removed[table.name]))
+        return snapshot

@@ -39,7 +39,7 @@ class Relation(msgspec.Struct, frozen=True):
     tracking: int = 0
     """The id of the trigger that tracks it (`tracking.py`), if that has seen all its changes."""
     is_guarded: bool = False
-    """Whether a check or a trigger may keep an old row from being put back as it was."""
+    """Whether a check, a trigger or a rule may keep an old row from being put back as it was."""
 
     @property
     def source(self) -> str:
@@ -125,6 +125,7 @@ SELECT json_strip_nulls(json_agg(found ORDER BY name)) FROM (
         (SELECT oid::int8 FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'stormcellar_rows'
             AND tgenabled = 'A' AND btrim(tgargs, decode('00', 'hex')) = layout::bytea) AS tracking,
         EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgenabled IN ('A', 'R') AND NOT tgisinternal)
+            OR EXISTS (SELECT FROM pg_rewrite WHERE ev_class = c.oid AND ev_enabled IN ('A', 'R'))
             OR EXISTS (SELECT FROM pg_constraint WHERE conrelid = c.oid AND contype = 'c' AND (
                 NOT convalidated OR pg_get_constraintdef(oid) ~* 'now[(]|current_|timestamp'
                 OR oid IN (SELECT objid FROM pg_depend WHERE refclassid = 'pg_proc'::regclass))) AS is_guarded

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.harness.statements.datastores.catalog import Catalog
@@ -17,21 +17,6 @@ from stormcellar.harness.statements.datastores.postgres.rows import DatabaseCont
 from stormcellar.harness.statements.datastores.postgres.schema import Relation
 from stormcellar.harness.statements.datastores.postgres.writer import write
 from stormcellar.harness.statements.datastores.sequences import Shifts
-
-_POLL: Final = """
-SELECT pg_current_snapshot() || ' ' || (
-    SELECT coalesce(sum(hashtext(seqrelid || ' ' || pg_sequence_last_value(seqrelid))), 0) FROM pg_sequence
-    WHERE (SELECT relpersistence FROM pg_class WHERE oid = seqrelid) != 't')"""
-"""The snapshot changes whenever a transaction ends that has written to any database. Only a sequence can move
-without one."""
-_DATABASES: Final = """
-SELECT datname, pg_stat_get_db_numbackends(oid) FROM pg_database WHERE datallowconn AND NOT datistemplate
-ORDER BY datname != current_database(), datname"""
-_WRITERS: Final = """
-SELECT backend_xid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'
-    AND backend_xid IS NOT NULL
-UNION ALL SELECT transaction FROM pg_prepared_xact()"""
-"""A transaction gets an id when it first writes or locks a row."""
 
 PostgresContents = Mapping[str, DatabaseContents]
 """By the names of the databases."""
@@ -51,7 +36,7 @@ class PostgresState:
         """The databases to which the application is connected."""
         self._stamp = ""
         self._contents: PostgresContents = {}
-        """What was read when `_POLL` returned `_stamp`."""
+        """What was read when the server had this `_stamp`."""
         self._apart: set[str] = set()
         self._shifts = Shifts()
         self._homes: dict[str, str] = {}
@@ -80,7 +65,7 @@ class PostgresState:
         return after
 
     def is_busy(self) -> bool:
-        return bool(self._patiently(self._writers))
+        return bool(self._patiently(self._main.writers))
 
     def keep_apart(self, names: Collection[str]) -> None:
         self._apart = {*names, *(name.rpartition(".")[0] for name in names)}
@@ -108,7 +93,7 @@ class PostgresState:
                 reader.disconnect()
 
     def _read(self) -> PostgresContents:
-        [stamp], *databases = self._main.client.texts(f"{_POLL}; {_DATABASES}")
+        stamp, databases = self._main.poll()
         self._in_use = set()
         for name, sessions in databases:
             reader = self._readers.setdefault(name, Reader(self._login._replace(database=name)))
@@ -162,7 +147,7 @@ class PostgresState:
         return database._replace(sequences=sequences)
 
     def _restore(self, contents: PostgresContents) -> None:
-        self._patience.wait_for(self._writers)
+        self._patience.wait_for(self._main.writers)
         now = self._read()
         if now.keys() != contents.keys():
             for name in sorted(now.keys() - contents.keys()):
@@ -177,6 +162,3 @@ class PostgresState:
             if now[name] != database:
                 self._stamp = ""
                 write(self._readers[name], now[name], database)
-
-    def _writers(self) -> set[str]:
-        return {id for [id] in self._main.client.texts(_WRITERS)}

@@ -17,10 +17,12 @@ from stormcellar.harness.statements.datastores.postgres.schema import Definition
 def write(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> None:
     """`now` has just been read. Raises OSError and `NotRestorable`, after which the
     caller must disconnect."""
-    begin = "BEGIN"
+    if _write_rows(reader, now, wanted):
+        return
+    now = reader.scan()
     locked: list[Relation] = []
     while True:
-        now = _attempt(reader, now, wanted, begin)
+        now = _attempt(reader, now, wanted)
         wrong = [
             table.relation
             for name, table in now.tables.items()
@@ -35,13 +37,35 @@ def write(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> No
         locked += wrong
         names = [table.name for table in locked if table.kind in ("table", "unlogged table")]
         locks = [f"LOCK ONLY {name} IN SHARE ROW EXCLUSIVE MODE" for name in names]
-        now, begin = reader.scan("; ".join(locks)), ""
+        now = reader.scan("; ".join(locks))
 
 
-def _attempt(reader: Reader, now: DatabaseContents, wanted: DatabaseContents, begin: str) -> DatabaseContents:
+def _write_rows(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> bool:
+    """The usual case, which reads back only the tables that it writes. That is enough if the schema is right,
+    no trigger or rule of those tables can reach another one, and nobody else commits meanwhile. Otherwise it
+    returns False, and leaves its transaction open."""
+    if _lacking(now, wanted) or _lacking(wanted, now) or now.tables.keys() != wanted.tables.keys():
+        reader.client.run("BEGIN")
+        return False
+    differing = [table.relation for name, table in now.tables.items() if table != wanted.tables[name]]
+    written = reader.read_back("; ".join(["BEGIN", *_statements(reader, now, wanted)]), differing)
+    if written is None or any(table.is_guarded for table in differing):
+        return False
+    if any(any(reader.difference(table, wanted.tables[name])) for name, table in written.items()):
+        return False
+    reader.client.run("COMMIT")
+    return True
+
+
+def _attempt(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> DatabaseContents:
     if _lacking(now, wanted) or _lacking(wanted, now):
-        now, begin = _reshape(reader, now, wanted, begin), ""
-    statements = [begin]
+        now = _reshape(reader, now, wanted)
+    return reader.scan("; ".join(_statements(reader, now, wanted)))
+
+
+def _statements(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> list[str]:
+    """Those that write the rows and the sequences, and make the objects that need the rows."""
+    statements: list[str] = []
     for name, table in wanted.tables.items():
         present = now.tables.get(name)
         if present is None or present.relation.fields != table.relation.fields:
@@ -56,7 +80,7 @@ def _attempt(reader: Reader, now: DatabaseContents, wanted: DatabaseContents, be
     ]
     if any(table.relation.tracking for table in now.tables.values()):
         statements.append(tracking.COMPACT)
-    return reader.scan("; ".join(statements))
+    return statements
 
 
 def _lacking(contents: DatabaseContents, other: DatabaseContents) -> list[Definition]:
@@ -67,14 +91,14 @@ def _lacking(contents: DatabaseContents, other: DatabaseContents) -> list[Defini
     return [definition for definition in other.schema if definition not in present]
 
 
-def _reshape(reader: Reader, now: DatabaseContents, wanted: DatabaseContents, begin: str) -> DatabaseContents:
+def _reshape(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> DatabaseContents:
     """Drops each object that differs, with all that depends on it, and makes those that the rows need."""
     extra = _lacking(wanted, now)
     names = {definition.name for definition in extra}
     for table in now.tables.values():
         if names & {table.relation.name, table.relation.root}:
             reader.all_rows(table)  # a later restore may want them back
-    now = reader.scan("; ".join([begin, *(definition.drop for definition in reversed(extra))]))
+    now = reader.scan("; ".join(definition.drop for definition in reversed(extra)))
     missing = _lacking(now, wanted)
     if lost := [definition.name for definition in missing if not definition.create]:
         raise NotRestorable(f"the application has changed the schema, and {lost[0]} cannot be made again")

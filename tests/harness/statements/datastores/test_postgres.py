@@ -16,6 +16,7 @@ from stormcellar.checkers.serial.changes import Change
 from stormcellar.harness.statements.datastores.base import Saved
 from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.harness.statements.datastores.postgres.client import Login
+from stormcellar.harness.statements.datastores.postgres.reader import Reader
 from stormcellar.harness.statements.datastores.postgres.state import PostgresState
 from stormcellar.harness.statements.footprints import footprint
 from tests.support.servers import running
@@ -45,6 +46,10 @@ ALWAYS = """CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW
 END $$;
 CREATE TRIGGER f BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION f();
 ALTER TABLE t ENABLE ALWAYS TRIGGER f"""
+AUDITED = """CREATE TABLE log (id serial); CREATE PROCEDURE clear() LANGUAGE sql AS 'DELETE FROM t';
+CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql
+    AS 'BEGIN INSERT INTO log DEFAULT VALUES; RETURN NULL; END';
+CREATE TRIGGER f AFTER INSERT OR DELETE ON t EXECUTE FUNCTION f();"""
 VIEW = SMALL + "CREATE MATERIALIZED VIEW m AS SELECT sum(v) FROM t"
 CASES = {
     "materialized view": (VIEW, "UPDATE t SET v = 5; REFRESH MATERIALIZED VIEW m; DELETE FROM t", {"m", "t"}),
@@ -56,6 +61,16 @@ CASES = {
     ),
     "invalid row": (SMALL + "ALTER TABLE t ADD CHECK (v > 0) NOT VALID", "DELETE FROM t", {"t"}),
     "trigger for replicas": (SMALL + ALWAYS, "DELETE FROM t", {"t"}),
+    "cascade and trigger": (
+        SMALL + AUDITED + "CREATE TABLE c (t int REFERENCES t ON DELETE CASCADE); INSERT INTO c VALUES (1)",
+        "CALL clear()",
+        {"t", "c", "log"},
+    ),
+    "trigger of the restore": (
+        LARGE + AUDITED + "ALTER TABLE t ENABLE ALWAYS TRIGGER f",
+        "ALTER TABLE t DISABLE TRIGGER f; DELETE FROM t WHERE id = 1; ALTER TABLE t ENABLE ALWAYS TRIGGER f",
+        {"t"},
+    ),
     "name of a type": ("CREATE TABLE line (t text)", "INSERT INTO line VALUES (NULL), ('')", {"line"}),
     "new partition": (
         PARTS,
@@ -173,12 +188,38 @@ def test_restore_awaits_open_transaction(place, state, db):
     with ThreadPoolExecutor() as pool, connect(place, autocommit=False) as worker:
         worker.execute("UPDATE t SET v = 9")
         restored = pool.submit(state.restore, before)
-        looking = "SELECT FROM pg_stat_activity WHERE query ~ 'backend_xid' AND pid != pg_backend_pid()"
+        looking = "SELECT FROM pg_stat_activity WHERE query ~ 'writers' AND pid != pg_backend_pid()"
         while not (db.execute(looking).rowcount or restored.done()):
             time.sleep(0.01)
         worker.commit()
         restored.result()
     assert db.execute("SELECT v FROM t").fetchall() == [(-1,), (2,)]
+
+
+def test_restore_reads_only_written_tables(state, db, monkeypatch):
+    db.execute(SMALL + "CREATE TABLE other (v int)")
+    before = state.read()
+    db.execute("UPDATE t SET v = 9")
+    state.read()
+    monkeypatch.setattr(Reader, "scan", None)
+    state.restore(before)
+    monkeypatch.undo()
+    assert state.read() == before
+
+
+def test_commit_during_restore_is_undone(state, db, monkeypatch):
+    db.execute(SMALL + "CREATE TABLE other (v int)")
+    before, read_back = state.read(), Reader.read_back
+    db.execute("UPDATE t SET v = 9")
+
+    def after_a_commit(*arguments):
+        db.execute("INSERT INTO other VALUES (1)")
+        return read_back(*arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Reader, "read_back", after_a_commit)
+        state.restore(before)
+    assert db.execute("TABLE other").fetchall() == []
 
 
 def test_endless_lock_is_reported(place, db):
