@@ -10,13 +10,16 @@ from typing import Final
 from stormcellar.checkers.notes import PatternTested
 from stormcellar.checkers.verdict import Cause
 from stormcellar.errors import Failed
+from stormcellar.escape import one_line
 from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.result import Result, with_notes, with_tested_explanation
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
 from stormcellar.harness.core.runner.signals import abandonment
+from stormcellar.harness.definitions.journey.checker import findings_in, routes_in
+from stormcellar.harness.one_run.analysis.node_errors import short_path
 from stormcellar.harness.one_run.assembly.definition import Definition
-from stormcellar.harness.one_run.case import is_without_chance
+from stormcellar.harness.one_run.case import Case, is_without_chance
 from stormcellar.harness.one_run.processor_time import processor_time_s
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
@@ -53,9 +56,9 @@ class RecordingExaminer:
     def announce(self, suspect: FailedRun) -> None:
         if suspect.trial.status == "invalid" and not suspect.is_known:
             reason = suspect.trial.summary.partition("\n")[0]
-            progress.conclude(
-                f"stormcellar: found {self.name_of(suspect.cause)!r}, to be confirmed: {reason}"
-            )
+            found = f"stormcellar: found {self.name_of(suspect.cause)!r}, to be confirmed: {reason}"
+            details = _details(suspect.tried) if suspect.tried is not None else []
+            progress.conclude("\n  ".join([found, *map(one_line, details)]))
 
     def shrink(self, suspect: FailedRun, tries: Tries) -> None:
         """Also tests the explanation, which is cheap while the cluster is running."""
@@ -78,16 +81,32 @@ class RecordingExaminer:
                 case, Reason.of(trial), tries, self._how, lambda: abandonment.is_requested
             )
 
-    def confirm(self, suspect: FailedRun) -> Result | None:
+    def confirm(self, suspect: FailedRun, shared: Tries | None) -> Result | None:
+        """One of several findings is printed at once, because the command may be stopped before the last."""
         progress.show("repeating a failure from a fresh start")
+        result = self._confirmed(suspect, shared)
+        if result is None:
+            return None
+        if shared is not None:
+            shown = result.smallest or result
+            name = self.name_of(result.cause or suspect.cause)
+            progress.conclude(f"stormcellar: confirmed {name!r}; see {shown.report}")
+        return with_notes(result, suspect.source) if suspect.source else result
+
+    def _confirmed(self, suspect: FailedRun, shared: Tries | None) -> Result | None:
+        """A suspect that does not repeat on the shared cluster still gets a fresh start of its own."""
+        if shared is not None:
+            if suspect.tried is not None and suspect.survives_restore and shared.restores:
+                case = suspect.smallest or suspect.tried.case
+                if (result := self._repeat_case(suspect, case, shared)) is not None:
+                    return result
+            shared.close()
         if suspect.tried is not None:
-            result = self._repeat_try(suspect, suspect.tried)
-        elif suspect in self.recorded:
-            result = shrunk(self.recorded[suspect], self.shrink_s)
-        else:
-            result = self.repeat_run(suspect.plan, suspect.trial)
-            result = shrunk(result, None if suspect.is_minimal else self.shrink_s)
-        return with_notes(result, suspect.source) if result is not None and suspect.source else result
+            return self._repeat_try(suspect, suspect.tried)
+        if suspect in self.recorded:
+            return shrunk(self.recorded[suspect], self.shrink_s)
+        result = self.repeat_run(suspect.plan, suspect.trial)
+        return shrunk(result, None if suspect.is_minimal else self.shrink_s)
 
     def repeat_run(self, plan: Plan, trial: Trial) -> Result:
         """Records a random run, which must end as it did in the search."""
@@ -123,25 +142,42 @@ class RecordingExaminer:
     def _repeat_try(self, suspect: FailedRun, tried: Tried) -> Result | None:
         """If the try only fails after those before it, they are repeated together, without a restore between
         them."""
-        reason = Reason.of(tried.trial)._replace(family=suspect.family)
         whole = None if tried.case == suspect.smallest else tried.case
         for case in filter(None, (suspect.smallest, whole, suspect.with_past)):
-            summary = record_case(case, reason, self._how, self._tested.pop(suspect, None))
-            abandonment.check()
-            if summary is None:
-                continue
-            result = replace(
-                Result.of(summary, self.definition, self.caller),
-                runs=Counter([] if suspect.is_known else [summary.status]),
-            )
-            if case is suspect.smallest:
-                return replace(result, smallest=replace(result, _is_smallest=True))
-            return shrunk(result, self.shrink_s)
+            if (result := self._repeat_case(suspect, case)) is not None:
+                return result
         return None
+
+    def _repeat_case(self, suspect: FailedRun, case: Case, shared: Tries | None = None) -> Result | None:
+        reason = Reason.of(suspect.trial)._replace(family=suspect.family)
+        summary = record_case(case, reason, self._how, self._tested.pop(suspect, None), shared)
+        abandonment.check()
+        if summary is None:
+            return None
+        result = replace(
+            Result.of(summary, self.definition, self.caller),
+            runs=Counter([] if suspect.is_known else [summary.status]),
+        )
+        if case is suspect.smallest:
+            return replace(result, smallest=replace(result, _is_smallest=True))
+        return shrunk(result, self.shrink_s)
 
     @property
     def _how(self) -> Shrinking:
         return Shrinking(self.definition, 1, self.shrink_s or 0, self.caller.new_directory)
+
+
+def _details(tried: Tried) -> list[str]:
+    """What the judge of a journey has proved. The user has these lines even if the search is killed."""
+    kinds = tried.trial.reason.kinds if tried.trial.reason else ()
+    found = next((found for found in findings_in(tried.history) if kinds == (found.name,)), None)
+    if found is None:
+        return []
+    where = f"in {' and '.join(sorted(routes_in(tried.history)))}"
+    held = next((step.origin for step in tried.recording.steps if step.interference), None)
+    if held is not None:
+        where += f", with a hold at {short_path(held.file)}:{held.line}"
+    return [where, *found.lines]
 
 
 def shrunk(result: Result, limit_s: float | None) -> Result:

@@ -34,7 +34,7 @@ from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
 from stormcellar.harness.one_run.report.explanation.text import WIDTH, as_text
 from stormcellar.harness.one_run.report.explanation.value import Explanation
 from stormcellar.harness.one_run.report.messages import Window, account, messages
-from stormcellar.harness.one_run.run_plan import run_plan
+from stormcellar.harness.one_run.run_plan import SHARED_START, run_plan
 from stormcellar.harness.search.shrink.serializing import with_tested_patterns
 from stormcellar.harness.statements.recording import read_recording
 
@@ -100,6 +100,8 @@ def _replay(args: argparse.Namespace, before: RunDir, definition: Definition) ->
     print_line(f"{'same history as' if difference is None else 'a different history from'} {before.path}")
     if difference and plan.cluster in SIMULATED:
         why = "this is expected after a change of the code, and otherwise the test is not deterministic"
+        if SHARED_START in before.read_notes():
+            why = SHARED_START.text
         print_line(f"{why}: {difference}")
     return EXIT_FAILED if summary.failures else EXIT[summary.verdict.status]
 

@@ -17,6 +17,7 @@ from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces.cluster import Cluster, Power, Rewinds
 from stormcellar.harness.core.interleaving.naming import Names
 from stormcellar.harness.core.interleaving.turns import Turn
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.run import Pieces, RecordedRun, execute
 from stormcellar.harness.core.runner.signals import abandonment
@@ -26,6 +27,7 @@ from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.case import Case
+from stormcellar.harness.one_run.run_plan import run_plan
 from stormcellar.harness.one_run.trial import Trial, trial_of
 from stormcellar.harness.statements.recording import Recording
 from stormcellar.old_names import keep_attributes
@@ -88,7 +90,7 @@ class Tries:
     def play(self, case: Case) -> Tried:
         """Raises `PlanError`."""
         pieces = catalog.assemble(case.plan, self.definition)
-        pieces = self._placed(case, pieces._replace(recorded=case.operations, turns=case.turns))
+        pieces = self._placed(case.plan, pieces._replace(recorded=case.operations, turns=case.turns))
         pieces.workload.proved = [cause for cause in self._proved if str(cause) not in case.plan.accept]
         return self._play(case, pieces)
 
@@ -98,6 +100,11 @@ class Tries:
         pieces = catalog.assemble(case.plan, self.definition)
         self._begin()
         return self._play(case, pieces._replace(recorded=case.operations or None, turns=case.turns))
+
+    def record(self, plan: Plan, pieces: Pieces, run_dir: RunDir) -> RunSummary:
+        """Like `run_plan`, but on the running cluster. The run relies on no proof of an earlier try."""
+        pieces = self._placed(plan, pieces)
+        return run_plan(plan, pieces, run_dir, shared_dir=self._run_dir)
 
     def _play(self, case: Case, pieces: Pieces) -> Tried:
         plan, recorded = case.plan, RecordedRun()
@@ -122,9 +129,9 @@ class Tries:
             return tried._replace(node_steps=pieces.cluster.failpoints.seen)
         return tried
 
-    def _placed(self, case: Case, pieces: Pieces) -> Pieces:
+    def _placed(self, plan: Plan, pieces: Pieces) -> Pieces:
         """Gives the pieces the restored cluster, or else a new one."""
-        plan, fresh = case.plan, pieces.cluster
+        fresh = pieces.cluster
         kind = (
             plan.nodes,
             plan.clients,

@@ -79,7 +79,7 @@ class SuitePhase(Phase[Message]):
     def shrink(self, suspect: Suspect, tries: object) -> None:
         """Two requests with one hold cannot get any smaller."""
 
-    def confirm(self, suspect: Suspect) -> Finding | None:
+    def confirm(self, suspect: Suspect, shared: object) -> Finding | None:
         """A finding that turns out to be accepted must not stand for others."""
         proof = self._ask(PROVE)
         assert isinstance(proof, Proof)

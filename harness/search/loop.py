@@ -34,13 +34,14 @@ class Examiner(Protocol[S_contra, R_co]):
     """Does to a suspect what the loop asks for."""
 
     def announce(self, suspect: S_contra) -> None:
-        """Called at once for the first suspect of each cause."""
+        """Called at once for the first suspect of each cause that may become a finding."""
 
     def shrink(self, suspect: S_contra, tries: Tries) -> None:
         """Makes it smaller, as far as tries on the running cluster can. It is only called if there is one."""
 
-    def confirm(self, suspect: S_contra) -> R_co | None:
-        """Repeats it from a fresh start, and returns the record of that, or None if it did not fail again."""
+    def confirm(self, suspect: S_contra, shared: Tries | None) -> R_co | None:
+        """Repeats it from a fresh start, and returns the record of that, or None if it did not fail again.
+        Suspects that are examined together may share one fresh start, by using the `shared` tries."""
 
 
 @dataclass
@@ -76,6 +77,7 @@ class Search(Generic[S, R]):
         self._clock = clock
         self._began_s = clock()
         self._has_passed = False
+        self._announced: list[S] = []
 
     def run(self) -> None:
         """Raises KeyboardInterrupt."""
@@ -177,11 +179,20 @@ class Search(Generic[S, R]):
             if suspect.is_like(finding.suspect) and not is_worse:
                 finding.alike.append(suspect)
                 return
-        if not any(map(suspect.is_like, self.suspects)):
-            self._examiner.announce(suspect)
         self.suspects.append(suspect)
+        self._announce()
         if self._most == 1 or not suspect.can_wait:
             self._examine([suspect])
+
+    def _announce(self) -> None:
+        """Announces each cause that would be confirmed if the search ended now."""
+        assert self._examiner is not None
+        self._announced = [suspect for suspect in self._announced if suspect in self.suspects]
+        for worst in self.worst_suspects():
+            first = next(suspect for suspect in self.suspects if suspect.cause == worst.cause)
+            if first not in self._announced:
+                self._announced.append(first)
+                self._examiner.announce(first)
 
     def _examine(self, suspects: Sequence[S]) -> None:
         """All are shrunk first, because that uses the running cluster."""
@@ -190,12 +201,14 @@ class Search(Generic[S, R]):
             for suspect in suspects:
                 self._examiner.shrink(suspect, self._player.tries)
         self._player.stop_cluster()
+        shared = self._player.tries if len(suspects) > 1 else None
         for suspect in suspects:
             abandonment.check()
-            if (record := self._examiner.confirm(suspect)) is None:
+            if (record := self._examiner.confirm(suspect, shared)) is None:
                 self._refute(suspect)
             else:
                 self._keep(suspect, record)
+        self._player.stop_cluster()
 
     def _refute(self, suspect: S) -> None:
         """The same symptom in other tries is just as doubtful, so their phases try all of them again."""

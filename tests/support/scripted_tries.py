@@ -56,7 +56,7 @@ class ScriptedExaminer:
     """Confirms each suspect that `repeats`, and lists what it was asked to do."""
 
     def __init__(self, repeats=lambda suspect: True):
-        self.announced, self.shrunk, self.repeated = [], [], []
+        self.announced, self.shrunk, self.repeated, self.shared = [], [], [], []
         self._repeats = repeats
 
     def announce(self, suspect):
@@ -65,6 +65,7 @@ class ScriptedExaminer:
     def shrink(self, suspect, tries):
         self.shrunk.append(suspect.trial.summary)
 
-    def confirm(self, suspect):
+    def confirm(self, suspect, shared):
+        self.shared.append(shared)
         self.repeated.append(suspect.trial.summary)
         return suspect.trial.summary if self._repeats(suspect) else None

@@ -109,7 +109,7 @@ class _Trusting:
 
     def announce(self, suspect: FailedRun) -> None: ...
     def shrink(self, suspect: FailedRun, tries: Tries) -> None: ...
-    def confirm(self, suspect: FailedRun) -> FailedRun:
+    def confirm(self, suspect: FailedRun, shared: Tries | None) -> FailedRun:
         return suspect
 
 

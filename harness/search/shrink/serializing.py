@@ -57,14 +57,17 @@ def has_patterns(tried: Tried) -> bool:
 
 
 def with_tested_patterns(
-    run: RunSummary, definition: Definition, notes: Sequence[PatternTested] | None = None
+    run: RunSummary,
+    definition: Definition,
+    notes: Sequence[PatternTested] | None = None,
+    shared: Tries | None = None,
 ) -> RunSummary:
     """Adds the results of the tests to a recorded run, and writes its report again. Unless the caller has
-    these `notes` already, that takes a cluster of its own."""
+    these `notes` already, that takes the `shared` cluster, or else one of its own."""
     needs_tests = notes is None and run.interrupted_s is None and explanation_of(run).suspects
     if needs_tests and (case := _as_script(run, definition)):
-        with Tries(definition, is_simulated=run.plan.cluster in SIMULATED) as tries:
-            notes = tested_patterns(case, run.verdict.cause, tries)
+        with Tries(definition, is_simulated=run.plan.cluster in SIMULATED) as own:
+            notes = tested_patterns(case, run.verdict.cause, shared or own)
     if not notes:
         return run
     run = replace(run, typed_notes=[*run.typed_notes, *notes])

@@ -283,10 +283,15 @@ def size_of(case: Case) -> str:
 
 
 def record_case(
-    case: Case, reason: Reason, how: Shrinking, tested: Sequence[PatternTested] | None = None
+    case: Case,
+    reason: Reason,
+    how: Shrinking,
+    tested: Sequence[PatternTested] | None = None,
+    shared: Tries | None = None,
 ) -> RunSummary | None:
     """Repeats the run with traces. If it fails, its directory gets the page, and a test if the plan alone can
-    repeat it. Its explanation is tested, unless that has been done."""
+    repeat it. Its explanation is tested, unless that has been done. It has a fresh start, unless it is given
+    a `shared` cluster."""
     run_dir = how.new_directory(case.plan)
     path, schedule = run_dir.path, schedule_text(case.operations, case.turns)
     write_atomically(path / SCHEDULE, schedule)
@@ -295,11 +300,11 @@ def record_case(
         plan = replace(plan, argv=run_dir.replay_argv(plan))
     run_dir.write_plan(plan)
     pieces = catalog.assemble(plan, how.definition)
-    summary = run_plan(plan, pieces, run_dir)
+    summary = run_plan(plan, pieces, run_dir) if shared is None else shared.record(plan, pieces, run_dir)
     if not reason.is_of(cause_of(summary), summary.typed_notes):
         shutil.rmtree(path, ignore_errors=True)
         return None
-    summary = with_tested_patterns(summary, how.definition, tested)
+    summary = with_tested_patterns(summary, how.definition, tested, shared)
     write_atomically(path / PAGE_FILE, f"{reproduction(summary, pieces.workload.keys)}\n".encode())
     if not plan.is_test:
         repeats = 1 if plan.cluster in SIMULATED else how.tries

@@ -16,6 +16,7 @@ from stormcellar.harness.simulator.inside.durable import listing
 from stormcellar.harness.simulator.programs.clients import NoAnswer
 from stormcellar.harness.simulator.programs.cluster import CLIENTS, ProgramCluster
 from stormcellar.harness.statements.datastores.errors import NotRestorable
+from stormcellar.harness.statements.traces.recorder import TraceRecorder
 
 QUIET_S: Final = 0.1
 SETTLE_MAX_S: Final = 1.0
@@ -28,6 +29,7 @@ class KeptCluster(ProgramCluster):
     """Also implements `Rewinds`."""
 
     _is_kept = _is_started = _has_workload = _is_saved = False
+    _traced_run = ""
 
     def keep(self) -> bool:
         """A service without a database keeps its state in memory or in files, so it needs a fresh start.
@@ -36,6 +38,13 @@ class KeptCluster(ProgramCluster):
         self._files: dict[str, object] = {}
         """For each node that is no database, what its directory held when the state was saved."""
         return self._is_kept
+
+    def trace(self, traces: TraceRecorder) -> None:
+        """The traces only last for one run."""
+        super().trace(traces)
+        self._traced_run = traces.run
+        if self._hosts:
+            self._wires.traces = self._traces
 
     async def setup(self, run_dir: Path) -> None:
         if not self._is_started:
@@ -51,11 +60,14 @@ class KeptCluster(ProgramCluster):
             with suppress(NotRestorable, NoAnswer):
                 await self._save()
         self.steps.take()
+        self.steps.run = self._traced_run or self.steps.run
         return self._perform
 
     async def teardown(self) -> None:
         if not self._is_kept:
             await super().teardown()
+        elif self._hosts:
+            self._wires.traces, self._traced_run = None, ""
 
     def close(self) -> None:
         self.world.complete(super().teardown())

@@ -159,7 +159,7 @@ class Wires:
         self.gate: Gate | None = None
         self.traffic = Traffic(world)
         self.peers: PeerSteps | None = None
-        self._traces = traces
+        self.traces = traces
         self._world = world
         self._network = network
         self._stations = stations
@@ -287,11 +287,11 @@ class Wires:
 
     def _write(self, end: End, at: int, data: bytes, cause: str, steps: Sequence[Step]) -> None:
         span = None
-        if self._traces:
+        if self.traces:
             name = "; ".join(
                 step.result if end.is_server else step.text for step in steps if step.store is not None
             )
-            span = self._traces.sent(end.station.name, end.other.station.name, data, cause, name)
+            span = self.traces.sent(end.station.name, end.other.station.name, data, cause, name)
         if span and span.traceparent[:TRACE_CHARS] == cause[:TRACE_CHARS]:
             cause = span.traceparent  # never another trace, or traces would change the steps' operations
         for start, stop in self._pieces(len(data), end.station is end.other.station):
@@ -471,8 +471,8 @@ class Wires:
             self._take(end, due)
 
     def _take(self, end: End, segment: Segment) -> None:
-        if self._traces and segment.span:
-            self._traces.arrived(segment.span, lost=segment.tries - 1)
+        if self.traces and segment.span:
+            self.traces.arrived(segment.span, lost=segment.tries - 1)
         if segment.message is not None and end.process is not None:
             segment.message.arrived_ns = self._world.now
         for step in segment.steps if end.process is not None else ():

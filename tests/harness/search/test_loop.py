@@ -115,7 +115,23 @@ def test_worst_of_each_cause_is_examined(seed):
     search = searched(Listed(*suspects), examiner=examiner)
     assert names(search) == examiner.shrunk == examiner.repeated == ["a0", "b1"]
     assert [len(finding.alike) for finding in search.findings] == [2, 2]
-    assert len(examiner.announced) == 2
+    assert {"a0", "b1"} <= set(examiner.announced)
+
+
+def test_milder_suspect_is_not_announced():
+    examiner = ScriptedExaminer()
+    searched(
+        Listed(*[waiting(name, "a", rank) for name, rank in zip("xyzz", (2, 3, 1, 0), strict=True)]),
+        examiner=examiner,
+    )
+    assert examiner.announced == ["x", "z"]
+
+
+@pytest.mark.parametrize(("count", "is_shared"), [(1, False), (2, True)])
+def test_several_suspects_share_a_start(count, is_shared):
+    examiner = ScriptedExaminer()
+    searched(Listed(*[waiting(str(rank), rank, rank) for rank in range(count)]), examiner=examiner)
+    assert [shared is not None for shared in examiner.shared] == [is_shared] * count
 
 
 def test_limit_leaves_out_the_harmless():
