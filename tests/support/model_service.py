@@ -105,7 +105,10 @@ class ModelService:
         left = dict(self.db.data)
         got = Outcome(tuple(replies), self.db.changes(), began_s, self.db.now(), self._reads())
         facts = Facts(self._known, 0, spans, got, crash=crash, **self._more)
-        return completed(facts, partial(self._play, left, began_s))
+        return self.completed(facts, partial(self._play, left, began_s))
+
+    def completed(self, facts, play):
+        return completed(facts, play)
 
     def _play(self, left, try_began_s, experiment):
         db, manner = self.db, experiment.manner

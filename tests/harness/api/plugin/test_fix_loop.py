@@ -91,6 +91,7 @@ def command(pytester, monkeypatch):
 def test_finding_is_followed_to_its_fix(command, monkeypatch):
     output = command("racy", failed=1)
     name = re.search(r"stormcellar: found ('.*?')", output)[1]
+    assert re.search(r"to be confirmed: .*\n  in POST /like.*\n  compared with request 1", output)
     with monkeypatch.context() as patch:
         patch.setenv("PLAN", re.search(r"^harness replay (\S+)", output, re.M)[1])
         assert "\nharness replay runs/" in command("racy", failed=1)

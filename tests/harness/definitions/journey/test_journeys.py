@@ -6,6 +6,8 @@ import pytest
 
 from stormcellar import InvalidInput, Redis, Scenario, Service, invariant, journey, run
 from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.run_plan import SHARED_START
 from stormcellar.harness.search.shrink.smallest import Reason
 from tests.support.box_office import MARKS, Sales, box_office, post, report, without_worker
 
@@ -81,6 +83,12 @@ def test_finding_hides_no_other_of_its_try(tmp_path):
     result = run(without_worker("hidden"), walk, **options, accept_all=True)
     assert names(result)[0] == "race: extra row in receipts", result.text
     assert "500: POST /buy/hamlet/?" in (tmp_path / "accepted.txt").read_text()
+
+    (tmp_path / "accepted.txt").write_text("")
+    [later] = result.others
+    assert SHARED_START in RunDir(later.path).read_notes()
+    assert "INSERT INTO" in RunDir(later.path).traces.read_text()
+    assert run(without_worker("hidden"), walk, plan=later.path).cause == later.cause
 
 
 @journey
