@@ -84,11 +84,22 @@ def test_finding_hides_no_other_of_its_try(tmp_path):
     assert names(result)[0] == "race: extra row in receipts", result.text
     assert "500: POST /buy/hamlet/?" in (tmp_path / "accepted.txt").read_text()
 
-    (tmp_path / "accepted.txt").write_text("")
-    [later] = result.others
-    assert SHARED_START in RunDir(later.path).read_notes()
-    assert "INSERT INTO" in RunDir(later.path).traces.read_text()
-    assert run(without_worker("hidden"), walk, plan=later.path).cause == later.cause
+
+@simulated
+@pytest.mark.parametrize("cluster", ["sim", pytest.param("local", marks=pytest.mark.repeat)])
+def test_findings_share_a_start(cluster, monkeypatch, capsys):
+    monkeypatch.setenv("CI", "1")  # which prints the progress
+    service, walk = without_worker("hidden"), journey(buy_one)
+    result = run(service, walk, cluster=cluster, seed=1, skip_aims=["holds"])
+    printed = capsys.readouterr().err
+    assert {name.partition(":")[0] for name in names(result)} == {"race", "crash"}, result.text
+    for name in names(result):
+        assert f"found {name!r}" in printed
+        assert f"confirmed {name!r}" in printed
+    last = result.others[-1]
+    assert SHARED_START in RunDir(last.path).read_notes()
+    assert cluster == "local" or "INSERT INTO" in RunDir(last.path).traces.read_text()
+    assert run(service, walk, plan=last.path).cause == last.cause
 
 
 @journey
