@@ -272,6 +272,7 @@ ATTRIBUTES = {
     "harness.api.search": {
         **dict.fromkeys(("AIMED_S", "DEFAULT_RUNS", "DEFAULT_S"), "harness.api.request"),
         "STEP_FAULTS": "harness.search.aim.planners",
+        "Suspect": "harness.search.suspects:FailedRun",
         "shrunk": "harness.api.examiner",
     },
     "harness.search.aim.coverage": {"FORMAT": "harness.search.aim.unfinished"},
