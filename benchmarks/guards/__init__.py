@@ -1,0 +1,5 @@
+"""Removes a project's guards against races one at a time, and counts how often `pytest --races` notices.
+
+`README.md` explains the method. Read `trial.py` first, which has the steps. `listing.py` finds the guards
+with the help of the three `for_*.py`, `selection.py` chooses their tests, and `project.py` runs those.
+"""

@@ -1,0 +1,133 @@
+"""Counts the removed guards that `pytest --races` notices. See benchmarks/guards/README.md."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import tomllib
+from collections.abc import Sequence
+from pathlib import Path
+
+from benchmarks.guards import listing, table, trial
+from benchmarks.guards.listing import Guard
+from benchmarks.guards.project import Problem, Project
+from benchmarks.guards.results import Settings, outcome_of, read
+
+
+def count(text: str) -> int:
+    if not text.isdecimal():
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from 0")
+    return int(text)
+
+
+def positive(text: str) -> int:
+    if not text.isdecimal() or int(text) == 0:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from 1")
+    return int(text)
+
+
+def parser() -> argparse.ArgumentParser:
+    main = argparse.ArgumentParser("python -m benchmarks.guards", description=__doc__)
+    commands = main.add_subparsers(required=True)
+
+    project = argparse.ArgumentParser(add_help=False)
+    project.add_argument("folder", type=Path, help="the project, which is never changed")
+    project.add_argument("--sample", type=positive, metavar="N", help="only N random guards (default: all)")
+    project.add_argument("--seed", type=int, default=1, help="chooses the sample and the tests (1)")
+
+    command = commands.add_parser("list", parents=[project], help="list the guards")
+    command.set_defaults(function=list_guards)
+    command.add_argument("--diff", action="store_true", help="also show each removal")
+
+    command = commands.add_parser("run", parents=[project], help="remove each guard, and search")
+    command.set_defaults(function=run)
+    command.add_argument("--results", type=Path, required=True, help="the file to begin or to continue")
+    command.add_argument("--label", required=True, help="a name for this version of Stormcellar")
+    command.add_argument("--tests", nargs="+", default=[], help="the tests to choose from (default: all)")
+    command.add_argument(
+        "--tests-per-guard", type=positive, default=3, metavar="N", help="the most tests that run a guard (3)"
+    )
+    command.add_argument(
+        "--partners",
+        type=count,
+        default=2,
+        metavar="N",
+        help="the most other tests that change its table (2)",
+    )
+    command.add_argument("command", nargs="+", help="after --, the command that starts pytest, without tests")
+
+    command = commands.add_parser("table", help="print the results of projects and versions side by side")
+    command.set_defaults(function=print_table)
+    command.add_argument("results", type=Path, nargs="+", help="files of `run`")
+    command.add_argument("--harmless", type=Path, help='a TOML file of lines like "PROJECT/GUARD" = "reason"')
+    return main
+
+
+def guards_in(folder: Path) -> list[Guard]:
+    if not folder.is_dir():
+        raise Problem(f"{folder} is not a folder")
+    found = listing.guards_in(folder)
+    for file in found.unreadable:
+        print(f"This Python cannot parse {file}, so its guards are missing.", file=sys.stderr)
+    if not found.guards:
+        raise Problem(f"{folder} has no guards outside its tests and migrations")
+    return found.guards
+
+
+def list_guards(options: argparse.Namespace) -> None:
+    for guard in listing.sample(guards_in(options.folder), options.sample, options.seed):
+        if guard.why_not_removable:
+            print(f"{guard.name}: {guard.kind}, which cannot be removed, because {guard.why_not_removable}")
+            continue
+        print(f"{guard.name}: {guard.kind}")
+        if options.diff:
+            for line in listing.difference(guard, (options.folder / guard.file).read_bytes()):
+                print(f"    {line}")
+
+
+def run(options: argparse.Namespace) -> None:
+    project, guards = Project(options.folder, options.command), guards_in(options.folder)
+    if options.results.resolve().is_relative_to(options.folder.resolve()):
+        raise Problem(f"--results must lie outside {options.folder}, because the project is never changed")
+    settings = Settings(
+        sources=trial.digest_of(options.folder, guards),
+        tests=options.tests,
+        sample=options.sample,
+        seed=options.seed,
+        tests_per_guard=options.tests_per_guard,
+        partners=options.partners,
+    )
+    results = trial.plan(project, guards, settings, options.results)
+    if unusable := results.unusable_tests:
+        print(
+            f"These tests do not pass in the unchanged project, so they are left out: {', '.join(unusable)}"
+        )
+    for case in trial.search(project, results, options.label, options.results):
+        verdict, detail = outcome_of(case, results.versions[options.label])
+        print(f"{case.guard.name}: {verdict}" + (f" ({detail})" if detail else ""), flush=True)
+
+
+def print_table(options: argparse.Namespace) -> None:
+    projects = [read(path) for path in options.results]
+    try:
+        harmless = tomllib.loads(options.harmless.read_text()) if options.harmless else {}
+    except (OSError, ValueError) as error:
+        raise Problem(f"{options.harmless} cannot be read: {error}") from None
+    names = {f"{results.project}/{case.guard.name}" for results in projects for case in results.cases}
+    if unknown := sorted(harmless.keys() - names):
+        raise Problem(f"{options.harmless} names {unknown[0]}, which is not among these results")
+    print("\n".join(table.lines(projects, harmless)))
+
+
+def main(arguments: Sequence[str]) -> int:
+    options = parser().parse_args(arguments)
+    try:
+        options.function(options)
+    except Problem as problem:
+        print(problem, file=sys.stderr)
+        return 2
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

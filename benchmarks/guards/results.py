@@ -1,0 +1,122 @@
+"""The file of one project's results, and the outcome of each guard in it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final, Literal, NamedTuple
+
+import msgspec
+from msgspec import Struct
+
+from benchmarks.guards.listing import Guard
+from benchmarks.guards.project import Problem, Search
+from benchmarks.guards.selection import Selection
+
+FORMAT: Final = 1
+Verdict = Literal["found", "missed", "tests fail", "no test", "not removable", "waiting"]
+
+
+class Settings(Struct, frozen=True):
+    """What decides the choice of guards and tests. `sources` is a digest of the guards' files."""
+
+    sources: str
+    tests: list[str]
+    sample: int | None
+    seed: int
+    tests_per_guard: int
+    partners: int
+
+
+class Case(Struct, frozen=True):
+    guard: Guard
+    selection: Selection
+
+    @property
+    def is_searchable(self) -> bool:
+        return bool(self.selection.tests) and not self.guard.why_not_removable
+
+    @property
+    def is_strict(self) -> bool:
+        """A missing handler causes a server error, which is only a named finding with `--races-strict`."""
+        return self.guard.kind == "except IntegrityError"
+
+    @property
+    def baseline(self) -> str:
+        """Is equal for the cases that can share one search of the unchanged project."""
+        words = ["--races-strict"] if self.is_strict else []
+        return " ".join([*words, *self.selection.all])
+
+
+class Version(Struct):
+    """The searches of one version of Stormcellar, by the name of the guard and by `Case.baseline`."""
+
+    removed: dict[str, Search] = {}
+    unchanged: dict[str, Search] = {}
+
+
+class Results(Struct):
+    """`listed` is the number of guards from which the `cases` were drawn.
+
+    The `unusable_tests` were not chosen, because they fail or are skipped in the unchanged project."""
+
+    project: str
+    settings: Settings
+    listed: int
+    cases: list[Case]
+    unusable_tests: list[str] = []
+    versions: dict[str, Version] = {}
+    format: int = FORMAT
+
+
+class Outcome(NamedTuple):
+    verdict: Verdict
+    detail: str = ""
+
+
+def outcome_of(case: Case, version: Version) -> Outcome:
+    if case.guard.why_not_removable:
+        return Outcome("not removable", case.guard.why_not_removable)
+    if not case.selection.tests:
+        return Outcome("no test")
+    removed, unchanged = version.removed.get(case.guard.name), version.unchanged.get(case.baseline)
+    if removed is None:
+        return Outcome("waiting")
+    if removed.failed_tests:
+        return Outcome("tests fail", ", ".join(removed.failed_tests))
+    if removed.has_broken_off:
+        return Outcome("missed", f"the search broke off with exit code {removed.exit_code}")
+    if not removed.names:
+        return Outcome("missed", _why_nothing(removed))
+    if unchanged is None:
+        return Outcome("waiting")
+    new = sorted(set(removed.names) - set(unchanged.names))
+    if not new:
+        return Outcome("missed", f"the unchanged project has all its findings ({len(removed.names)})")
+    if unchanged.has_broken_off or unchanged.failed_tests:
+        return Outcome("missed", "the search of the unchanged project has failed, so nothing can be compared")
+    doubt = "" if unchanged.is_whole else " (but the unchanged project was not searched completely)"
+    return Outcome("found", "; ".join(new) + doubt)
+
+
+def _why_nothing(search: Search) -> str:
+    if search.exit_code == 5:
+        return "too little could be tried"
+    return "no finding" if search.is_whole else "no finding in the part that was searched"
+
+
+def read(path: Path) -> Results:
+    try:
+        results = msgspec.json.decode(path.read_bytes(), type=Results)
+    except (OSError, msgspec.DecodeError) as error:
+        raise Problem(f"{path} cannot be read as results: {error}") from None
+    if results.format != FORMAT:
+        raise Problem(f"{path} has format {results.format}, but this benchmark reads format {FORMAT}")
+    return results
+
+
+def write(path: Path, results: Results) -> None:
+    """An interruption leaves the earlier content."""
+    draft = path.with_name(f"{path.name}.part")
+    path.parent.mkdir(parents=True, exist_ok=True)
+    draft.write_bytes(msgspec.json.format(msgspec.json.encode(results), indent=1))
+    draft.replace(path)

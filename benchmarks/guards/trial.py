@@ -1,0 +1,60 @@
+"""The steps of a measurement: draw the guards, choose their tests, and search with and without each guard."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from benchmarks.guards.listing import Guard, sample
+from benchmarks.guards.project import Problem, Project
+from benchmarks.guards.results import Case, Results, Settings, Version, outcome_of, read, write
+from benchmarks.guards.selection import select
+
+
+def digest_of(folder: Path, guards: Sequence[Guard]) -> str:
+    digest = hashlib.sha256()
+    for file in sorted({guard.file for guard in guards}):
+        digest.update((folder / file).read_bytes())
+    return digest.hexdigest()
+
+
+def plan(project: Project, guards: Sequence[Guard], settings: Settings, path: Path) -> Results:
+    """Chooses the cases, unless the file already has them. So all versions in a file search the same ones."""
+    if path.exists():
+        results = read(path)
+        names = Settings.__struct_fields__
+        if changed := [name for name in names if getattr(settings, name) != getattr(results.settings, name)]:
+            raise Problem(f"{path} was measured with other {', '.join(changed)}; name a new file")
+        return results
+    drawn = sample(guards, settings.sample, settings.seed)
+    suite = project.trace(drawn, settings.tests)
+    if not any(traced.reached for traced in suite if traced.has_passed):
+        passed = sum(traced.has_passed for traced in suite)
+        raise Problem(
+            f"{passed} of {len(suite)} tests have passed, and none of those has run a guard. "
+            "Select other tests, and check that they import the project from the present folder, "
+            "not from an installation."
+        )
+    limits = settings.tests_per_guard, settings.partners
+    cases = [Case(guard, select(guard, suite, *limits, settings.seed)) for guard in drawn]
+    unusable = [traced.test for traced in suite if not traced.has_passed]
+    results = Results(project.folder.resolve().name, settings, len(guards), cases, unusable)
+    write(path, results)
+    return results
+
+
+def search(project: Project, results: Results, label: str, path: Path) -> Iterator[Case]:
+    """Makes the searches that this version still lacks, saves each, and yields every case when it is decided.
+
+    The unchanged project is only searched if the removal has led to a finding that needs the comparison."""
+    version = results.versions.setdefault(label, Version())
+    for case in results.cases:
+        tests, guard = case.selection.all, case.guard
+        if case.is_searchable and guard.name not in version.removed:
+            version.removed[guard.name] = project.search(tests, case.is_strict, removed=guard)
+            write(path, results)
+        if outcome_of(case, version).verdict == "waiting":
+            version.unchanged[case.baseline] = project.search(tests, case.is_strict)
+            write(path, results)
+        yield case
