@@ -72,6 +72,11 @@ class SearchMemory:
         self.notes.append("the aimed tries began again, because files or variables have changed")
         return ()
 
+    def done_before_edit(self) -> Collection[str]:
+        """The digests of the attempts that earlier commands have covered, whatever their code was."""
+        unfinished = read_unfinished(self._unfinished(""))
+        return frozenset(unfinished.done if unfinished else ())
+
     def keep_done(self, done: Collection[str], part: str = "") -> None:
         """With nothing `done`, the next command begins the aimed tries again."""
         if done and (fingerprint := self._fingerprint()):

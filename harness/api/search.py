@@ -129,6 +129,7 @@ class RecordedSearch:
             self._reuse = Reuse(self._memory.ledger, own, self._suspect_of, self._search_near)
         if self._planner is not None:
             done = self._memory.done() if self._continues else ()
+            self._planner.outdated = self._memory.done_before_edit() if self._continues and not done else ()
             self._aimed = AimedTries(own, self._planner, request.aimed, done, request.only_earlier)
         player, longer = Player(Tries(definition, is_simulated=own.cluster in SIMULATED), START_METHOD), None
         if request.random is not None and not request.only_earlier:

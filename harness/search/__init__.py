@@ -8,6 +8,7 @@ phase            the interface of a phase
 suspects         a failure that is still to be confirmed
 player           plays jobs in this process or in workers
 ledger           the findings that a test keeps for its next command
+fingerprint      tells whether the project has changed since an earlier command
 reuse            the phase that tries those findings again
 accepted_names   writes the names of accepted findings into the user's file
 aim/             the aimed tries

@@ -214,6 +214,7 @@ ATTRIBUTES = {
     "harness.statements.datastores.redis": dict.fromkeys(
         ("RedisContents", "RedisState", "TIMEOUT_S", "Value"), "harness.statements.datastores.redis.state"
     ),
+    "harness.races.code": {"surroundings": "harness.races.older_functions"},
     "harness.races.memory": {"Memory": "harness.races.memory:SuiteMemory"},
     "harness.races.operations": {
         "Sighting": "harness.races.operations:Operation",
@@ -275,6 +276,9 @@ ATTRIBUTES = {
         "Suspect": "harness.search.suspects:FailedRun",
         "shrunk": "harness.api.examiner",
     },
+    "harness.search.aim.unfinished": dict.fromkeys(
+        ("CODE", "FILES_MAX", "OUTPUT"), "harness.search.fingerprint"
+    ),
     "harness.search.aim.coverage": {"FORMAT": "harness.search.aim.unfinished"},
     "harness.api.memory": {
         "Memory": "harness.api.memory:SearchMemory",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from enum import IntEnum
 from hashlib import sha256
 from typing import Final, Literal, NamedTuple, get_args
@@ -33,7 +34,9 @@ class Rank(IntEnum):
     """The starts, polls and timers of workers, and the further attempts of jobs."""
     THREADS = 10
     """The stops of threads, each of which needs a fresh start."""
-    VARIATION = 11
+    UNLIKELY = 11
+    """Holds whose cycle needs a conflict that the statements do not show, such as a foreign key."""
+    VARIATION = 12
     """A second fault. The aimed tries count as finished without these."""
 
 
@@ -58,6 +61,9 @@ class Attempt(NamedTuple):
     """Whether it only serves to choose other attempts, so that each command has to play it again."""
     run: Plan | None = None
     """A run with the random operations of its seed, which is played instead of the `draft`."""
+    lines: Hashable = None
+    """The source lines between which it holds a request. Within a rank, all lines get their first try before
+    any get a second one."""
 
     @property
     def digest(self) -> str:

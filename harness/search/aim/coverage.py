@@ -17,7 +17,7 @@ def covered(
     """For example, `3 of 3 conflicting pairs (14 holds) and 52 of 60 failures of single steps`. It is empty
     if no try was chosen. `unseen` are the pairs whose holds have not been chosen yet."""
     attempts = list(attempts)
-    chosen = [attempt for attempt in attempts if attempt.rank < Rank.THREADS]
+    chosen = [attempt for attempt in attempts if attempt.rank not in (Rank.THREADS, Rank.VARIATION)]
     held = [attempt for attempt in chosen if attempt.part in ("twins", "holds") and attempt.subject]
     steps = [attempt for attempt in chosen if attempt.part == "steps" and attempt.subject]
     parts = []

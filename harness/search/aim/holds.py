@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -12,39 +11,40 @@ from stormcellar.checkers.history import Op
 from stormcellar.harness.definitions.scenario.generators import CLIENT_OF, earlier_of
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.search.aim.attempts import Attempt, Part, Rank
+from stormcellar.harness.search.aim.cycles import REPEATS_MAX, Hold, Risk, holds_of
 from stormcellar.harness.search.aim.observations import FINISH_NS, Observation, Seen
 
 TIMEOUT_MAX_S: Final = 120.0
 """A request is not held beyond a time to live that is longer than this."""
 HOLD_MAX_NS: Final = 15_000_000_000
 """A request waits no longer for a job, because servers give up on it after some 30 seconds."""
-REPEATS_MAX: Final = 2
-"""A statement in a loop is held in this many of its rounds."""
 
 
 def races(first: Observation, *others: Observation) -> Iterator[Attempt]:
-    """Holds `first` or its job while the `others`, which followed it, run one after another."""
+    """The attempts for the holds whose cycles the statements show."""
+    for hold in holds_of(first, *others):
+        if hold.risk < Risk.UNLIKELY and (attempt := race(hold, first, *others)):
+            yield attempt
+
+
+def race(hold: Hold, first: Observation, *others: Observation) -> Attempt | None:
+    """Holds `first` or its job while the `others`, which followed it, run one after another. Returns None if
+    one of them needs the result of `first`."""
     if any(first.op.key in earlier_of(other.op).values() for other in others):
-        return
+        return None
     is_twin = all(other.label == first.label for other in others)
     part: Part = "variations" if len(others) > 1 else "twins" if is_twin else "holds"
     rank = Rank.VARIATION if len(others) > 1 else Rank.LIKELY if is_twin else Rank.PAIR
     subject = tuple(sorted([first.label, *(other.label for other in others)]))
-    theirs = [step for other in others for step in (*other.own, *other.of_jobs)]
-    if is_twin or any(_turned_back(other, first) for other in others):
-        theirs += first.own  # they will take the same path if they do not see the changes of the first
     paths = first.signature, *(other.signature for other in others), first.op.process == others[0].op.process
-    for held in sorted(
-        [*_between(first.own, theirs), *_between(first.of_jobs, theirs)], key=partial(_doubt, first)
-    ):
-        draft = first.prepared()
-        own = draft.start(first.op)
-        draft.reach("sent", held.of(own), held.wait_ns)
-        _run_beside(draft, first.op, others, held)
-        draft.reach("request", held.of(own))
-        _finish(draft, own, first.pause_ns)
-        identity = *paths, held.name.shape, 0 if held.is_job else held.name.number
-        yield Attempt(part, rank, identity, draft, subject, is_likely=_doubt(first, held) <= 0)
+    held, draft = hold.seen, first.prepared()
+    own = draft.start(first.op)
+    draft.reach("sent", held.of(own), held.wait_ns)
+    _run_beside(draft, first.op, others, held)
+    draft.reach("request", held.of(own))
+    _finish(draft, own, first.pause_ns)
+    identity = *paths, held.name.shape, 0 if held.is_job else held.name.number
+    return Attempt(part, rank, identity, draft, subject, is_likely=hold.risk <= Risk.STALE_READ)
 
 
 def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:
@@ -120,47 +120,6 @@ def on_thread(op: Op, thread: int) -> Op:
     if op.key is None or op.process == thread:
         return replace(op, process=thread)
     return replace(op, process=thread, value={**(op.value or {}), CLIENT_OF: op.process})
-
-
-def _turned_back(other: Observation, first: Observation) -> bool:
-    """Whether it began like `first` and then changed nothing, as after the check that a name is taken."""
-    own, its = ([step.kind for step in seen.own if step.footprint.accesses] for seen in (first, other))
-    return bool(its) and its == own[: len(its)] and not any(step.changes for step in other.own)
-
-
-def _between(steps: Sequence[Seen], theirs: Sequence[Seen]) -> Iterator[Seen]:
-    """The steps before which a hold can make a difference: they conflict with one of `theirs`, or commit what
-    does, and so did an earlier step. A job's change always counts, because the poll that has read its rows
-    may look like an idle one."""
-    has_met, pending = False, set[int]()
-    for step in steps:
-        meets = step.meets(theirs)
-        commits = step.footprint.commits and step.step.connection in pending
-        is_first_rounds = step.is_job or step.name.number <= REPEATS_MAX
-        follows = has_met or (step.is_job and step.changes)
-        if follows and is_first_rounds and not step.name.finds and (meets or commits):
-            yield step
-        has_met |= meets
-        if step.footprint.commits:
-            pending.discard(step.step.connection)
-        elif meets and step.changes:
-            pending.add(step.step.connection)
-
-
-def _doubt(seen: Observation, held: Seen) -> int:
-    """The usual race is a change that depends on an earlier read, so those holds come early. A commit just
-    after a change at another server comes first, because that change may release a lock or clear a cache too
-    soon."""
-    earlier = seen.steps[: seen.steps.index(held)]
-    if (
-        held.commits_changes
-        and earlier
-        and earlier[-1].changes
-        and earlier[-1].name.receiver != held.name.receiver
-    ):
-        return -1
-    reads = [step for step in earlier if step.footprint.reads and not step.changes]
-    return 0 if held.changes and held.meets(reads) else 1
 
 
 def _run_beside(draft: Draft, op: Op, others: Sequence[Observation], held: Seen) -> None:

@@ -37,6 +37,7 @@ from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.search.aim import holds
 from stormcellar.harness.search.aim.attempts import Attempt, Rank
 from stormcellar.harness.search.aim.background import BackgroundTries
+from stormcellar.harness.search.aim.cycles import Risk, holds_of
 from stormcellar.harness.search.aim.observations import (
     SLACK_NS,
     Observation,
@@ -150,12 +151,14 @@ class JourneyPlanner(Planner):
             one, other = self._alone[first], self._alone[second]
             requests = self._request(first), self._request(second)
             theirs = [*other.own, *other.of_jobs]
-            if not any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
+            if not any(request.writes for request in requests):
                 continue
-            if any(request.writes for request in requests):
+            if any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
                 may_write = all(request.works or request.may_be_refused for request in requests)
                 is_early = self._is_new((one.signature, other.signature)) and may_write
                 self._add_pair(first, [], first, second, Rank.SECOND_LOOK if is_early else Rank.LONG_HOLD)
+            elif holds_of(one, other) or holds_of(other, one):
+                self._add_pair(first, [], first, second, Rank.UNLIKELY)
         for node in self._workload.parts.programs:
             draft = one_by_one([_restore(len(self._survey.requests) + 1)], 0)
             draft.restart(node)
@@ -205,10 +208,16 @@ class JourneyPlanner(Planner):
 
     def _add_holds(self, look: Look, first: Observation, second: Observation) -> None:
         is_twin, ranked = first.label == second.label, []
-        for place, hold in enumerate(holds.races(first, second)):
-            is_early = hold.is_likely and (is_twin or place < EARLY_HOLDS)
+        for place, hold in enumerate(holds_of(first, second)):
+            if (attempt := holds.race(hold, first, second)) is None:
+                continue
+            is_early = attempt.is_likely and (is_twin or place < EARLY_HOLDS)
             is_early |= is_twin and place == 0  # so that even a short search tries each route
-            ranked.append(hold._replace(rank=max(look.rank, Rank.LIKELY) if is_early else LATE[is_twin]))
+            if hold.risk is Risk.UNLIKELY or look.rank is Rank.UNLIKELY:
+                rank = Rank.UNLIKELY
+            else:
+                rank = max(look.rank, Rank.LIKELY) if is_early else LATE[is_twin]
+            ranked.append(attempt._replace(rank=rank, lines=hold.lines))
         self._add_each(look, ranked)
         if second.op.f == "request":
             self._add_waiting_job(look, first, second)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -79,16 +79,29 @@ class Seen(NamedTuple):
         return Named(None if self.is_job else operation, self.name)
 
     def meets(self, others: Collection[Seen]) -> bool:
-        """Whether it conflicts with any of them. Only tables count, and keys without their numbers, because
-        the rows depend on ids that differ from try to try."""
-        return any(
-            self.footprint.server == other.footprint.server
-            and (own.use != "read" or its.use != "read")
-            and (EVERYTHING in (own.name, its.name) or _pattern(own.name) == _pattern(its.name))
-            for other in others
-            for own in self.footprint.accesses
-            for its in other.footprint.accesses
-        )
+        """Whether it conflicts with any of them."""
+        return Uses(others).meet(self)
+
+
+class Uses:
+    """The tables and keys that some steps use. Only tables count, and keys without their numbers, because the
+    rows depend on ids that differ from try to try."""
+
+    def __init__(self, steps: Iterable[Seen]) -> None:
+        self._used = defaultdict[str, set[str]](set)
+        self._written = defaultdict[str, set[str]](set)
+        for step in steps:
+            server = step.footprint.server
+            self._used[server].update(_pattern(access.name) for access in step.footprint.accesses)
+            self._written[server].update(_pattern(access.name) for access in step.footprint.writes)
+
+    def meet(self, step: Seen) -> bool:
+        """Whether the step uses one of them, and either side writes or locks it."""
+        for access in step.footprint.accesses:
+            names = (self._written if access.use == "read" else self._used)[step.footprint.server]
+            if _pattern(access.name) in names or EVERYTHING in names or (names and access.name == EVERYTHING):
+                return True
+        return False
 
 
 @dataclass(frozen=True)
@@ -264,6 +277,7 @@ def _kind(name: StepName) -> Kind:
     return name.sender, name.receiver, name.shape
 
 
+@lru_cache(4_096)
 def _pattern(name: str) -> str:
     return _GENERATED.sub("?", name)
 

@@ -1,11 +1,10 @@
-"""The interface of a planner, and the queue of what to try next."""
+"""The interface of a planner, which puts its tries into a queue."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
-from heapq import heappop, heappush
-from itertools import count
 from pathlib import Path
 from typing import NamedTuple, Self
 
@@ -19,6 +18,7 @@ from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.search.aim.attempts import Attempt, Part, Rank
 from stormcellar.harness.search.aim.observations import Background, Observation, Pace
+from stormcellar.harness.search.aim.queue import Priority, TryQueue
 
 
 class Look(NamedTuple):
@@ -39,6 +39,11 @@ class Allowed(NamedTuple):
     threads: int
 
 
+class _Waiting(NamedTuple):
+    task: Look | Attempt
+    place: int
+
+
 class Planner(ABC):
     """Decides what to try next, from what the earlier tries have shown. `attempts` has everything that was
     ever planned, by its digest, and the search adds to `covered` the digests of those that have reached
@@ -56,8 +61,10 @@ class Planner(ABC):
         self.background = Background()
         self.pace = Pace()
         self.is_ready = False
-        self._waiting: list[tuple[Rank, int, int, Look | Attempt]] = []
-        self._numbers = count()
+        self.outdated: Collection[str] = ()
+        """The digests of the attempts that were covered before an edit. They come last in their rank."""
+        self._queue = TryQueue(self._priority_of)
+        self._tried_lines = Counter[Hashable]()
 
     @classmethod
     @abstractmethod
@@ -159,7 +166,7 @@ class Planner(ABC):
             ):
                 return
             self.attempts[task.digest] = task
-        heappush(self._waiting, (task.rank, place, next(self._numbers), task))
+        self._queue.add(_Waiting(task, place))
 
     def add_all(self, attempts: Iterable[Attempt], look: Look, position: int = 0) -> None:
         """`position` is that of their operation in the sequence."""
@@ -167,8 +174,19 @@ class Planner(ABC):
             self.add(attempt._replace(rank=max(attempt.rank, look.rank)), (place + 1) * (position + 1))
 
     def next(self) -> Look | Attempt | None:
-        return heappop(self._waiting)[-1] if self._waiting else None
+        if (waiting := self._queue.pop()) is None:
+            return None
+        if isinstance(waiting.task, Attempt) and waiting.task.lines is not None:
+            self._tried_lines[waiting.task.lines] += 1
+        return waiting.task
 
     def waiting(self) -> list[Look | Attempt]:
         """The tries that are left, without second faults."""
-        return [task for rank, *_, task in self._waiting if rank < Rank.VARIATION]
+        return [task for task, _ in self._queue if task.rank < Rank.VARIATION]
+
+    def _priority_of(self, waiting: _Waiting) -> Priority:
+        task, place = waiting
+        if isinstance(task, Look):
+            return task.rank, False, 0, place
+        is_outdated = bool(self.outdated) and task.digest in self.outdated
+        return task.rank, is_outdated, self._tried_lines[task.lines], place

@@ -1,18 +1,14 @@
 """The file that tells the next command where to continue unfinished aimed tries.
 
-A try says nothing about other code, so the file has a fingerprint of whatever may decide how the service
-behaves, or what its schema is. In doubt, the aimed tries begin again.
+It has the fingerprint of the project, and the aimed tries begin again once that has changed.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
-import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from contextlib import suppress
-from hashlib import sha256
-from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -25,13 +21,13 @@ from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.running_database import RunningDatabase, command_lines
 from stormcellar.harness.one_run.assembly.definition import Definition
-from stormcellar.harness.simulator.programs.inputs import OF_THE_SESSION
+from stormcellar.harness.search.fingerprint import take_fingerprint
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 FORMAT: Final = 2
 """Format 1 had no fingerprint."""
-FILES_MAX: Final = 300_000
-OUTPUT: Final = (".log", ".out", ".pid", ".pyc", ".coverage")
-CODE: Final = (".py", ".so", ".sql")
 
 
 class Unfinished(msgspec.Struct):
@@ -60,19 +56,11 @@ def fingerprint_of(plan: Plan, definition: Definition, runs: Path, since_ns: int
     the code of its libraries. It is None if there are too many files, or if one has changed since
     `since_ns`, because nobody then knows which version was tried."""
     words = _words(plan, definition)
-    variables = [f"{name}={value}" for name, value in sorted(os.environ.items())]
-    settings = words, [pair for pair in variables if not pair.startswith(OF_THE_SESSION)]
-    digest = sha256(ascii(settings).encode())
-    files = list(islice(_files(definition, words, runs.resolve()), FILES_MAX))
-    if len(files) == FILES_MAX:
-        return None
-    for file in sorted(set(files)):
-        with suppress(OSError):
-            status = os.stat(file)
-            if status.st_ctime_ns >= since_ns:
-                return None
-            digest.update(ascii((file, status.st_size, status.st_mtime_ns)).encode())
-    return digest.hexdigest()
+    cwd = Path(definition.cwd or getattr(definition.system, "cwd", None) or ".").resolve()
+    programs = filter(os.path.isfile, [cwd / (shutil.which(word) or word) for word in words])
+    roots = {cwd, runs.resolve().parent}
+    fingerprint = take_fingerprint(words, os.environ, roots, [runs], since_ns, programs)
+    return None if fingerprint is None or fingerprint.written else fingerprint.digest
 
 
 def _words(plan: Plan, definition: Definition) -> list[str]:
@@ -93,27 +81,3 @@ def _words(plan: Plan, definition: Definition) -> list[str]:
         if password := getattr(server, "random_password", ""):  # which differs in each command
             words = [word.replace(password, "") for word in words]
     return words
-
-
-def _files(definition: Definition, words: list[str], runs: Path) -> Iterator[str]:
-    cwd = Path(definition.cwd or getattr(definition.system, "cwd", None) or ".").resolve()
-    for project in {cwd, runs.parent}:
-        yield from (file for file in _below(project, runs) if not file.endswith(OUTPUT))
-    libraries = {Path(entry).resolve() for entry in sys.path}
-    for word in words:
-        file = cwd / (shutil.which(word) or word)
-        if not os.path.isfile(file):
-            continue
-        yield str(file)
-        if file.suffix == ".py":
-            libraries.add(file.parent)
-        libraries.update(file.parent.parent.glob("lib/python*/site-packages"))
-    for library in libraries:
-        yield from (file for file in _below(library, runs) if file.endswith(CODE))
-
-
-def _below(root: Path, runs: Path) -> Iterator[str]:
-    for folder, folders, names in os.walk(root):
-        visible = [name for name in folders if not name.startswith((".", "__pycache__"))]
-        folders[:] = [name for name in visible if os.path.join(folder, name) != str(runs)]
-        yield from (os.path.join(folder, name) for name in names)

@@ -45,6 +45,8 @@ class Facts(NamedTuple):
     references: Sequence[Reference] = ()
     parts: Sequence[tuple[str, str]] = ()
     """Each partition or inheriting table, with its parent."""
+    sequences: Sequence[tuple[str, str]] | None = None
+    """Each table with each sequence from which its defaults draw, if we know them."""
 
 
 class Catalog:
@@ -55,12 +57,28 @@ class Catalog:
         self._code: dict[str, list[Code]] = {}
         self._references: list[Reference] = []
         self._parts: list[tuple[str, str]] = []
+        self._sequences: dict[str, set[str]] | None = {}
         for facts in databases:
+            if facts.sequences is None:
+                self._sequences = None
+            elif self._sequences is not None:
+                for table, sequence in facts.sequences:
+                    self._sequences.setdefault(table, set()).add(sequence)
             self._tables.update(facts.tables)
             self._references += facts.references
             self._parts += facts.parts
             for code in facts.code:
                 self._code.setdefault(code.owner, []).append(code)
+        self._links = {frozenset((key.parent, key.child)) for key in self._references}
+
+    def are_linked(self, table: str, other: str) -> bool:
+        """Whether one of them has a foreign key to the other."""
+        return frozenset((table, other)) in self._links
+
+    def may_share_sequence(self, table: str, other: str) -> bool:
+        if self._sequences is None:
+            return True
+        return not self._sequences.get(table, set()).isdisjoint(self._sequences.get(other, ()))
 
     def implied(self, statement: str, named: Sequence[Access]) -> list[Access]:
         """The further accesses of a statement, beside those that it has `named`."""

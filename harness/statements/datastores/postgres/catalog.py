@@ -41,7 +41,11 @@ SELECT json_build_array(
         FROM pg_constraint JOIN own parent ON parent.oid = confrelid JOIN own child ON child.oid = conrelid),
     ARRAY(SELECT json_build_array(part.relname, whole.relname)
         FROM pg_inherits JOIN own part ON part.oid = inhrelid JOIN own whole ON whole.oid = inhparent
-        WHERE part.relkind IN ('r', 'p', 'f')))"""
+        WHERE part.relkind IN ('r', 'p', 'f')),
+    ARRAY(SELECT json_build_array(c.relname, s.relname)
+        FROM pg_attrdef d JOIN own c ON c.oid = adrelid
+        JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid
+        JOIN pg_class s ON refclassid = 'pg_class'::regclass AND s.oid = refobjid AND s.relkind = 'S'))"""
 """The functions that defaults and checks call count as triggers."""
 
 

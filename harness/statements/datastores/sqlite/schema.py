@@ -90,4 +90,4 @@ def read_facts(db: sqlite3.Connection) -> Facts:
             columns = [column] if column else columns_of(db, parent)[1]
             spellings = frozenset({*columns, *map(str.lower, columns)})
             references.append(Reference(parent.lower(), spellings, child.lower(), cascades=True))
-    return Facts(tables, code, references)
+    return Facts(tables, code, references, sequences=())

@@ -6,7 +6,7 @@ from stormcellar import journey
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey
 from stormcellar.harness.definitions.journey.workload import JourneyWorkload, Parts, number_of
-from stormcellar.harness.search.aim.attempts import PARTS
+from stormcellar.harness.search.aim.attempts import PARTS, Rank
 from stormcellar.harness.search.aim.journeys import JourneyPlanner
 from stormcellar.harness.search.aim.planner import Allowed
 from stormcellar.harness.search.aim.search import AimedTries
@@ -35,9 +35,13 @@ def planned(*requests, runs=None, workers=()):
     return planner
 
 
-def pairs(planner):
+def pairs(planner, below=Rank.UNLIKELY):
     held = [attempt for attempt in planner.attempts.values() if attempt.part in ("twins", "holds")]
-    return {"".join(label[-1] for label in attempt.subject) for attempt in held if attempt.subject}
+    return {
+        "".join(label[-1] for label in attempt.subject)
+        for attempt in held
+        if attempt.subject and attempt.rank < below
+    }
 
 
 def test_equal_statements_remove_no_try():
@@ -51,6 +55,7 @@ def test_unexplained_change_conflicts(tables, is_paired):
     planner = planned(request("POST /a", CHECK, TAKE), request("POST /b", "DELETE FROM log", tables=tables))
     assert ("12" in pairs(planner)) == is_paired
     assert "22" in pairs(planner)
+    assert "12" in pairs(planner, below=Rank.VARIATION)  # without a catalog, the tables may be linked
 
 
 @pytest.mark.parametrize(
