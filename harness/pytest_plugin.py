@@ -88,9 +88,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def add_races_flags(add: Callable[..., object]) -> None:
     """Each of them implies `--races`. The runner for Django has them, too."""
     add("--races-accept", action="store_true", help="add the findings to races-accepted.txt, and pass")
-    add("--races-again", action="store_true", help="also search the requests whose code has not changed")
+    add(
+        "--races-again",
+        action="store_true",
+        help="search from the beginning, whatever earlier commands have tried",
+    )
     add("--races-strict", action="store_true", help="also fail for server errors and half-done changes")
-    add("--races-time", metavar="TIME", help="begin no pair of requests after this time (default: none)")
+    add("--races-time", metavar="TIME", help="search for this long after the set-up (default: no limit)")
     add("--races-db", choices=("postgres", "mysql", "sqlite"), help="the kind of database in production")
     add("--races-ignore", action="append", metavar="TABLE[.COLUMN],...", help="do not compare these")
 

@@ -7,16 +7,18 @@ Beside the tests, which run as usual:
 
 plugin      the hooks of pytest; `stormcellar.django_runner` is the same for `manage.py test`
 operations  notes each request with the tables that it uses
-pairs       chooses the requests that are to overlap, and divides them into batches
-search      starts the loop for the pairs whose results are not known (`memory`, `code`), and keeps the ledger
-phase       gives the loop its jobs and suspects, which come from a `batch_process` (`results`)
+pairs       orders the pairs of requests that can overlap, and divides them into batches
+search      starts the loop for the pairs with tries left (`memory`, `code`), and keeps the ledger
+phase       gives the loop its jobs and suspects from a `batch_process` (`results`), and decides when to stop
 options, verdict, output   what the user has asked for, what the search has found, and its words
 
 In the sandbox of a batch:
 
 batch       starts the database, and has the batch's tests run again (`rerun`) to capture their requests
 setups      finds rows on which both requests of a pair work
-tries       chooses where to hold and kill them, and asks the judge
+ranking     says where to hold and kill them, and how promising each of these tries is
+tries       makes the tries of all pairs in that order
+proofs      asks the judge about each
 schedules   plays each try and each serial order
 causes      names the statement that is to blame
 replay/     the copies of the tests' processes, the private database, and the sandbox itself

@@ -26,7 +26,7 @@ from stormcellar.harness.races.replay.messages import Capture, Site
 from stormcellar.harness.races.rerun import BEGUN, Rerun
 from stormcellar.harness.races.results import CONTINUE, PROVE, Assignment, Captured, Message
 from stormcellar.harness.races.setups import Setups
-from stormcellar.harness.races.tries import PairSearch
+from stormcellar.harness.races.tries import BatchSearch
 
 RERUN: Final = "from stormcellar.harness.races.rerun import main; main()"
 
@@ -135,9 +135,8 @@ def search(assignment: Assignment, folder: Path) -> None:
         databases = [name for capture in captures.found.values() for name in capture.rows]
         database.clear(source=databases[-1] if databases else "")
         with closing(Setups(site, captures.found, captures.missing)) as setups:
-            searcher = PairSearch(setups, assignment, _tell)
-            for pair in assignment.pairs:
-                _tell(searcher.search(pair))
+            for report in BatchSearch(setups, assignment, _tell).steps():
+                _tell(report)
 
 
 def _tell(message: Message) -> bool:

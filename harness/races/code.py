@@ -1,13 +1,12 @@
-"""Fingerprints of a project's code, function by function, and of everything around it."""
+"""Digests of a project's code, function by function, and the libraries that it uses."""
 
 from __future__ import annotations
 
 import ast
 import os
 import re
-import sys
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import cache
 from hashlib import sha256
@@ -15,16 +14,13 @@ from pathlib import Path
 from typing import Final
 
 import stormcellar
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 REST: Final = "<module>"
 """The unit for all that lies outside of a file's functions."""
 _NOT_OWN: Final = (os.path.dirname(os.__file__) + os.sep, os.path.dirname(stormcellar.__file__) + os.sep, "<")
-_OF_ONE_JOB: Final = re.compile(
-    r"(PYTEST|GITHUB|RUNNER|ACTIONS|CI|GITLAB|CIRCLE|BUILDKITE|BUILD|SSH|XDG|TERM|VSCODE|SYSTEMD)_\w+"
-    r"|_|OLDPWD|SHLVL|HOSTNAME|COLUMNS|LINES|TMUX\w*|WINDOWID|INVOCATION_ID|JOURNAL_STREAM"
-)
-"""The variables that differ between equal commands."""
-_SETTINGS: Final = (".env*", "*.toml", "*.ini", "*.cfg", "*.yaml", "*.yml", "*.sql")
 _OTHER_STORES: Final = re.compile(
     r"^\s*(?:from|import) ((?:aio|django_|flask_)?redis|valkey|pymemcache|pymongo|motor|mongoengine|beanie"
     r"|elasticsearch|peewee|tortoise|pony|databases|psycopg_pool)\b",
@@ -78,15 +74,3 @@ def unwatched_libraries(files: Iterable[str]) -> dict[str, str]:
             for library in (*_OTHER_STORES.findall(text), *_DRIVERS.findall(text)):
                 found.setdefault(library, file)
     return found
-
-
-def surroundings(root: Path, environment: Mapping[str, str]) -> str:
-    """A digest of the environment, the installed packages, and the settings files in the project's root."""
-    variables = sorted(pair for pair in environment.items() if not _OF_ONE_JOB.fullmatch(pair[0]))
-    files = {file for entry in sys.path for file in Path(entry).glob("*.dist-info/RECORD")}
-    files.update(file for pattern in _SETTINGS for file in root.glob(pattern))
-    contents = []
-    for file in sorted(files):
-        with suppress(OSError):
-            contents.append(sha256(file.read_bytes()).hexdigest())
-    return digest_of(sys.version, variables, contents)

@@ -1,20 +1,20 @@
-"""Keeps the result of each pair for the next command, for as long as the code behind it stays the same."""
+"""Keeps the result of each pair for the next command, for as long as the project stays the same."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import msgspec
-from msgspec.structs import replace
 
 from stormcellar.harness.core.records.atomic_write import write_atomically
-from stormcellar.harness.races.code import REST, file_of, unit_of, units_of
+from stormcellar.harness.races.code import file_of, units_of
 from stormcellar.harness.races.operations import Suite
-from stormcellar.harness.races.pairs import Pair
-from stormcellar.harness.races.results import PairResult
+from stormcellar.harness.races.pairs import Pair, key_of
+from stormcellar.harness.races.results import CHANGED, PairResult
+from stormcellar.harness.search.fingerprint import Fingerprint
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -23,88 +23,86 @@ FORMAT: Final = 5
 
 
 class _Stored(msgspec.Struct):
-    """`test_files` has the files of the tests of each result. Its `code` is stored as `code_numbers`, which
-    are positions in `codes`, because a request takes part in many pairs."""
+    """`units` has a digest of each function, and `code` has for each operation the positions of those that it
+    has run. `searched_in` has the number of the last command that searched each pair, by the pair's name."""
 
     format: int = FORMAT
-    surroundings: str = ""
-    units: dict[str, str] = {}
+    fingerprint: Fingerprint | None = None
     results: dict[str, PairResult] = {}
-    test_files: dict[str, list[str]] = {}
-    codes: list[frozenset[str]] = []
-    code_numbers: dict[str, list[int]] = {}
+    units: dict[str, str] = {}
+    code: dict[str, list[int]] = {}
+    searched_in: dict[str, int] = {}
 
 
 class SuiteMemory:
-    """A changed function ends the results of the requests that have run it, and a changed file of tests ends
-    those of its tests. Any other change may be one of a model, a setting or a fixture, so it ends all."""
+    """Any change of the `fingerprint` ends all results, because a cached function or a settings file can
+    change a request that never runs or reads it. The functions that have changed only decide what is searched
+    first. `change` says what has ended the results, if anything has."""
 
-    def __init__(self, path: Path, suite: Suite, surroundings: str) -> None:
-        self._path, self._suite = path, suite
+    def __init__(self, path: Path, suite: Suite, fingerprint: Fingerprint | None) -> None:
+        self._path, self._fingerprint = path, fingerprint
         old = _read(path)
-        units = units_of({*suite.files, *map(file_of, old.units)})
-        changed = {unit for unit in {*units, *old.units} if units.get(unit) != old.units.get(unit)}
-        of_requests = suite.functions.union(*old.codes)
-        of_requests -= {unit_of(file_of(unit), REST) for unit in of_requests}
-        of_tests = set(suite.tests.values()).union(*old.test_files.values())
-        self._stored = _Stored(surroundings=surroundings, units=units)
-        if old.surroundings != surroundings or any(
-            file_of(unit) not in of_tests for unit in changed - of_requests
-        ):
-            return
-        files = set(map(file_of, changed))
-        unchanged = {
-            digest
-            for digest, result in old.results.items()
-            if not (any(code & changed for code in result.code) or files.intersection(old.test_files[digest]))
-            if not (changed and (result.gaps or _has_moved(result, files)))
-        }
-        self._stored.results = _self_reliant(old.results, unchanged)
-        self._stored.test_files = {digest: old.test_files[digest] for digest in self._stored.results}
+        self.change = _change(old.fingerprint, fingerprint) if old.results else ""
+        self.results = {} if self.change else old.results
+        self.searched_in = old.searched_in
+        self._units = units_of({*suite.files, *map(file_of, old.units)})
+        names = list(old.units)
+        self._code = {key: {names[number] for number in own} for key, own in old.code.items()}
+        edited = {unit for unit in old.units if self._units.get(unit) != old.units[unit]}
+        edited_files = set(map(file_of, edited))
+        self._changed = set()
+        for operation in suite.operations:
+            code = self._code.get(key_of(operation))
+            if code is None or code & edited or suite.tests.get(operation.id.test) in edited_files:
+                self._changed.add(operation.id)
+            self._code.setdefault(key_of(operation), set())
 
-    def results_for(self, pairs: Sequence[Pair]) -> dict[str, PairResult]:
-        return _self_reliant(self._stored.results, {pair.digest for pair in pairs})
+    def recency(self, pair: Pair) -> int:
+        """The number of the command that last searched it, or 0. It is `CHANGED` if one of its requests is
+        new, or has run a function that was edited since."""
+        if pair.first.id in self._changed or pair.second.id in self._changed:
+            return CHANGED
+        return self.searched_in.get(pair.name, 0)
 
-    def keep(self, pairs: Sequence[Pair], results: Mapping[str, PairResult]) -> None:
-        """A result that is replaced ends those that rely on it. Raises OSError and `ArtifactsError`."""
-        stored = self._stored
-        same = [digest for digest, result in stored.results.items() if results.get(digest, result) == result]
-        stored.results = _self_reliant(stored.results, same) | dict(results)
+    def keep(
+        self,
+        pairs: Sequence[Pair],
+        results: Mapping[str, PairResult],
+        searched: Collection[str],
+        code: Mapping[str, Iterable[str]],
+    ) -> None:
+        """This command has `searched` the pairs with these digests, and seen its operations run this `code`.
+        Raises OSError and `ArtifactsError`."""
+        command = 1 + max(self.searched_in.values(), default=0)
+        searched_in = dict(self.searched_in)
         for pair in pairs:
-            tests = pair.first.id.test, pair.second.id.test
-            stored.test_files[pair.digest] = [self._suite.tests.get(test, "") for test in tests]
+            searched_in[pair.name] = command if pair.digest in searched else max(0, self.recency(pair))
+        own = {pair.digest for pair in pairs}
+        others = {digest: result for digest, result in self.results.items() if digest not in own}
+        numbers = {unit: number for number, unit in enumerate(self._units)}
+        packed = {
+            key: sorted(numbers[unit] for unit in units if unit in numbers)
+            for key, units in {**self._code, **code}.items()
+        }
+        stored = _Stored(FORMAT, self._fingerprint, {**others, **results}, self._units, packed, searched_in)
         self._path.parent.mkdir(parents=True, exist_ok=True)
-        write_atomically(self._path, msgspec.json.encode(_packed(stored)))
+        write_atomically(self._path, msgspec.json.encode(stored))
 
 
-def _packed(stored: _Stored) -> _Stored:
-    numbers: dict[frozenset[str], int] = {}
-    results, code_numbers = {}, {}
-    for digest, result in stored.results.items():
-        code_numbers[digest] = [numbers.setdefault(code, len(numbers)) for code in result.code]
-        results[digest] = replace(result, code=[])
-    return replace(stored, results=results, codes=list(numbers), code_numbers=code_numbers)
-
-
-def _has_moved(result: PairResult, changed_files: Collection[str]) -> bool:
-    """Whether the lines that its findings name may have other numbers now."""
-    return bool(result.found) and any(file_of(unit) in changed_files for code in result.code for unit in code)
-
-
-def _self_reliant(results: Mapping[str, PairResult], digests: Collection[str]) -> dict[str, PairResult]:
-    """The results with these digests, without those that rely on any other."""
-    kept = {digest: results[digest] for digest in digests if digest in results}
-    while lacking := [digest for digest, result in kept.items() if not result.relies_on <= kept.keys()]:
-        for digest in lacking:
-            del kept[digest]
-    return kept
+def _change(old: Fingerprint | None, new: Fingerprint | None) -> str:
+    if old is None or new is None:
+        return "the project has too many files to tell whether any has changed"
+    if files := new.changed_files(old):
+        first = Path(files[0]).name
+        return f"{first} has changed" if len(files) == 1 else f"{first} and other files have changed"
+    return "the options or the environment have changed" if new.settings != old.settings else ""
 
 
 def _read(path: Path) -> _Stored:
     """A file that cannot be read only makes the search begin again."""
-    with suppress(OSError, ValueError, LookupError):
-        if (stored := msgspec.json.decode(path.read_bytes(), type=_Stored)).format == FORMAT:
-            for digest, result in stored.results.items():
-                result.code = [stored.codes[number] for number in stored.code_numbers[digest]]
+    with suppress(OSError, ValueError):
+        stored = msgspec.json.decode(path.read_bytes(), type=_Stored)
+        numbers = (number for own in stored.code.values() for number in own)
+        if stored.format == FORMAT and all(0 <= number < len(stored.units) for number in numbers):
             return stored
     return _Stored()

@@ -16,10 +16,9 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.facts import READS
-from stormcellar.harness.races.code import digest_of, is_own_file, unit_of
+from stormcellar.harness.races.code import digest_of, is_own_file
 from stormcellar.harness.races.replay import clients, hook, views
 from stormcellar.harness.races.replay.calls import Call
-from stormcellar.harness.races.replay.worker import application_frames
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
 from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.old_names import keep_attributes
@@ -85,8 +84,6 @@ class Suite(Struct):
     writing_views: set[str] = field(default_factory=set)
     files: set[str] = field(default_factory=set)
     """The project's modules that were loaded."""
-    functions: set[str] = field(default_factory=set)
-    """The functions that have sent statements for requests."""
 
     def add(self, other: Suite) -> None:
         """Takes the part that another process has run."""
@@ -101,7 +98,6 @@ class Suite(Struct):
         self.makes_tables |= other.makes_tables
         self.writing_views |= other.writing_views
         self.files |= other.files
-        self.functions |= other.functions
         self.name_everything()
 
     def name_everything(self) -> None:
@@ -152,7 +148,6 @@ class Observer(Numbering):
         self._requests: list[tuple[RequestId, str, int, set[Sql]]] = []
         self._texts: set[Sql] = set()
         """Those of the present request."""
-        self._functions: set[tuple[str, str]] = set()
         clients.watch(self)
         hook.listen(self._note)
 
@@ -167,7 +162,6 @@ class Observer(Numbering):
         ]
         self.suite.seconds += time.monotonic() - self._began_s
         self.suite.files.update(file for file in files if file and is_own_file(file))
-        self.suite.functions.update(unit_of(*function) for function in self._functions)
         self.suite.writing_views |= views.writing_views()
         for id, route, status, texts in self._requests:
             statements = [hook.Statement(vendor, None, sql) for vendor, sql in texts]
@@ -199,7 +193,6 @@ class Observer(Numbering):
             self.suite.vendors.add(statement.vendor)
             self.suite.is_async |= hasattr(statement.connection, "run_async")
             self._texts.add(Sql(statement.vendor, sys.intern(str.__str__(statement.sql))))
-            self._functions.update((file, function) for file, _, function in application_frames())
         return nullcontext()
 
 

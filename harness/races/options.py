@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 import os
+import time
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
@@ -33,6 +34,7 @@ class RaceOptions:
     is_strict: bool = False
     searches_again: bool = False
     database: str = ""
+    began_ns: int = field(default_factory=time.time_ns)
 
 
 def options_of(flags: Mapping[str, Any], root: Path, command: Command) -> RaceOptions:

@@ -16,7 +16,7 @@ from stormcellar.harness.one_run.report.html.findings import Listed, findings_pa
 from stormcellar.harness.races.code import unwatched_libraries
 from stormcellar.harness.races.options import ACCEPTED, FOLDER
 from stormcellar.harness.races.replay.databases.choice import KINDS
-from stormcellar.harness.races.results import Fate, Finding, Kind
+from stormcellar.harness.races.results import Fate, Finding, Kind, Symptom
 from stormcellar.harness.races.verdict import SuiteResult
 
 BLOCK_LINES_MAX: Final = 40
@@ -24,6 +24,8 @@ BLOCK_LINES_MAX: Final = 40
 HEADLINES_MIN: Final = 12
 NAMED_MAX: Final = 4
 GAPS_MAX: Final = 3
+COUNTED_MAX: Final = 100_000
+"""Pytest needs an entry in a list for each thing that its last line counts."""
 NEVER_COMPARED: Final = "sessions, caches, files, the text of HTML pages, and the calls of mocks"
 STATUSES: Final = {0: "valid", 1: "invalid", 3: "failed", 5: "vacuous"}
 SUMMARIES: Final[dict[Kind, str]] = {
@@ -31,8 +33,12 @@ SUMMARIES: Final[dict[Kind, str]] = {
     "crash": "Left half done by a crash between two commits",
 }
 OTHER_FATES: Final[dict[Fate, tuple[str, str]]] = {
-    "needless": ("needs no try of its own", "need no try of their own"),
+    "needless": (
+        "needs no try, as its statements cannot form a cycle",
+        "need no try, as their statements cannot form a cycle",
+    ),
     "apart": ("has no rows on which both requests work", "have no rows on which both requests work"),
+    "begun": ("has tries left", "have tries left"),
     "postponed": (
         "has tries that wait until these races are fixed or accepted",
         "have tries that wait until these races are fixed or accepted",
@@ -83,29 +89,35 @@ class Output:
         lines.append(f"result: {worst.difference}")
         if (new := set(worst.names) - self._result.accepted) != set(worst.names):
             lines.append(f"not accepted: {_some(sorted(new), NAMED_MAX)}")
-        if callers := list(dict.fromkeys(found.route for found in alike))[1:]:
-            lines.append(f"also in: {_some(callers, 2 * NAMED_MAX)}")
+        if callers := self._other_views(alike):
+            lines.append(f"also in: {callers}")
         if diagnosis := worst.explanation.diagnosis:
             lines += [f"why: {diagnosis.title}: {diagnosis.account}", f"fix: {diagnosis.remedy}"]
         lines.append(f"repeat: {self._repetition(worst)}")
         return [one_line(worst.explanation.headline), *[f"  {one_line(line)}" for line in lines]]
 
+    def _other_views(self, alike: Sequence[Finding]) -> str:
+        proved, origins = dict.fromkeys(found.route for found in alike), {found.origin for found in alike}
+        seen = {symptom.route for symptom in self._unproved() if symptom.origin in origins} - proved.keys()
+        parts = [_some(list(proved)[1:], 2 * NAMED_MAX)]
+        if seen:
+            parts.append(f"{_some(sorted(seen), 2 * NAMED_MAX)} (seen, but not proved separately)")
+        return "; ".join(filter(None, parts))
+
+    def _unproved(self) -> list[Symptom]:
+        """The symptoms for which a finding of the same cause stands."""
+        settled = self._result.settled
+        return [symptom for symptom in self._result.unproved if not settled.issuperset(symptom.names)]
+
     def coverage(self, is_whole: bool = False) -> list[str]:
         result, suite = self._result, self._result.suite
-        lines = [*self._covered(), *self._not_compared()] if result.tries else []
+        lines = [*self._covered(), *self._left(), *self._not_compared()] if result.tries else []
         gaps = result.gaps
         routes = list(gaps)
         shown = routes if is_whole else routes[:GAPS_MAX]
         lines += [f"Not searched completely: {route}, because {gaps[route]}" for route in shown]
         if rest := routes[len(shown) :]:
             lines.append(f"Not searched completely either: {_some(rest, NAMED_MAX)}")
-        if (waiting := len(result.waiting)) and not result.error:
-            lines.append(
-                f"The time ran out before {counted(waiting, 'pair')}. The next command continues with them, "
-                "or you can raise --races-time."
-            )
-        if result.pairs.left_out:
-            lines.append(f"Left out: {counted(result.pairs.left_out, 'pair')} of tests that lie far apart.")
         if suite.concurrent:
             lines.append(f"Left out: {counted(suite.concurrent, 'request')} that began during another one.")
         if libraries := unwatched_libraries(suite.files - set(suite.tests.values())):
@@ -137,29 +149,52 @@ class Output:
 
     def shortfalls(self) -> dict[str, int]:
         """What the last line of the command must mention, with the words that follow each number."""
-        counts = {"pair": len(self._result.waiting), "view": len(self._result.gaps)}
-        how = {"pair": "not searched", "view": "not searched completely"}
-        return {
-            f"{counted(count, noun).partition(' ')[2]} {how[noun]}": count
-            for noun, count in counts.items()
-            if count
-        }
+        fates = self._result.fates()
+        counts = [
+            (fates["waiting"], "pair", "not searched"),
+            (fates["begun"] + fates["postponed"], "pair", "not searched completely"),
+            (len(self._result.gaps), "view", "not searched completely"),
+        ]
+        shortfalls = {}
+        for count, noun, how in counts:
+            if count > COUNTED_MAX:
+                shortfalls[f"thousand {noun}s {how}"] = count // 1_000
+            elif count:
+                shortfalls[f"{counted(count, noun).partition(' ')[2]} {how}"] = count
+        return shortfalls
 
     def _covered(self) -> Iterator[str]:
-        """A pair is only covered if it had tries of its own, and none of them is missing."""
+        """A pair is only covered once it has had all of its tries."""
         result, fates = self._result, self._result.fates()
-        distinct = sum(pair.kind == "itself" for pair in result.pairs.chosen)
+        writing = sum(pair.kind == "itself" for pair in result.pairs.chosen)
         text = (
-            f"Covered: {fates['covered']:,} of {counted(len(result.pairs.chosen), 'pair')} "
-            f"of {counted(distinct, 'distinct writing request')} (of {result.suite.requests:,} sent). "
+            f"Covered: {fates['covered']:,} of {counted(result.pairs.total, 'pair')} "
+            f"of {counted(writing, 'writing request')} (of {result.suite.requests:,} sent). "
             f"The search made {counted(result.tries, 'try', 'tries')} "
             f"and {counted(result.replays, 'replay')} on {KINDS[result.database.kind].title}."
         )
         if result.remembered:
-            text += f" The code of {counted(result.remembered, 'pair')} is unchanged since an earlier search."
+            text += " That includes earlier commands, because the project is unchanged."
         yield text
         if others := [counted(fates[fate], *words) for fate, words in OTHER_FATES.items() if fates[fate]]:
             yield f"Other pairs: {'; '.join(others)}."
+
+    def _left(self) -> Iterator[str]:
+        result = self._result
+        if result.error or not (result.waiting or result.pairs.left_out):
+            return
+        amounts = []
+        if tries := sum(len(own.left) for own in result.results.values()):
+            amounts.append(f"about {counted(tries, 'try', 'tries')}")
+        if pairs := result.fates()["waiting"]:
+            amounts.append(f"the tries of {counted(pairs, 'pair')} that the search has not reached")
+        if result.was_interrupted:
+            why = "The search was interrupted"
+        elif result.is_out_of_time:
+            why = "The time of --races-time ran out"
+        else:
+            why = "They rank lowest, and one command only makes a part of them"
+        yield f"Left: {' and '.join(amounts)}. {why}. The next command continues there."
 
     def _other_database(self) -> Iterator[str]:
         """The remedy for tests that only work on their own kind of database."""
@@ -233,7 +268,7 @@ class Output:
         elif result.tries and not accepted:
             yield (
                 "No race was found in the part that was searched."
-                if result.waiting or result.gaps
+                if result.gaps or not result.is_whole
                 else "No race was found."
             )
 
@@ -259,6 +294,8 @@ class Output:
         listed = [Listed(found.title, found.explanation, self._repetition(found)) for found in new]
         notes = self.coverage(is_whole=True)
         notes += [f"Accepted: {name}" for name in sorted(result.names & result.accepted)]
+        titles = {symptom.title for symptom in self._unproved()}
+        notes += [f"Seen, but not proved separately: {title}" for title in sorted(titles)]
         notes += map(in_words, result.earlier)
         status, path = STATUSES[result.exit_code], result.options.root / FOLDER / "report.html"
         page = findings_page("The test suite", status, listed, (), notes, "no new race was found")

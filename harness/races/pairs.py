@@ -1,4 +1,8 @@
-"""Chooses the pairs of requests that are to overlap, and divides them into batches of a bounded size."""
+"""Orders the pairs of requests that can overlap, and divides them into batches of a bounded size.
+
+Any two writing requests form a pair. Their number grows with the square of the suite, so one command only
+plans a part that grows in proportion to it, and the rest counts as left.
+"""
 
 from __future__ import annotations
 
@@ -17,15 +21,19 @@ COPIES_MAX: Final = 96
 LATE_ROUND: Final = 3
 """When the pairs within one view are searched, and those that write no common table."""
 PARTNERS_MAX: Final = 40
-"""A conflicting pair is left out if both of its requests already have this many partners in nearer tests."""
+"""A conflicting pair is among the last ones if both of its requests have this many nearer partners."""
+FURTHER_MIN: Final = 100
+"""The least number of these last pairs that one command plans."""
 
 
 class Pair(Struct, frozen=True):
-    """A request with `itself`, with its `follower` in the same test, or with any `other` one."""
+    """A request with `itself`, with its `follower` in the same test, or with any `other` one. A pair
+    `is_late` if it looks like an earlier one, or is unlikely to race."""
 
     kind: Literal["itself", "follower", "other"]
     first: Operation
     second: Operation
+    is_late: bool = False
 
     @property
     def name(self) -> str:
@@ -40,45 +48,94 @@ class Pair(Struct, frozen=True):
 
 
 class Pairs(NamedTuple):
+    """The pairs that a command plans or remembers, and the number of the others."""
+
     chosen: list[Pair]
     left_out: int
 
+    @property
+    def total(self) -> int:
+        return len(self.chosen) + self.left_out
+
+
+def key_of(operation: Operation) -> str:
+    return digest_of(operation.id, operation.signature)
+
 
 def pairs_of(suite: Suite) -> Pairs:
-    """The cheap and likely pairs come first, in case the time runs out."""
+    """The pairs that every command plans, the cheap and likely ones first. Each writing request overlaps
+    itself and its followers, and the first of those that look alike also meets its nearest partners."""
+    operations = _usable(suite)
+    alike = _by_signature(operations)
+    distinct = [own[0] for own in alike]
+    followers = list(_followers(operations))
+    chosen = [Pair("itself", operation, operation) for operation in distinct]
+    chosen += [pair for pair in followers if not pair.is_late]
+    others = [Pair("other", first, rest[0]) for first, *rest in alike if rest and _may_collide(first, first)]
+    chosen += [*others, *_broadest_first(list(_nearest_partners(distinct)))]
+    repeats = [own[at] for at in range(1, max(map(len, alike), default=0)) for own in alike if at < len(own)]
+    chosen += [Pair("itself", operation, operation, is_late=True) for operation in repeats]
+    chosen += [pair for pair in followers if pair.is_late]
+    writers = sum(map(len, alike))
+    taken = {_ids(pair) for pair in chosen if pair.second.writes}
+    return Pairs(chosen, writers * (writers + 1) // 2 - len(taken))
+
+
+def further_pairs(suite: Suite, chosen: Sequence[Pair]) -> Iterator[Pair]:
+    """The pairs that `pairs_of` has left out: first those of distinct requests, and of these first the ones
+    that use a common table."""
+    taken = set(map(_ids, chosen))
+    operations = [operation for operation in _usable(suite) if operation.writes]
+    distinct = [own[0] for own in _by_signature(operations)]
+    for candidates, must_collide in product((distinct, operations), (True, False)):
+        for one, two in _by_distance(len(candidates)):
+            pair = Pair("other", candidates[one], candidates[two], is_late=True)
+            if _ids(pair) not in taken and (not must_collide or _may_collide(pair.first, pair.second)):
+                taken.add(_ids(pair))
+                yield pair
+
+
+def _ids(pair: Pair) -> tuple[RequestId, RequestId]:
+    return pair.first.id, pair.second.id
+
+
+def _usable(suite: Suite) -> list[Operation]:
+    """In the order of the tests."""
     places = {test: place for place, test in enumerate(suite.tests)}
     usable = [operation for operation in suite.operations if operation.status < 500]
-    operations = sorted(usable, key=lambda operation: places.get(operation.id.test, 0))
+    return sorted(usable, key=lambda operation: places.get(operation.id.test, 0))
+
+
+def _by_signature(operations: Sequence[Operation]) -> list[list[Operation]]:
+    """The writing requests that look alike."""
     alike: dict[str, list[Operation]] = {}
     for operation in operations:
         if operation.writes:
             alike.setdefault(operation.signature, []).append(operation)
-    distinct = [own[0] for own in alike.values()]
-    chosen = [*(Pair("itself", operation, operation) for operation in distinct), *_followers(operations)]
-    for first, *others in alike.values():  # the same path, but probably with other values
-        if others and _may_collide(first, first):
-            chosen.append(Pair("other", first, others[0]))
-    conflicting = []
-    partners, left_out = Counter[int](), 0
+    return list(alike.values())
+
+
+def _nearest_partners(distinct: Sequence[Operation]) -> Iterator[Pair]:
+    partners = Counter[int]()
     for one, two in _nearest_first(distinct):
-        if not _may_collide(distinct[one], distinct[two]):
-            continue
-        if min(partners[one], partners[two]) < PARTNERS_MAX:
+        if min(partners[one], partners[two]) < PARTNERS_MAX and _may_collide(distinct[one], distinct[two]):
             partners.update((one, two))
-            conflicting.append(Pair("other", distinct[one], distinct[two]))
-        else:
-            left_out += 1
-    return Pairs([*chosen, *_broadest_first(conflicting)], left_out)
+            yield Pair("other", distinct[one], distinct[two])
+
+
+def _by_distance(count: int) -> Iterator[tuple[int, int]]:
+    for distance in range(1, count):
+        for one in range(count - distance):
+            yield one, one + distance
 
 
 def _nearest_first(operations: Sequence[Operation]) -> Iterator[tuple[int, int]]:
     """The positions of any two of which the first writes a table that the second uses."""
     written = [operation.writes for operation in operations]
     used = [operation.reads | operation.writes for operation in operations]
-    for distance in range(1, len(operations)):
-        for one in range(len(operations) - distance):
-            if not written[one].isdisjoint(used[one + distance]):
-                yield one, one + distance
+    for one, two in _by_distance(len(operations)):
+        if not written[one].isdisjoint(used[two]):
+            yield one, two
 
 
 def _broadest_first(pairs: Sequence[Pair]) -> list[Pair]:
@@ -101,17 +158,17 @@ def _followers(operations: Sequence[Operation]) -> Iterator[Pair]:
         writers: list[Operation] = []
         for operation in of_test:
             of_route = [writer for writer in writers if writer.route == operation.route]
-            for earlier in (*writers[-1:], *of_route[-1:]):
+            for earlier in dict.fromkeys((*writers[-1:], *of_route[-1:])):
                 signatures = earlier.signature, operation.signature
-                if signatures not in seen and earlier.writes & (operation.reads | operation.writes):
+                if earlier.writes & (operation.reads | operation.writes):
+                    yield Pair("follower", earlier, operation, is_late=signatures in seen)
                     seen.add(signatures)
-                    yield Pair("follower", earlier, operation)
             if operation.writes:
                 writers.append(operation)
 
 
 def _may_collide(one: Operation, two: Operation) -> bool:
-    """Two requests are in some serial order unless each can miss or overwrite something of the other's."""
+    """Whether their tables show that each can miss or overwrite something of the other's."""
 
     def disturbs(writer: Operation, other: Operation) -> bool:
         return bool(writer.writes & (other.reads | other.changes))
@@ -121,6 +178,15 @@ def _may_collide(one: Operation, two: Operation) -> bool:
 
 
 def batches(pairs: Sequence[Pair], suite: Suite) -> Iterator[list[Pair]]:
+    """The late pairs get batches of their own, unless all requests fit into one."""
+    if len(requests_of(pairs)) <= COPIES_MAX:
+        yield list(pairs)
+        return
+    for is_late in (False, True):
+        yield from _in_blocks([pair for pair in pairs if pair.is_late == is_late], suite)
+
+
+def _in_blocks(pairs: Sequence[Pair], suite: Suite) -> Iterator[list[Pair]]:
     """Requests of neighboring tests form a block, and the pairs between two blocks stay together, so that few
     tests have to run more than once again."""
     places = {test: place for place, test in enumerate(suite.tests)}

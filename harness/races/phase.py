@@ -1,11 +1,13 @@
-"""The pairs of a suite as a phase of the search's loop."""
+"""The pairs of a suite as a phase of the search's loop, which also decides how far a command searches."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from stormcellar.checkers.verdict import Cause
+from stormcellar.escape import one_line
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.races.batch_process import BatchProcess
 from stormcellar.harness.races.results import (
@@ -15,63 +17,77 @@ from stormcellar.harness.races.results import (
     Captured,
     Finding,
     Message,
-    PairResult,
+    Novelty,
     Proof,
+    Report,
     Symptom,
 )
 from stormcellar.harness.races.verdict import SuiteResult
-from stormcellar.harness.search.phase import Budget, Job, Phase
+from stormcellar.harness.search.phase import Job, Phase
 from stormcellar.harness.search.suspects import Suspect
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
 CHECKER: Final = "races"
+REPEATED_PER_REQUEST: Final = 12
+REPEATED_MIN: Final = 400
+"""The replays that a batch may spend on repetitions: for each of its writing requests, and at least."""
+REPEATED_IF_FAILING: Final = 100
+"""The replays that it may spend on them once the command fails anyway."""
 
 
 class SuitePhase(Phase[Message]):
-    """A job lets the present batch work until it has seen a symptom or finished a pair. The phase is also the
-    loop's `Examiner`, because only that batch can prove a symptom. It adds each finished pair to `result`."""
+    """A job lets the present batch work until it has seen a symptom or taken a step. The phase is also the
+    loop's `Examiner`, because only that batch can prove a symptom. It adds each step to `result`.
 
-    def __init__(self, assignments: Iterator[Assignment], result: SuiteResult) -> None:
+    A batch makes all of its new tries, then repetitions up to a limit that grows with its requests, and none
+    of the postponed tries."""
+
+    def __init__(
+        self,
+        assignments: Iterator[Assignment],
+        result: SuiteResult,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
         super().__init__()
-        self._assignments, self._result = assignments, result
-        self._settled = result.settled
+        self._assignments, self._result, self._clock = assignments, result, clock
+        self._proved_names, self._proved, self._fails = result.settled, result.new, result.fails
         self._batch: BatchProcess | None = None
-        self._pairs_left = 0
-        self._is_capturing = False
-        self._codes: dict[frozenset[str], frozenset[str]] = {}
-        """Lets all pairs of a request share its set of units."""
+        self._has_more = self._is_capturing = False
+        self._repeated_max = self._tries = 0
+        self._searched_s = self._observed_s = 0.0
 
     def propose(self) -> Job[Message] | None:
-        if self._batch is None or not self._pairs_left:
+        if self._tries and self._searched_s >= self._result.options.seconds:
+            self._result.is_out_of_time = True
+            return None
+        if not self._has_more:
             self.close()
             if (assignment := next(self._assignments, None)) is None:
                 return None
             self._batch = BatchProcess(assignment, self._result.options)
-            self._pairs_left = len(assignment.pairs)
-            self._is_capturing = True
+            requests = sum(pair.kind == "itself" for pair in assignment.pairs)
+            self._repeated_max = max(REPEATED_MIN, REPEATED_PER_REQUEST * requests)
+            self._has_more = self._is_capturing = True
         return Job(lambda _: self._ask(CONTINUE))
 
     def observe(self, result: Message) -> Suspect | None:
-        """The time limit only applies between two pairs, so that even a short command makes progress."""
-        self.budget = Budget()
         if isinstance(result, Captured):
-            self._is_capturing = False
-        elif isinstance(result, PairResult):
-            self.budget = Budget(seconds=self._result.options.seconds)
-            result.code = [self._codes.setdefault(code, code) for code in result.code]
-            self._result.results[result.digest] = result
-            self._pairs_left -= 1
-        elif isinstance(result, Symptom) and not self._settled.issuperset(result.names):
-            return self._suspect_of(result)
+            self._is_capturing, self._observed_s = False, self._clock()
+        elif isinstance(result, Report):
+            self._note_step(result)
+        elif isinstance(result, Symptom) and self._needs_proof(result):
+            cause = Cause(CHECKER, (result.cause, *result.names))
+            origin = None if self._result.needs_own_proof(result) else result.origin
+            return Suspect(cause=cause, origin=origin, rank=(result.harm,))
         return None
 
     def progress(self) -> str:
-        pair = f"pair {len(self._result.results) + 1:,} of {len(self._result.pairs.chosen):,}"
         if self._is_capturing:
-            return f"running tests again on the private database, before {pair}"
-        return pair
+            return "running tests again on the private database"
+        reached, planned = len(self._result.results), len(self._result.pairs.chosen)
+        return f"try {self._tries + 1:,}, with {reached:,} of {planned:,} pairs begun"
 
     def announce(self, suspect: Suspect) -> None:
         progress.detail(f"{self.progress()}, checking {suspect.cause.kinds[1]}")
@@ -93,14 +109,42 @@ class SuitePhase(Phase[Message]):
             self._batch.close()
         self._batch = None
 
+    def _note_step(self, report: Report) -> None:
+        """The clock only runs between two steps, so the time for running tests again does not count. And the
+        time limit only applies after the first try, so that even a short command makes progress."""
+        now_s = self._clock()
+        self._searched_s += now_s - self._observed_s
+        self._observed_s = now_s
+        self._tries += self._result.add(report)
+        if report.following is Novelty.REPETITION:
+            self._has_more = report.repeated < (REPEATED_IF_FAILING if self._fails else self._repeated_max)
+        else:
+            self._has_more = report.following is Novelty.NEW
+
+    def _needs_proof(self, symptom: Symptom) -> bool:
+        """Each cause is proved once, also across commands, and again only if it does worse harm. Its names
+        are not enough, because two causes may spoil the same column."""
+        if self._result.accepted.issuperset(symptom.names):
+            return False
+        if self._result.needs_own_proof(symptom):
+            return not self._proved_names.issuperset(symptom.names)
+        return not any(
+            found.origin == symptom.origin and found.harm <= symptom.harm for found in self._proved
+        )
+
     def _ask(self, word: bytes) -> Message:
         assert self._batch is not None
         message = self._batch.ask(word)
-        if isinstance(message, Proof):
-            self._settled.update(*(found.names for found in message.found))
+        for found in message.found if isinstance(message, Proof) else ():
+            self._note_finding(found)
         return message
 
-    def _suspect_of(self, symptom: Symptom) -> Suspect:
-        cause = Cause(CHECKER, (symptom.cause, *symptom.names))
-        origin = None if self._result.needs_own_proof(symptom) else symptom.origin
-        return Suspect(cause=cause, origin=origin, rank=(symptom.harm,))
+    def _note_finding(self, found: Finding) -> None:
+        """Prints it at once, because the command may be killed before its summary."""
+        result = self._result
+        if result.can_fail(found) and self._needs_proof(found):
+            progress.conclude(one_line(f"Found {found.title}: {found.difference}"))
+            self._fails = not result.options.accepts
+        self._proved_names.update(found.names)
+        if not result.accepted.issuperset(found.names):
+            self._proved.append(found)

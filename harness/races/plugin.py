@@ -131,6 +131,8 @@ class Watching(_Phases):
             for report in (*reports, whole):
                 junit.pytest_runtest_logreport(report)
                 junit.finalize(report)
+        if result.was_interrupted:
+            raise KeyboardInterrupt
 
     def _argument_for(self, test: str) -> str:
         """An id is relative to pytest's root folder, whereas an argument is relative to the user's."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import IntEnum
 from typing import Final, Literal
 
 from msgspec import Struct, field
@@ -15,12 +16,26 @@ from stormcellar.old_names import keep_attributes
 keep_attributes(__name__)
 
 Kind = Literal["race", "error", "crash", "lesser"]
-Fate = Literal["covered", "needless", "apart", "postponed", "blocked", "waiting"]
-"""What has become of a pair. A try of its own is `needless` if other pairs have made the same ones, or if the
-requests do not conflict after all. It is `waiting` until the search reaches it."""
+Fate = Literal["covered", "needless", "apart", "begun", "postponed", "blocked", "waiting"]
+"""What has become of a pair. A try is `needless` if the statements cannot form a cycle of conflicts. A pair
+is `waiting` until the search reaches it, and then `begun` until it has had all of its tries."""
+OF_EARLIER_FINDING: Final = -2
+CHANGED: Final = -1
+"""The recencies of the pairs that come before all others. Any other one is the number of the command that
+last searched a pair."""
 CONTINUE: Final = b"continue\n"
 PROVE: Final = b"prove\n"
 """A batch waits for one of these after each of its messages."""
+
+
+class Novelty(IntEnum):
+    """The first criterion in the order of the tries."""
+
+    NEW = 0
+    REPETITION = 1
+    """The try is like an earlier one, or unlikely to show anything."""
+    POSTPONED = 2
+    """It is at the source lines of a race that already fails the command."""
 
 
 class Party(Struct, frozen=True):
@@ -48,7 +63,7 @@ class Symptom(Struct, frozen=True, tag=True):
     @property
     def origin(self) -> str:
         """Is equal for symptoms that one finding can stand for."""
-        return f"{self.kind}: {self.cause or self.names} in {self.route}"
+        return f"{self.kind}: {self.cause or self.names}"
 
     @property
     def title(self) -> str:
@@ -75,38 +90,62 @@ class Captured(Struct, frozen=True, tag=True):
     """The tests of a batch have run again, so its pairs come next."""
 
 
-class PairResult(Struct, tag=True):
-    """The result for the pair with this `digest`.
+class PairResult(Struct):
+    """What the pair with this `digest` has shown so far.
 
     `gaps` says why a route was not searched completely. A pair `is_apart` if we found no rows on which both
-    of its requests work. It `relies_on` the pairs that have already made one of its tries. `code` has the
-    units that its tries, and each of its requests, have run. The `unproved` symptoms were accepted, or like a
-    finding. `unknown` has the ignored names that its database lacks."""
+    of its requests work. `unknown` has the ignored names that its database lacks. The ids, places and groups
+    of tries are those of `ranking.Try`."""
 
     digest: str
     tries: int = 0
     found: list[Finding] = []
-    unproved: list[Symptom] = []
+    unproved: dict[str, list[Symptom]] = {}
+    """The symptoms that were accepted or like a finding, by the id of their try."""
     unknown: set[str] = field(default_factory=set)
     gaps: dict[str, str] = {}
     is_apart: bool = False
-    relies_on: set[str] = field(default_factory=set)
-    code: list[frozenset[str]] = []
-    waits_for: set[str] = field(default_factory=set)
-    """The origins of the failing races because of which some of its tries were postponed."""
     lacks_replay: bool = False
     """Whether one of its requests does not work on the private database as it did in its test."""
     replays: int = 0
+    done: set[str] = field(default_factory=set)
+    again: set[str] = field(default_factory=set)
+    """The ids of the tries that were made, and of those that must be made again for a proof."""
+    left: list[str] = []
+    """The place of each try that is still to be made."""
+    has_new: bool = False
+    """Whether any of them was no repetition when we last looked."""
+    groups: list[str] = []
+    races_at: set[tuple[str, str]] = field(default_factory=set)
+    """The place and the origin of each serious symptom."""
 
-    @property
-    def fate(self) -> Fate:
+    def fate(self, postponed: set[str]) -> Fate:
         if self.gaps:
             return "blocked"
         if self.is_apart:
             return "apart"
-        if self.waits_for:
-            return "postponed"
+        if self.left:
+            return "postponed" if postponed.issuperset(self.left) else "begun"
         return "covered" if self.tries else "needless"
+
+    def undo(self, id: str) -> None:
+        """Forgets a try whose symptoms need a proof after all."""
+        del self.unproved[id]
+        self.done.discard(id)
+        self.again.add(id)
+        self.left.append(id)
+        self.tries -= 1
+
+
+class Report(Struct, frozen=True, tag=True):
+    """A batch has taken a step for one pair. `following` is the novelty of its next step, if it has one, and
+    it has so far `repeated` this many replays. `code` has the units of each operation that has run new
+    ones."""
+
+    result: PairResult
+    following: Novelty | None
+    repeated: int = 0
+    code: dict[str, set[str]] = {}
 
 
 class Assignment(Struct, frozen=True):
@@ -126,6 +165,13 @@ class Assignment(Struct, frozen=True):
     """The origins of the findings that already fail the command."""
     rerun_s: float
     """The time that the tests get to run again."""
+    recency: dict[str, int] = {}
+    begun: dict[str, PairResult] = {}
+    """Both are by the digests of the pairs."""
+    tried: dict[str, int] = {}
+    """The number of earlier tries in each group."""
+    postponed: set[str] = field(default_factory=set)
+    """The places of the races that fail the command."""
 
 
-Message = Captured | Symptom | Proof | PairResult
+Message = Captured | Symptom | Proof | Report

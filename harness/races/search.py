@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-import math
+import os
+import re
 import sys
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager
+from functools import partial
+from itertools import islice, pairwise
 from typing import Final
 
 from stormcellar.checkers.operations import counted
@@ -16,31 +20,42 @@ from stormcellar.harness.core.records.atomic_write import ArtifactsError
 from stormcellar.harness.definitions.journey.accepted import accepted_names
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
 from stormcellar.harness.races.batch_process import why_no_sandbox
-from stormcellar.harness.races.code import digest_of, surroundings
 from stormcellar.harness.races.memory import SuiteMemory
 from stormcellar.harness.races.operations import Suite
 from stormcellar.harness.races.options import ACCEPTED, FOLDER, RaceOptions
-from stormcellar.harness.races.pairs import Pair, batches, pairs_of, requests_of
+from stormcellar.harness.races.pairs import (
+    COPIES_MAX,
+    FURTHER_MIN,
+    Pair,
+    Pairs,
+    batches,
+    further_pairs,
+    pairs_of,
+    requests_of,
+)
 from stormcellar.harness.races.phase import CHECKER, SuitePhase
 from stormcellar.harness.races.replay import for_django
 from stormcellar.harness.races.replay.databases.choice import choose
-from stormcellar.harness.races.results import (
-    Assignment,
-)
+from stormcellar.harness.races.results import OF_EARLIER_FINDING, Assignment
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.search.accepted_names import append_names
+from stormcellar.harness.search.fingerprint import Fingerprint, take_fingerprint
 from stormcellar.harness.search.ledger import Entry, Ledger
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.player import Player
 
 RERUN_MIN_S: Final = 300.0
 RERUN_SLOWDOWN: Final = 10
+_WITH_VALUES: Final = ("--races-time", "--races-db", "--races-ignore", "--junitxml", "--junit-xml", "-n")
+_WITHOUT_EFFECT: Final = re.compile(r"--races.*|--junit-?xml.*|-n\w*|-[qv]+")
+"""Our own options, and those that only say how the tests are run and reported."""
 
 
 def search_suite(suite: Suite, options: RaceOptions) -> SuiteResult:
-    """Searches a suite for races, and keeps the results, so that the next command continues after Ctrl-C."""
+    """Searches a suite for races, and keeps the results, so that the next command continues with what is
+    left. After Ctrl-C, it returns what it has found so far, and the caller must raise KeyboardInterrupt."""
     result = SuiteResult(options, suite, pairs_of(suite))
-    if not (pairs := result.pairs.chosen):
+    if not result.pairs.chosen:
         return result
     try:
         for_django.check_version()
@@ -48,28 +63,22 @@ def search_suite(suite: Suite, options: RaceOptions) -> SuiteResult:
     except InvalidInput as error:
         result.error = str(error)
         return result
-    around = digest_of(
-        result.database.kind,
-        surroundings(options.root, options.environment),
-        options.ignored,
-        options.is_strict,
-    )
-    memory = SuiteMemory(options.root / FOLDER / "searched.json", suite, around)
+    memory = SuiteMemory(options.root / FOLDER / "searched.json", suite, _fingerprint(result))
     ledger = Ledger(options.root / FOLDER / "failures" / "race")
     try:
         result.accepted = set(accepted_names(options.root / ACCEPTED))
-        if not options.searches_again:
-            result.results = memory.results_for(pairs)
-            result.forget_unproved()
-            result.remembered = len(result.results)
+        recency = partial(_recency, memory, {entry.pair for entry in ledger.entries().values()})
+        _plan(result, memory, recency)
         try:
             if result.waiting:
-                _search(result, ledger)
+                _search(result, recency)
+        except KeyboardInterrupt:
+            result.was_interrupted = True
         finally:
             if result.tries:
                 with _noting_failure(result):
-                    memory.keep(pairs, result.results)
-        if options.accepts:
+                    memory.keep(result.pairs.chosen, result.results, result.searched, result.code)
+        if options.accepts and not result.was_interrupted:
             _accept(result)
         with _noting_failure(result):
             update_ledger(ledger, result)
@@ -87,9 +96,53 @@ def _noting_failure(result: SuiteResult) -> Iterator[None]:
         result.why_not_kept = str(error)
 
 
-def _search(result: SuiteResult, ledger: Ledger) -> None:
-    """If the time may run out, the pairs of earlier findings come first."""
-    suite, options, pairs = result.suite, result.options, result.waiting
+def _fingerprint(result: SuiteResult) -> Fingerprint | None:
+    options = result.options
+    settings = result.database.kind, options.ignored, options.is_strict, _other_arguments(result)
+    ignored = options.root / "runs", options.root / ACCEPTED
+    return take_fingerprint(settings, options.environment, [options.root], ignored, options.began_ns)
+
+
+def _other_arguments(result: SuiteResult) -> list[str]:
+    """The command line without the tests that it selects, and without the options that have no effect. Any
+    other word may choose the application's settings, as `--ds` does."""
+    command, files = result.options.command, set(result.suite.tests.values())
+    words = []
+    for before, word in pairwise(["", *command.arguments]):
+        path = os.path.normpath(os.path.join(command.cwd, word.partition("::")[0]))
+        is_test = path in files or any(file.startswith(path + os.sep) for file in files)
+        if not (is_test or before in _WITH_VALUES or _WITHOUT_EFFECT.fullmatch(word)):
+            words.append(word)
+    return words
+
+
+def _recency(memory: SuiteMemory, of_findings: Collection[str], pair: Pair) -> int:
+    return OF_EARLIER_FINDING if pair.name in of_findings else memory.recency(pair)
+
+
+def _plan(result: SuiteResult, memory: SuiteMemory, recency: Callable[[Pair], int]) -> None:
+    """Takes the results that still count, and adds some of the pairs that `pairs_of` has left out. These are
+    scattered over the suite and would need many batches, so in a large suite they wait for the others."""
+    suite, (chosen, left_out) = result.suite, result.pairs
+    known = {} if result.options.searches_again else memory.results
+    most = max(FURTHER_MIN, len(suite.operations))
+    further = list(islice(further_pairs(suite, chosen), len(memory.searched_in) + most))
+
+    def use(pairs: list[Pair]) -> None:
+        result.pairs = Pairs([*chosen, *pairs], left_out - len(pairs))
+        digests = [pair.digest for pair in result.pairs.chosen]
+        result.results = {digest: known[digest] for digest in digests if digest in known}
+        result.forget_unproved()
+
+    begun = [pair for pair in further if pair.digest in known]
+    use(begun)
+    if len(requests_of(chosen)) <= COPIES_MAX or not result.waiting:
+        use([*begun, *sorted([pair for pair in further if pair.digest not in known], key=recency)[:most]])
+    result.remembered, result.change = len(result.results), memory.change
+
+
+def _search(result: SuiteResult, recency: Callable[[Pair], int]) -> None:
+    options = result.options
     progress.conclude(_announcement(result))
     if lack := why_no_sandbox(options.root):
         progress.conclude(
@@ -97,26 +150,38 @@ def _search(result: SuiteResult, ledger: Ledger) -> None:
             "cannot write files, start programs or use the network through Python, but NOTHING PROTECTS your "
             "files and servers from libraries in C, such as a database driver that is used without the ORM."
         )
-    parts = list(batches(pairs, suite))
-    if options.seconds < math.inf:
-        failed = {entry.pair for entry in ledger.entries().values()}
-        for part in parts:
-            part.sort(key=lambda pair: pair.name not in failed)
-        parts.sort(key=lambda part: part[0].name not in failed)
-    assignments = (_assignment(part, result, has_sandbox=not lack) for part in parts)
-    with closing(SuitePhase(assignments, result)) as phase:
+    with closing(SuitePhase(_assignments(result, recency, has_sandbox=not lack), result)) as phase:
         Search([phase], Player(), phase, most=sys.maxsize).run()
 
 
 def _announcement(result: SuiteResult) -> str:
-    text = f"The requests of the tests form {counted(len(result.pairs.chosen), 'pair')} that may race."
+    text = f"The requests of the tests form {counted(result.pairs.total, 'pair')}."
     if result.remembered:
-        text += f" An earlier search has the results of {result.remembered:,}, which leaves"
-        text += f" {len(result.waiting):,}."
+        text += f" This command continues an earlier search, which reached {result.remembered:,} of them."
+    elif result.change:
+        text += f" The results of the last search no longer count, because {result.change}."
     return f"{text} Searching on {result.database.words}."
 
 
-def _assignment(pairs: list[Pair], result: SuiteResult, has_sandbox: bool) -> Assignment:
+def _assignments(
+    result: SuiteResult, recency: Callable[[Pair], int], has_sandbox: bool
+) -> Iterator[Assignment]:
+    """Once the command fails anyway, it starts no further batch that only has late pairs."""
+
+    def urgency(pair: Pair) -> tuple[bool, int]:
+        return pair.is_late and recency(pair) != OF_EARLIER_FINDING, recency(pair)
+
+    parts = sorted(batches(result.waiting, result.suite), key=lambda part: min(map(urgency, part)))
+    for number, part in enumerate(parts):
+        is_late, _ = min(map(urgency, part))
+        if number and is_late and result.fails:
+            return
+        yield _assignment(part, result, {pair.digest: recency(pair) for pair in part}, has_sandbox)
+
+
+def _assignment(
+    pairs: list[Pair], result: SuiteResult, recency: dict[str, int], has_sandbox: bool
+) -> Assignment:
     suite, options = result.suite, result.options
     files = {suite.tests.get(id.test) for id in requests_of(pairs)}
     return Assignment(
@@ -131,6 +196,10 @@ def _assignment(pairs: list[Pair], result: SuiteResult, has_sandbox: bool) -> As
         accepted=None if options.accepts else result.accepted,
         failing={found.origin for found in result.failing if not options.accepts},
         rerun_s=max(RERUN_MIN_S, RERUN_SLOWDOWN * suite.seconds),
+        recency=recency,
+        begun={digest: result.results[digest] for digest in recency if digest in result.results},
+        tried=dict(Counter(group for own in result.results.values() for group in own.groups)),
+        postponed=result.postponed,
     )
 
 
@@ -152,7 +221,7 @@ def update_ledger(ledger: Ledger, result: SuiteResult) -> None:
         searched = of_pairs.get(entry.pair)
         if not names or names & seen:
             ledger.forget(folder)
-        elif searched and not (searched.gaps or searched.is_apart or searched.waits_for):
+        elif searched and not (searched.gaps or searched.is_apart or searched.left):
             result.earlier.append(EarlierFinding(entry.name, "absent", "its requests were searched again"))
             ledger.forget(folder)
         elif entry.pair in of_pairs:

@@ -31,6 +31,7 @@ from stormcellar.harness.races.replay.replays import Execution, Replay, Replays
 from stormcellar.harness.races.replay.side_effects import Effects
 from stormcellar.harness.search.aim.observations import Observation, Pace, Seen, with_commits
 from stormcellar.harness.statements.datastores.base import State
+from stormcellar.harness.statements.datastores.catalog import Catalog, HasCatalog
 from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.harness.statements.footprints import footprint
 from stormcellar.old_names import keep_attributes
@@ -131,6 +132,8 @@ class Setups:
         self.code: dict[RequestId, set[str]] = {}
         self.with_fake_redis: set[RequestId] = set()
         self._captures, self._missing = captures, dict(missing)
+        self._schemas: dict[str, str] = {}
+        self._catalogs: dict[str, Catalog] = {}
         self._at_home: dict[RequestId, PairSetup] = {}
 
     def close(self) -> None:
@@ -253,6 +256,17 @@ class Setups:
         self.states["db"].restore(rows)
         return {"db": self.states["db"].read(), "effects": Effects(capture.caches)}
 
+    def _catalog_of(self, capture: Capture) -> Catalog | None:
+        """The database must have the capture's schema at the first call, because that may differ from test to
+        test."""
+        state = self.states["db"]
+        if capture.address not in self._schemas:
+            self._schemas[capture.address] = repr(state.columns())
+        schema = self._schemas[capture.address]
+        if schema not in self._catalogs and isinstance(state, HasCatalog):
+            self._catalogs[schema] = state.catalog()
+        return self._catalogs.get(schema)
+
     def _run_solo(self, operation: Operation, replay: Replay, contents: Contents) -> SoloRun:
         for name, state in self.states.items():
             state.restore(contents[name])
@@ -264,6 +278,9 @@ class Setups:
         self.code.setdefault(operation.id, set()).update(own)
         if any("/fakeredis/" in file for file, _ in execution.ended.code):
             self.with_fake_redis.add(operation.id)
+        catalog = self._catalog_of(replay.capture)
+        for step in execution.steps:
+            step.catalog = catalog
         changes = self.states["db"].changes(contents["db"], self.states["db"].read())
         return SoloRun(operation, execution, [change for change in changes if change.table != SESSIONS])
 

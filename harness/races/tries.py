@@ -1,217 +1,234 @@
-"""Holds and kills the requests of a pair, and has the judge compare that with their serial orders."""
+"""Makes the tries of a batch, the most promising one first, whichever pair it belongs to."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator, Sequence
-from itertools import chain
+import sys
+from collections.abc import Callable, Iterator
 
 from stormcellar.checkers.serial.excuses import SESSIONS
-from stormcellar.checkers.serial.findings import Harm, Judged, Undecided
-from stormcellar.harness.races.causes import Blamed, Played
+from stormcellar.harness.races.causes import Played
 from stormcellar.harness.races.code import is_own_file, unit_of
-from stormcellar.harness.races.pairs import Pair
+from stormcellar.harness.races.pairs import Pair, key_of
+from stormcellar.harness.races.proofs import NotJudged, Prover
+from stormcellar.harness.races.ranking import Ranking, Try, tries_of
 from stormcellar.harness.races.replay.replays import Stuck
-from stormcellar.harness.races.results import Assignment, Finding, Message, PairResult, Proof, Symptom
+from stormcellar.harness.races.results import (
+    OF_EARLIER_FINDING,
+    Assignment,
+    Finding,
+    Message,
+    Novelty,
+    PairResult,
+    Report,
+    Symptom,
+)
 from stormcellar.harness.races.schedules import ScheduleRunner
-from stormcellar.harness.races.setups import NotReplayable, Setups, SoloRun, Unsteady
-from stormcellar.harness.search.aim import holds
-from stormcellar.harness.search.aim.observations import Seen
+from stormcellar.harness.races.setups import NotReplayable, Setups, Unsteady
+from stormcellar.harness.search.aim.cycles import Risk
+from stormcellar.harness.search.aim.queue import Priority, TryQueue
 from stormcellar.harness.statements.datastores.errors import NotRestorable
 
 
-class PairSearch:
-    """Remembers the tries of all pairs, so that none is made twice. `tell` passes a message to the search's
+class BatchSearch:
+    """Each pair waits in the queue with the priority of its best try. `tell` passes a message to the search's
     loop, and returns whether that asks for a proof."""
 
     def __init__(self, setups: Setups, assignment: Assignment, tell: Callable[[Message], bool]) -> None:
         self._setups = setups
-        self._ignored = (SESSIONS, *assignment.ignored)
-        self._is_strict = assignment.is_strict
-        self._tell = tell
-        self._done: dict[Hashable, str] = {}
-        """The digest of the pair that has made each try."""
-        self._accepted, self._failing = assignment.accepted, set(assignment.failing)
-        self._postponed: dict[Hashable, str] = {}
-        """The origin of the failing race that was seen at each of these places."""
-        self._code_of_tries: set[str] = set()
-        """The units that have sent statements in the present pair's tries. A retry only runs there."""
+        prover = Prover(tell, assignment.is_strict, setups.with_fake_redis)
+        ranking = Ranking(assignment)
+        self._queue = TryQueue(PairSearch.priority)
+        for pair in assignment.pairs:
+            self._queue.add(PairSearch(pair, assignment, setups, ranking, prover))
+        self._reported_code: dict[str, int] = {}
 
-    def search(self, pair: Pair) -> PairResult:
-        result = PairResult(pair.digest)
-        self._code_of_tries.clear()
-        replays = self._setups.replays.count
+    def steps(self) -> Iterator[Report]:
+        """Takes one step for each report. Observing a pair again that an earlier command has begun is not
+        counted as a repetition, because each command must get further."""
+        repeated = 0
+        while (search := self._queue.pop()) is not None:
+            is_counted = search.novelty() is Novelty.REPETITION and not search.is_resuming
+            replays = self._setups.replays.count
+            search.step()
+            replays = self._setups.replays.count - replays
+            search.result.replays += replays
+            if is_counted:
+                repeated += replays
+            if search.result.left:
+                self._queue.add(search)
+            following = self._queue.first()
+            novelty = following.novelty() if following else None
+            yield Report(search.result, novelty, repeated, self._new_code(search.pair))
+
+    def _new_code(self, pair: Pair) -> dict[str, set[str]]:
+        code = {}
+        for operation in (pair.first, pair.second):
+            key, units = key_of(operation), self._setups.code.get(operation.id, set())
+            if len(units) > self._reported_code.get(key, 0):
+                code[key], self._reported_code[key] = units, len(units)
+        return code
+
+
+class PairSearch:
+    """The search of one pair. Its first step observes each request on the rows of its own test, and plans the
+    tries. Finding rows for both costs several replays, so that waits until one of these tries is due, and the
+    tries are then planned again. Each further step makes one try."""
+
+    def __init__(
+        self, pair: Pair, assignment: Assignment, setups: Setups, ranking: Ranking, prover: Prover
+    ) -> None:
+        self.pair = pair
+        self.result = assignment.begun.get(pair.digest) or PairResult(pair.digest)
+        self.is_resuming = pair.digest in assignment.begun
+        self._recency = assignment.recency.get(pair.digest, 0)
+        self._accepted, self._ignored = assignment.accepted, (SESSIONS, *assignment.ignored)
+        self._setups, self._ranking, self._prover = setups, ranking, prover
+        self._tries: list[Try] | None = None
+        self._runner: ScheduleRunner | None = None
+        self._works_at_home = True
+
+    # The order ---------------------------------------------------------------------------------------
+
+    def priority(self) -> Priority:
+        """Among the new tries, all source lines get one before any get a second. Among the repetitions, all
+        pairs do. Of equal pairs, the one that is nearest to its try comes first."""
+        if self._tries is not None:
+            return *min(map(self._priority_of, self._tries)), 0 if self._runner else 1
+        may_have_new = not self.pair.is_late and (self.result.has_new or not self.is_resuming)
+        if may_have_new or self.result.again or self._owes_all:
+            return Novelty.NEW, self._recency, 0, Risk.STALE_READ, 2
+        return *self._as_repetition(Novelty.REPETITION, Risk.STALE_READ), 2
+
+    def novelty(self) -> Novelty:
+        return Novelty(self.priority()[0])
+
+    def _priority_of(self, planned: Try) -> Priority:
+        """A late pair may have new tries, but these only lead the repetitions, so that the limit applies."""
+        is_owed = self._owes_all or planned.id in self.result.again
+        novelty = self._ranking.novelty(planned, is_owed)
+        if novelty is not Novelty.NEW:
+            risk = planned.risk if planned.is_likely else max(planned.risk, Risk.UNLIKELY)
+            return self._as_repetition(novelty, risk)
+        turn = sys.maxsize if planned.is_crash else self._ranking.round(planned)
+        if is_owed or (self._works_at_home and not self.pair.is_late):
+            return novelty, self._recency, turn, planned.risk
+        return Novelty.REPETITION, self._recency, 0, self.pair.kind == "other", turn > 0, planned.risk
+
+    def _as_repetition(self, novelty: Novelty, risk: int) -> Priority:
+        return novelty, self._recency, len(self.result.done), self.pair.kind == "other", True, risk
+
+    @property
+    def _owes_all(self) -> bool:
+        """Whether it had a finding in an earlier command, and has not shown one yet. Only all of its tries
+        can tell that this has gone."""
+        return self._recency == OF_EARLIER_FINDING and not (self.result.found or self.result.unproved)
+
+    # The steps ---------------------------------------------------------------------------------------
+
+    def step(self) -> None:
+        pair, result = self.pair, self.result
         try:
-            self._search_steadily(pair, result)
+            self._step_steadily()
         except NotReplayable as error:
             result.gaps[error.route] = error.reason
             result.lacks_replay = not isinstance(error, Unsteady)
+            self._tries = []
         except (Stuck, NotRestorable) as error:
             self._setups.replays.abandon()
             self._setups.replays.retire()
             result.gaps[" with ".join(dict.fromkeys([pair.first.route, pair.second.route]))] = str(error)
-        result.code.append(frozenset(self._code_of_tries))
-        for operation in (pair.first, pair.second):
-            result.code.append(frozenset(self._setups.code.get(operation.id, ())))
-        result.replays = self._setups.replays.count - replays
-        result.relies_on.discard(result.digest)
-        return result
+            self._tries = []
+        result.left = [planned.place for planned in self._tries or ()]
+        result.has_new = any(map(self._ranking.is_new, self._tries or ()))
+        result.again &= {planned.id for planned in self._tries or ()}
+        self.is_resuming = False
 
-    def _search_steadily(self, pair: Pair, result: PairResult) -> None:
+    def _step_steadily(self) -> None:
         """A mock may only run out of answers after several replays, and new workers cure that."""
         while True:
             try:
-                return self._search(pair, result)
+                if self._tries is None:
+                    return self._observe()
+                best = min(self._tries, key=self._priority_of)
+                return self._make(best, self._runner) if self._runner else self._set_up(best)
             except Unsteady as error:
                 if not self._setups.use_fresh_workers(error.operation):
                     raise
+                self._tries = self._runner = None
 
-    def _search(self, pair: Pair, result: PairResult) -> None:
+    def _observe(self) -> None:
+        """A follower that was refused in its test only shows its path on other rows."""
+        pair = self.pair
         one, two = (self._setups.at_home(operation).host for operation in (pair.first, pair.second))
-        if not one.commits or (pair.kind == "other" and not two.commits):  # it has rolled back its writes
+        is_begun = self.result.done or self.result.again
+        if not (one.commits or two.commits):
+            self._tries = []
+        elif pair.kind == "itself" or is_begun or (pair.kind == "follower" and not two.commits):
+            self._set_up()
+        else:
+            self._tries = tries_of(pair, [one, two])
+            self._works_at_home = one.commits and two.commits
+
+    def _set_up(self, due: Try | None = None) -> None:
+        if (setup := self._setups.of(self.pair)) is None:
+            self.result.is_apart, self._tries = True, []
+            if due is not None:
+                self._ranking.note_turn(due)
             return
-        untried = chain(self._new_holds(pair, one, two, result), self._new_holds(pair, two, one, result))
-        if pair.kind == "other" and not any(untried):
-            return
-        if (setup := self._setups.of(pair)) is None:
-            result.is_apart = True
-            return
-        runner = ScheduleRunner(self._setups, setup, self._ignored)
-        for held, other in [(0, 0)] if pair.kind == "itself" else [(0, 1), (1, 0)]:
-            own, theirs = runner.requests[held], runner.requests[other]
-            for seen in self._new_holds(pair, own, theirs, result):
-                symptoms = self._judge(runner, runner.overlap(held, seen, other), result)
-                if symptoms is not None:
-                    self._postpone(symptoms, own, seen, theirs)
-                    self._done[_try_of(pair, own, seen, theirs)] = result.digest
-        if pair.kind == "itself":
-            self._crash(runner, result)
+        self._runner = ScheduleRunner(self._setups, setup, self._ignored)
+        planned = tries_of(self.pair, self._runner.requests)
+        self._tries = [each for each in planned if each.id not in self.result.done]
+
+    def _make(self, planned: Try, runner: ScheduleRunner) -> None:
+        result, played = self.result, _play(planned, runner)
+        route = played.requests[0].operation.route
+        self._note_code(played)
+        try:
+            symptoms = self._prover.symptoms(runner, played)
+        except NotJudged as error:
+            result.gaps[route] = str(error)
+            self._ranking.note_turn(planned)
+        else:
+            self._note_symptoms(planned, symptoms)
+            self._ranking.note(planned, route, symptoms, result)
+            result.tries += 1
+        result.done.add(planned.id)
+        self._tries = [each for each in self._tries or () if each is not planned]
+        if self.pair.kind == "itself" and result.tries == 1:
             result.unknown = self._unknown_names()
+
+    def _note_symptoms(self, made: Try, symptoms: list[Symptom]) -> None:
+        for symptom in symptoms:
+            if not isinstance(symptom, Finding):
+                self.result.unproved.setdefault(made.id, []).append(symptom)
+                continue
+            self.result.found.append(symptom)
+            if self._accepted is not None and not self._accepted.issuperset(symptom.names):
+                self._ranking.failing.add(symptom.origin)
+
+    def _note_code(self, played: Played) -> None:
+        """Some functions, such as a retry, only run in an overlap."""
+        for solo, execution in zip(played.requests, played.executions, strict=True):
+            lines = {line for step in execution.steps for line in (step.origin, *step.callers) if line}
+            units = [unit_of(line.file, line.function) for line in lines if is_own_file(line.file)]
+            self._setups.code.setdefault(solo.operation.id, set()).update(units)
 
     def _unknown_names(self) -> set[str]:
         unknown = set(self._ignored) - {SESSIONS}
-        for state in self._setups.states.values():
+        for state in self._setups.states.values() if unknown else ():
             for table, columns in state.columns().items():
                 unknown -= {table, *(f"{table}.{column}" for column in columns)}
         return unknown
 
-    def _new_holds(self, pair: Pair, own: SoloRun, other: SoloRun, result: PairResult) -> Iterator[Seen]:
-        """Of the planner's holds, those before a change, because the next change has a stale value, too. A
-        request without any, such as a single UPDATE, still overlaps itself."""
-        steps = {seen.name: seen for seen in own.observation.own if seen.changes}
-        attempts = holds.races(own.observation, other.observation)
-        names = dict.fromkeys(turn.step for attempt in attempts for turn in attempt.draft.turns)
-        chosen = [steps[name] for name in names if name in steps]
-        if not chosen and pair.kind == "itself":
-            chosen = list(steps.values())[-1:]
-        for seen in chosen:
-            if earlier := self._done.get(_try_of(pair, own, seen, other)):
-                result.relies_on.add(earlier)
-            elif origins := set(filter(None, map(self._postponed.get, _places(own, seen, other)))):
-                result.waits_for |= origins
-            else:
-                yield seen
 
-    def _postpone(self, symptoms: Sequence[Symptom], own: SoloRun, seen: Seen, other: SoloRun) -> None:
-        """More holds at the place of a serious race would mostly show it again. They wait for as long as it
-        fails the command, so nothing can hide behind it in a command that passes."""
-        with_anybody, with_other = _places(own, seen, other)
-        for symptom in symptoms:
-            if symptom.harm <= Harm.DUPLICATE and symptom.origin in self._failing:
-                self._postponed[with_anybody if symptom.route == own.operation.route else with_other] = (
-                    symptom.origin
-                )
-
-    def _crash(self, runner: ScheduleRunner, result: PairResult) -> None:
-        """Kills the request before the first change after each commit, until it is left half done."""
-        own, has_committed = runner.requests[0], False
-        for seen in own.observation.own:
-            if not seen.changes:
-                continue
-            keys = ("half done", own.operation.route), ("crash", _statement_of(own, seen))
-            if earlier := self._done.get(keys[0]) or self._done.get(keys[1]):
-                result.relies_on.add(earlier)
-            elif has_committed:
-                found = self._judge(runner, runner.crash(seen), result) or ()
-                self._done[keys[0] if any(each.kind == "crash" for each in found) else keys[1]] = (
-                    result.digest
-                )
-            has_committed = not seen.step.is_in_transaction
-
-    def _judge(self, runner: ScheduleRunner, played: Played, result: PairResult) -> Sequence[Symptom] | None:
-        """Returns None if the try says nothing. Proving a difference takes some twenty serial plays, so the
-        judge first answers as if they all equalled the first one. More plays can only explain a difference,
-        and so they are left out unless the loop asks for them."""
-        if played.executions[0].held is None:
-            raise Unsteady(
-                played.requests[0].operation, "it sends other statements each time, so it could not be held"
-            )
-        lines = {line for step in played.steps for line in (step.origin, *step.callers) if line}
-        self._code_of_tries.update(
-            unit_of(line.file, line.function) for line in lines if is_own_file(line.file)
-        )
-        answer = runner.guess()
-        if isinstance(answer, Undecided):
-            return self._prove(runner, played, result)
-        symptoms = [blamed.symptom for blamed in self._blamed(answer, played)]
-        if any(map(self._tell, symptoms)):
-            return self._prove(runner, played, result)
-        result.tries += 1
-        result.unproved += [symptom for symptom in symptoms if symptom not in result.unproved]
-        return symptoms
-
-    def _prove(self, runner: ScheduleRunner, played: Played, result: PairResult) -> list[Finding] | None:
-        route = played.requests[0].operation.route
-        found: list[Finding] = []
-        try:
-            answer = runner.prove()
-            if isinstance(answer, Undecided):
-                advice = f"; to compare the rest, add --races-ignore {','.join(answer.ignore)}"
-                result.gaps[route] = answer.reason + (advice if answer.ignore else "")
-                return None
-            if answer.findings and all(
-                solo.operation.id in self._setups.with_fake_redis for solo in played.requests
-            ):
-                result.gaps[route] = (
-                    "its replays do not share their fakeredis, in which a lock might prevent this: "
-                    + answer.findings[0].sentence
-                )
-                return None
-            found += [blamed.explained() for blamed in self._blamed(answer, played)]
-        finally:
-            self._tell(Proof(found))
-        result.tries += 1
-        result.found += found
-        if self._accepted is not None:
-            self._failing.update(each.origin for each in found if not self._accepted.issuperset(each.names))
-        return found
-
-    def _blamed(self, answer: Judged, played: Played) -> list[Blamed]:
-        found = [Blamed(finding, played) for finding in answer.findings]
-        return [blamed for blamed in found if blamed.kind != "lesser" or self._is_strict]
-
-
-def _statement_of(own: SoloRun, seen: Seen) -> Hashable:
-    return own.operation.route, seen.name, seen.step.origin
-
-
-def _places(own: SoloRun, seen: Seen, other: SoloRun) -> tuple[Hashable, Hashable]:
-    """A line of a view with the tables that it writes, first by itself and then with the other view."""
-    place = (
-        own.operation.route,
-        seen.step.origin,
-        frozenset(access.name for access in seen.footprint.accesses),
-    )
-    return place, (place, other.operation.route)
-
-
-def _try_of(pair: Pair, own: SoloRun, seen: Seen, other: SoloRun) -> Hashable:
-    """Is equal for holds at one statement, during which the same view changes the same columns of the tables
-    that the held request uses. A follower is always tried, because its test may have reached a limit."""
-    used = own.operation.reads | own.operation.changes
-    effects = frozenset(effect for effect in other.effects if effect[0] in used)
-    return (
-        _statement_of(own, seen),
-        other.operation.route,
-        effects,
-        pair.digest if pair.kind == "follower" else pair.kind,
-    )
+def _play(planned: Try, runner: ScheduleRunner) -> Played:
+    """Raises `Unsteady`."""
+    if planned.is_crash:
+        played = runner.crash(planned.seen)
+    else:
+        other = len(runner.requests) - 1 - planned.position
+        played = runner.overlap(planned.position, planned.seen, other)
+    if played.executions[0].held is None:
+        operation = played.requests[0].operation
+        raise Unsteady(operation, "it sends other statements each time, so it could not be held")
+    return played

@@ -15,6 +15,7 @@ from stormcellar.harness.races.results import (
     Fate,
     Finding,
     PairResult,
+    Report,
     Symptom,
 )
 
@@ -30,7 +31,7 @@ class Blocked(NamedTuple):
 @dataclass
 class SuiteResult:
     """`results` has those of the pairs that were reached, of which `remembered` are from earlier commands.
-    `error` says why the search broke off."""
+    `error` says why the search broke off, and `change` why earlier results no longer count."""
 
     options: RaceOptions
     suite: Suite
@@ -44,6 +45,23 @@ class SuiteResult:
     database: Choice = field(default=Choice("postgres", ""))
     earlier: list[EarlierFinding] = field(default_factory=list)
     """The findings of earlier commands that this one lacks."""
+    change: str = ""
+    is_out_of_time: bool = False
+    was_interrupted: bool = False
+    searched: set[str] = field(default_factory=set)
+    """The digests of the pairs that this command has tried or finished."""
+    code: dict[str, set[str]] = field(default_factory=dict)
+    """The units that each operation has run in this command."""
+
+    def add(self, report: Report) -> int:
+        """Takes a step of a batch, and returns the number of its tries."""
+        result, before = report.result, self.results.get(report.result.digest)
+        self.results[result.digest] = result
+        self.code |= report.code
+        tries = result.tries - (before.tries if before else 0)
+        if tries or not result.left:
+            self.searched.add(result.digest)
+        return tries
 
     @property
     def found(self) -> list[Finding]:
@@ -53,18 +71,23 @@ class SuiteResult:
 
     @property
     def new(self) -> list[Finding]:
-        """The worst finding of each origin, of those that are not accepted."""
-        worst: dict[str, Finding] = {}
+        """The worst finding of each origin in each view, of those that are not accepted."""
+        worst: dict[tuple[str, str], Finding] = {}
         for found in self.found:
             if not self.accepted.issuperset(found.names):
-                worst.setdefault(found.origin, found)
+                worst.setdefault((found.origin, found.route), found)
         return list(worst.values())
+
+    @property
+    def unproved(self) -> list[Symptom]:
+        """The symptoms that are accepted, or for which a finding stands."""
+        of_tries = [own for result in self.results.values() for own in result.unproved.values()]
+        return [symptom for own in of_tries for symptom in own]
 
     @property
     def names(self) -> set[str]:
         """The names of all findings and symptoms."""
-        unproved = [symptom for result in self.results.values() for symptom in result.unproved]
-        return {name for symptom in (*self.found, *unproved) for name in symptom.names}
+        return {name for symptom in (*self.found, *self.unproved) for name in symptom.names}
 
     @property
     def settled(self) -> set[str]:
@@ -73,7 +96,21 @@ class SuiteResult:
 
     @property
     def waiting(self) -> list[Pair]:
-        return [pair for pair in self.pairs.chosen if pair.digest not in self.results]
+        """The chosen pairs with tries that are left, and not postponed."""
+        postponed = self.postponed
+
+        def is_due(pair: Pair) -> bool:
+            result = self.results.get(pair.digest)
+            return result is None or not postponed.issuperset(result.left)
+
+        return list(filter(is_due, self.pairs.chosen))
+
+    @property
+    def postponed(self) -> set[str]:
+        """The places of the races that fail the command."""
+        origins = {found.origin for found in self.failing} if self.fails else set()
+        races = [race for result in self.results.values() for race in result.races_at]
+        return {place for place, origin in races if origin in origins}
 
     @property
     def gaps(self) -> dict[str, str]:
@@ -83,6 +120,11 @@ class SuiteResult:
     def failing(self) -> list[Finding]:
         return [found for found in self.new if self.can_fail(found)]
 
+    @property
+    def fails(self) -> bool:
+        """Whether the command fails, whatever else it finds."""
+        return bool(self.failing) and not self.options.accepts
+
     def can_fail(self, symptom: Symptom) -> bool:
         return symptom.kind == "race" or self.options.is_strict
 
@@ -91,20 +133,14 @@ class SuiteResult:
         return self.options.accepts and self.can_fail(symptom)
 
     def forget_unproved(self) -> None:
-        """Drops the remembered results with a symptom that is no longer accepted, or that no finding stands
-        for any more, and those whose postponed tries are due."""
-        while True:
-            settled = self.settled
-            origins = {found.origin for found in self.new if not self.needs_own_proof(found)}
-            kept = {
-                digest: result
-                for digest, result in self.results.items()
-                if result.waits_for <= origins
-                if all(settled.issuperset(each.names) or each.origin in origins for each in result.unproved)
-            }
-            if len(kept) == len(self.results):
-                return
-            self.results = kept
+        """Undoes the remembered tries with a symptom that is no longer accepted, or that no finding stands
+        for any more."""
+        settled = self.settled
+        origins = {found.origin for found in self.new if not self.needs_own_proof(found)}
+        for result in self.results.values():
+            for id, symptoms in list(result.unproved.items()):
+                if not all(settled.issuperset(each.names) or each.origin in origins for each in symptoms):
+                    result.undo(id)
 
     @property
     def tries(self) -> int:
@@ -115,24 +151,33 @@ class SuiteResult:
         return sum(result.replays for result in self.results.values())
 
     def fates(self) -> Counter[Fate]:
-        """Counts each chosen pair once."""
-        fates = Counter(result.fate for result in self.results.values())
-        fates["waiting"] = len(self.waiting)
+        """Counts each pair of the suite once."""
+        postponed = self.postponed
+        fates = Counter(result.fate(postponed) for result in self.results.values())
+        fates["waiting"] = self.pairs.total - len(self.results)
         return fates
 
     @property
+    def is_whole(self) -> bool:
+        """Whether no try is left."""
+        return len(self.results) == self.pairs.total and not any(own.left for own in self.results.values())
+
+    @property
     def mostly_blocked(self) -> Blocked | None:
-        """Is set if the search could not handle most of its views, or most of its pairs. What the time limit
-        has cut off does not count either way. A view is blocked if none of its requests could overlap
+        """Is set if the search could not handle most of its views, or most of its likely pairs. What it has
+        not reached does not count either way. A view is blocked if none of its requests could overlap
         itself."""
         of_views: dict[str, set[Fate]] = {}
+        fates = Counter[Fate]()
         for pair in self.pairs.chosen:
-            if pair.kind == "itself" and (result := self.results.get(pair.digest)):
-                of_views.setdefault(pair.first.route, set()).add(result.fate)
-        views = sum(fates - {"needless"} == {"blocked"} for fates in of_views.values())
+            if not pair.is_late and (result := self.results.get(pair.digest)):
+                fates[fate := result.fate(set())] += 1
+                if pair.kind == "itself":
+                    of_views.setdefault(pair.first.route, set()).add(fate)
+        views = sum(own - {"needless"} == {"blocked"} for own in of_views.values())
         for blocked in (
             Blocked("writing view", views, len(of_views)),
-            Blocked("pair", self.fates()["blocked"], len(self.results)),
+            Blocked("pair", fates["blocked"], fates.total()),
         ):
             if 2 * blocked.number > blocked.reached:
                 return blocked

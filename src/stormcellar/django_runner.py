@@ -100,6 +100,8 @@ class Races(DiscoverRunner):  # type: ignore[misc]
             f"--{name}={self._flags[name]}" for name in ("testrunner", "settings") if self._flags.get(name)
         ]
         print(*Output(result, shlex.join(words)).lines(), sep="\n")
+        if result.was_interrupted:
+            raise KeyboardInterrupt
         return failures + 1 if result.exit_code else failures
 
 

@@ -2,18 +2,14 @@
 
 import pickle
 import subprocess
-from unittest.mock import Mock
 
 from stormcellar.harness.races import batch
 from stormcellar.harness.races.operations import RequestId, Suite, operation_of
-from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.pairs import pairs_of
-from stormcellar.harness.races.phase import SuitePhase
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.races.replay.messages import Site
 from stormcellar.harness.races.rerun import BEGUN, Command
-from stormcellar.harness.races.results import Assignment, Captured
-from stormcellar.harness.races.verdict import SuiteResult
+from stormcellar.harness.races.results import Assignment
 
 COMMAND = Command([], ".", [])
 STATEMENTS = [Statement("sqlite", None, sql) for sql in ("SELECT FROM a", "UPDATE a SET n = 1")]
@@ -57,13 +53,3 @@ def test_timeout_outside_any_test(monkeypatch, tmp_path):
     reasons = reasons_after_timeout(monkeypatch, tmp_path)
     assert "300 s" in reasons["first"]
     assert "still running" not in reasons["first"]
-
-
-def test_progress_tells_rerun_from_pairs(monkeypatch, tmp_path):
-    monkeypatch.setattr("stormcellar.harness.races.phase.BatchProcess", Mock())
-    result = SuiteResult(RaceOptions(tmp_path, COMMAND, {}, 60.0), SUITE, pairs_of(SUITE))
-    phase = SuitePhase(iter([ASSIGNMENT]), result)
-    phase.propose()
-    assert not phase.progress().startswith("pair")
-    assert phase.observe(Captured()) is None
-    assert phase.progress().startswith("pair 1 of")

@@ -136,6 +136,70 @@ def test_tags(path):
         connection.execute(text("CREATE TABLE IF NOT EXISTS others (id int)"))
     apps.flask.test_client().post(path)
 """
+GUARDED_STOCK = """
+import apps, functools, json, pathlib, pytest
+from sqlalchemy import exc, text
+
+COUNTER = "id int PRIMARY KEY, n int"
+
+@functools.cache
+def keeps_orders():
+    return json.loads(pathlib.Path("settings.json").read_text())
+
+def execute(sql):
+    with apps.engine.begin() as connection:
+        result = connection.execute(text(sql))
+        return result.scalar() if result.returns_rows else ""
+
+@apps.flask.post("/visit")
+def visit():
+    return execute(f"UPDATE pages SET n = n + {int(keeps_orders()) + 1}")
+
+@apps.flask.post("/take")
+def take():
+    stock = execute("SELECT n FROM items")
+    try:
+        with apps.engine.begin() as connection:
+            if keeps_orders():
+                connection.execute(text(f"INSERT INTO orders VALUES ({stock})"))
+            connection.execute(text(f"UPDATE items SET n = {stock - 1}"))
+    except exc.IntegrityError:
+        return take()
+    return ""
+
+@pytest.mark.parametrize("path", ["/visit", "/take"])
+def test_stock(path):
+    for table, columns in {"orders": "stock int", "items": COUNTER, "pages": COUNTER}.items():
+        execute(f"DROP TABLE IF EXISTS {table}")
+        execute(f"CREATE TABLE {table} ({columns})")
+    execute("INSERT INTO items VALUES (1, 9)")
+    execute("INSERT INTO pages VALUES (1, 0)")
+    for migration in sorted(pathlib.Path("migrations").iterdir()):
+        execute(migration.read_text())
+    apps.flask.test_client().post(path)
+"""
+LAST_SEAT = """
+import apps, pytest
+from sqlalchemy import text
+
+def execute(sql):
+    with apps.engine.begin() as connection:
+        result = connection.execute(text(sql))
+        return result.scalar() if result.returns_rows else ""
+
+@apps.flask.post("/book")
+def book():
+    if not execute("SELECT free FROM seats"):
+        return "", 409
+    return execute("UPDATE seats SET free = free - 1")
+
+@pytest.mark.parametrize("free", [9, 8, 1])
+def test_book(free):
+    execute("DROP TABLE IF EXISTS seats")
+    execute("CREATE TABLE seats (id int PRIMARY KEY, free int)")
+    execute(f"INSERT INTO seats VALUES (1, {free})")
+    apps.flask.test_client().post("/book")
+"""
 ONLY_FOR_SQLITE = """
 import apps, pytest
 from sqlalchemy import text
@@ -233,7 +297,7 @@ def test_django_races_guard_ci() -> None:
     assert "Use save(update_fields=[...])." in "".join(remedies)
     assert not Path("developer.sqlite3").exists()
 
-    assert "Searching" not in run(f"{command} --races-accept", 0, BUG="1")
+    assert "continues an earlier search" in run(f"{command} --races-accept", 0, BUG="1")
     accepted = Path("races-accepted.txt")
     assert accepted.read_text().splitlines() == [
         "race: box_show.is_cancelled in POST /move/<int:id>",
@@ -297,15 +361,47 @@ def test_change_reaches_overlapping_path() -> None:
     Path("helper.py").write_text(LATE_HELPER.replace("uses + 1", "1 + 0 * uses", 1))
     output = run("python -m pytest --races", 1)
     assert "uses is 1 instead of 2" in output
-    assert "The code of 1 pair is unchanged" in output
-    assert "An earlier search has the results of 1," in output
+    assert "no longer count, because helper.py has changed" in output
+
+
+def test_edits_end_earlier_results() -> None:
+    """`/take` never runs the cached function, and no module of the tests changes with the other two edits."""
+    copy("counters")
+    Path("test_stock.py").write_text(GUARDED_STOCK)
+    Path("migrations").mkdir()
+    Path("migrations/1.sql").write_text("CREATE UNIQUE INDEX one_order ON orders (stock)")
+    Path("settings.json").write_text("true")
+    command = "python -m pytest --races-db sqlite --junitxml junit.xml"
+    run(command, 0)
+    assert "Searching" not in run(command, 0)
+    for file, edited in (
+        (Path("test_stock.py"), GUARDED_STOCK.replace("return json.loads", "return not json.loads")),
+        (Path("settings.json"), "false"),
+        (Path("migrations/2.sql"), "DROP INDEX one_order"),
+    ):
+        original = file.read_text() if file.exists() else ""
+        shutil.copytree("runs", ".passed")
+        file.write_text(edited)
+        assert f"because {file.name} has changed" in run(command, 1)
+        file.write_text(original)
+        shutil.rmtree("runs")
+        Path(".passed").rename("runs")
+
+
+def test_lookalike_at_limit_is_tried() -> None:
+    copy("counters")
+    Path("test_seats.py").write_text(LAST_SEAT)
+    output = run("python -m pytest --races-db sqlite", 1)
+    assert "from test_seats.py::test_book[1]" in output
+    assert output.index("Found race: ") < output.index("RACE 1")
 
 
 def test_limits_appear_in_summary() -> None:
     copy("counters")
     Path("runs").touch()
     output = run("python -m pytest checks.py --races-time 1ms --races-ignore counter", 0, BUG="")
-    assert "9 pairs not searched" in output.splitlines()[-1]
+    assert "10 pairs not searched completely" in output.splitlines()[-1]
+    assert "The search made 1 try " in output
     assert "no table or column counter." in output
     assert "The results could not be kept" in output
 
@@ -315,7 +411,7 @@ def test_runner_passes_correct_project() -> None:
     command = "python manage.py test checks --testrunner stormcellar.django_runner.Races"
     output = run(command, 0, BUG="", PYTHONPATH=without_drivers())
     assert "Ran 5 tests" in output
-    assert "5 distinct writing requests" in output
+    assert "5 writing requests" in output
     assert "No race was found" in output
     assert "Not searched" not in output
 
@@ -323,11 +419,12 @@ def test_runner_passes_correct_project() -> None:
 def test_rolled_back_sessions_commit() -> None:
     copy("counters")
     output = run("python -m pytest checks.py --races", 0, BUG="")
-    assert "Covered: 10 of 10 pairs of 4 distinct" in output
+    assert "Covered: 10 of 10 pairs of 4 writing" in output
     assert "2 views: POST /untested/<id>, PUT /untested/{id}" in output
     output = run("python -m pytest checks.py --races", 1, BUG="1", PYTHONPATH=without_drivers())
-    assert "RACE 1: POST /asgi/{id}" in output
-    assert "also in: POST /flask/<id>, POST /starlette/{id}, POST /wsgi/<id>" in output
+    views = re.findall(r"POST /(\w+)", "".join(re.findall(r"(?:RACE 1|also in): .*", output)))
+    assert sorted(views) == ["asgi", "flask", "starlette", "wsgi"]
+    assert output.count("Found race: ") == 1
     assert "counters (id = 1): value is 1 instead of 2" in output
 
 
@@ -393,7 +490,7 @@ def test_rejected_fixtures_do_not_pass() -> None:
     assert "add --races-db sqlite" in output
     assert "2 of the 3 writing views" in output
     assert len(ElementTree.parse("junit.xml").findall(".//failure")) == 1
-    assert "Covered: 3 of 3 pairs" in run("python -m pytest --races-db sqlite", 0)
+    assert "3 need no try" in run("python -m pytest --races-db sqlite", 0)
 
 
 def test_uncollected_django_tests_have_remedy() -> None:

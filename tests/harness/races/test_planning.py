@@ -15,14 +15,24 @@ from stormcellar.harness.races.memory import SuiteMemory
 from stormcellar.harness.races.operations import Operation, RequestId, Suite, operation_of
 from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.output import Output, by_cause
-from stormcellar.harness.races.pairs import COPIES_MAX, PARTNERS_MAX, batches, pairs_of, requests_of
+from stormcellar.harness.races.pairs import (
+    COPIES_MAX,
+    PARTNERS_MAX,
+    Pair,
+    batches,
+    further_pairs,
+    key_of,
+    pairs_of,
+    requests_of,
+)
 from stormcellar.harness.races.replay.databases.choice import KINDS, choose
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.races.rerun import Command
-from stormcellar.harness.races.results import Finding, PairResult, Party, Symptom
+from stormcellar.harness.races.results import CHANGED, Finding, PairResult, Party, Symptom
 from stormcellar.harness.races.search import update_ledger
 from stormcellar.harness.races.setups import moved_path
 from stormcellar.harness.races.verdict import SuiteResult
+from stormcellar.harness.search.fingerprint import Fingerprint
 from stormcellar.harness.search.ledger import Ledger
 from tests.support.seeds import seeds
 
@@ -43,7 +53,11 @@ def suite_of(*operations: Operation) -> Suite:
 
 def chosen(*operations: Operation) -> list[tuple[str, str, str]]:
     pairs = pairs_of(suite_of(*operations)).chosen
-    return [(pair.kind, pair.first.route, pair.second.route) for pair in pairs if pair.kind != "itself"]
+    return [
+        (pair.kind, pair.first.route, pair.second.route)
+        for pair in pairs
+        if pair.kind != "itself" and not pair.is_late
+    ]
 
 
 def test_tables_of_statements() -> None:
@@ -58,7 +72,7 @@ def test_tables_of_statements() -> None:
     assert (seen.reads, seen.inserts, seen.changes) == ({"a", "b"}, {"c"}, {"d", "e"})
 
 
-def test_only_conflicting_requests_meet() -> None:
+def test_conflicting_requests_meet_first() -> None:
     assert chosen(
         operation("1", "one", "SELECT FROM a", "UPDATE b SET n = 1"),
         operation("2", "skewed", "SELECT FROM b", "INSERT INTO a VALUES (1)"),
@@ -83,7 +97,7 @@ def test_large_suite_stays_bounded(seed: int) -> None:
     )
     pairs = pairs_of(suite)
     assert pairs.left_out
-    assert len(pairs.chosen) <= 400 * (PARTNERS_MAX + 2)
+    assert len(pairs.chosen) <= 400 * (PARTNERS_MAX + 1) + len(views)
     parts = list(batches(pairs.chosen, suite))
     assert all(0 < len(requests_of(part)) <= COPIES_MAX for part in parts)
     assert sorted(pair.digest for part in parts for pair in part) == sorted(
@@ -103,32 +117,47 @@ def test_guest_gets_hosts_ids(path: str, moved: str) -> None:
     assert moved_path(path, "/v1/orders/3/cancel") == moved
 
 
+@pytest.mark.parametrize("seed", seeds(20))
+def test_no_pair_is_dropped(seed: int) -> None:
+    """Any two writing requests form exactly one pair, even if they look alike or share no table."""
+    chance = random.Random(seed)
+    operations = []
+    for number in range(chance.randint(1, 12)):
+        sql = f"SELECT FROM {chance.choice('abc')}", f"UPDATE {chance.choice('abc')} SET n = 1"
+        operations.append(operation(str(number // 3), chance.choice("xy"), *sql, number=number))
+    suite = suite_of(*operations)
+    pairs = pairs_of(suite)
+    further = list(further_pairs(suite, pairs.chosen))
+    assert len(further) == pairs.left_out
+    met = {frozenset((pair.first.id, pair.second.id)) for pair in (*pairs.chosen, *further)}
+    assert met == {frozenset((one.id, two.id)) for one in operations for two in operations}
+    assert all(Pair("itself", each, each).name in {pair.name for pair in pairs.chosen} for each in operations)
+
+
 @pytest.mark.parametrize(
-    ("old", "new", "kept"),
+    ("old", "new", "recencies"),
     [
-        ("LIMIT", "# a comment\nLIMIT", ["buy", "pay"]),
-        ("return 3", "return 0", ["buy"]),
-        ("return 2", "return 0", []),  # because `pay` relies on a try of `buy`
-        ("return 4", "return 0", []),
-        ("LIMIT = 1", "LIMIT = 0", []),
+        ("LIMIT", "# a comment\nLIMIT", [1, 2]),
+        ("return 3", "return 0", [1, CHANGED]),
+        ("return 2", "return 0", [CHANGED, 2]),
+        ("return 4", "return 0", [1, 2]),
     ],
 )
-def test_changed_code_is_searched_again(tmp_path: Path, old: str, new: str, kept: list[str]) -> None:
+def test_edit_only_decides_the_order(tmp_path: Path, old: str, new: str, recencies: list[int]) -> None:
     views, path = tmp_path / "views.py", tmp_path / "searched.json"
     views.write_text(VIEWS)
     suite = suite_of(*[operation(name, name, f"UPDATE {name} SET n = 1") for name in ("buy", "pay")])
     suite.files.add(str(views))
-    buy, pay = pairs = pairs_of(suite).chosen
-    results = {
-        pair.digest: PairResult(pair.digest, 1, code=[frozenset({unit_of(str(views), pair.first.route)})])
-        for pair in pairs
-    }
-    results[pay.digest].relies_on.add(buy.digest)
-    SuiteMemory(path, suite, "").keep(pairs, results)
-    assert not SuiteMemory(path, suite, "another environment").results_for(pairs)
+    pairs = pairs_of(suite).chosen
+    results = {pair.digest: PairResult(pair.digest, 1) for pair in pairs}
+    code = {key_of(pair.first): {unit_of(str(views), pair.first.route)} for pair in pairs}
+    for pair in pairs:  # a command for each
+        SuiteMemory(path, suite, Fingerprint("old")).keep(pairs, results, {pair.digest}, code)
+    assert SuiteMemory(path, suite, Fingerprint("old")).results == results
     views.write_text(VIEWS.replace(old, new))
-    remembered = SuiteMemory(path, suite, "").results_for(pairs)
-    assert [pair.first.route for pair in pairs if pair.digest in remembered] == kept
+    memory = SuiteMemory(path, suite, Fingerprint("new"))
+    assert not memory.results
+    assert list(map(memory.recency, pairs)) == recencies
 
 
 @pytest.mark.parametrize("causes", [1, 8, 200])
@@ -182,10 +211,11 @@ def test_accepted_column_hides_no_other(tmp_path: Path) -> None:
 def test_unproved_symptom_needs_cover(tmp_path: Path, accepted: str, accepts: bool, is_kept: bool) -> None:
     result = result_with(tmp_path, "views", accepts=accepts)
     symptom = Symptom("race", ("credit",), "save()", "buy", Harm.LOST_CHANGE)
-    result.results["other"] = PairResult("other", 1, unproved=[symptom])
+    result.results["other"] = PairResult("other", 1, unproved={"try": [symptom]}, done={"try"})
     result.accepted = set(accepted.split())
     result.forget_unproved()
-    assert ("other" in result.results) == is_kept
+    other = result.results["other"]
+    assert (other.done, other.again) == (({"try"}, set()) if is_kept else (set(), {"try"}))
 
 
 def test_ledger_forgets_only_searched_findings(tmp_path: Path) -> None:
@@ -269,18 +299,19 @@ def test_views_and_pairs_both_count(tmp_path: Path, lone_views: int, blocked: st
     assert words in Output(result, "pytest").lines()[-1]
 
 
-def test_covered_pairs_had_tries(tmp_path: Path) -> None:
-    postponed, like_another = TRIED | {"waits_for": {"race"}}, {"relies_on": {"pair"}}
-    result = result_of_views(tmp_path, TRIED, postponed, like_another, {}, {"is_apart": True}, BLOCKED, None)
-    assert result.fates() == {
-        "covered": 1,
-        "postponed": 1,
-        "needless": 2,
-        "apart": 1,
-        "blocked": 1,
-        "waiting": 1,
-    }
-    assert Output(result, "pytest").coverage()[0].startswith("Covered: 1 of 7 pairs")
+def test_each_pair_has_one_fate(tmp_path: Path) -> None:
+    found = Finding("race", ("n",), "save()", "a", Harm.LOST_CHANGE, (), "", Explanation(""))
+    postponed = TRIED | {"found": [found], "races_at": {("here", found.origin)}, "left": ["here"]}
+    begun = TRIED | {"left": ["here", "there"]}
+    result = result_of_views(tmp_path, TRIED, postponed, begun, {}, {"is_apart": True}, BLOCKED, None)
+    once = dict.fromkeys(("covered", "postponed", "begun", "needless", "apart", "blocked"), 1)
+    assert result.fates() == once | {"waiting": 22}
+    assert [pair.first.route for pair in result.waiting] == ["c", "g"]
+    coverage = Output(result, "pytest").coverage()
+    assert coverage[0].startswith("Covered: 1 of 28 pairs")
+    assert coverage[2].startswith("Left: about 3 tries and the tries of 22 pairs")
+    result.accepted.add("n")
+    assert [pair.first.route for pair in result.waiting] == ["b", "c", "g"]
 
 
 @pytest.mark.parametrize(

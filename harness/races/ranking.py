@@ -1,0 +1,154 @@
+"""The tries of a pair of requests, and their order.
+
+A shortcut only decides what comes first. A try that is like an earlier one sinks to the repetitions, and one
+at the lines of a failing race sinks to the end, but both stay in the queue, and count as left until they have
+been made.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from stormcellar.checkers.serial.findings import Harm
+from stormcellar.harness.races.code import digest_of
+from stormcellar.harness.races.pairs import Pair
+from stormcellar.harness.races.results import Assignment, Novelty, PairResult, Symptom
+from stormcellar.harness.races.setups import SoloRun
+from stormcellar.harness.search.aim.cycles import Hold, Risk, holds_of
+from stormcellar.harness.search.aim.observations import Seen
+
+UNDOES: Final = -1
+"""The risk of a hold before an update that would undo a change of the other request."""
+CRASH: Final = Risk.UNLIKELY + 1
+"""A crash comes after the holds, because it usually cannot fail the command."""
+
+
+class Try(NamedTuple):
+    """The request at `position` in its setup is held or killed before the step `seen`.
+
+    The texts are digests. The `id` stands for it in the next command, and the others name its groups: the
+    tries between the same source `lines`, those at that `place` in the same view, those at that place with
+    the same `views`, and those of a `kind`, which would be equal if the rows did not matter."""
+
+    position: int
+    seen: Seen
+    risk: int
+    id: str
+    lines: str
+    place: str
+    views: str
+    kind: str
+
+    @property
+    def is_crash(self) -> bool:
+        return self.risk == CRASH
+
+    @property
+    def is_likely(self) -> bool:
+        """A hold before a read is not, because a stale value only does lasting harm through a change."""
+        return self.seen.changes and self.risk != Risk.UNLIKELY
+
+
+def tries_of(pair: Pair, requests: list[SoloRun]) -> list[Try]:
+    """Takes the one or two requests of the pair. A request without a likely hold, such as a single UPDATE,
+    still overlaps itself, so that each view is really tried."""
+    if pair.kind != "itself":
+        one, two = requests
+        return [*_holds(pair, 0, one, two), *_holds(pair, 1, two, one)]
+    own = requests[0]
+    tries = list(_holds(pair, 0, own, own))
+    changes = [seen for seen in own.observation.own if seen.changes]
+    if changes and not any(each.is_likely for each in tries):
+        last = _try_of(pair, 0, own, Hold(changes[-1], Risk.OTHER), own)
+        tries = [last, *(each for each in tries if each.id != last.id)]
+    return [*tries, *_crashes(own)]
+
+
+def _holds(pair: Pair, position: int, own: SoloRun, other: SoloRun) -> Iterator[Try]:
+    for hold in holds_of(own.observation, other.observation):
+        yield _try_of(pair, position, own, hold, other)
+
+
+def _try_of(pair: Pair, position: int, own: SoloRun, hold: Hold, other: SoloRun) -> Try:
+    """Holds at one statement are of a kind if the same view meanwhile changes the same columns of the tables
+    that the held request uses. A follower is of its own kind, because its test may have reached a limit."""
+    seen, route = hold.seen, own.operation.route
+    used = own.operation.reads | own.operation.changes
+    effects = sorted(effect for effect in other.effects if effect[0] in used)
+    undoes = hold.risk is Risk.STALE_READ and _undoes(seen, own, other)
+    place = digest_of(route, hold.lines, sorted({access.name for access in seen.footprint.accesses}))
+    meeting = other.operation.route, effects, pair.digest if pair.kind == "follower" else pair.kind
+    return Try(
+        position,
+        seen,
+        UNDOES if undoes else hold.risk,
+        id=digest_of(own.operation.id, seen.name),
+        lines=digest_of(hold.lines, undoes),
+        place=place,
+        views=digest_of(place, other.operation.route),
+        kind=digest_of(route, seen.name, seen.step.origin, meeting),
+    )
+
+
+def _undoes(seen: Seen, own: SoloRun, other: SoloRun) -> bool:
+    """Whether the step writes the old value into a column that only the other request changes."""
+    theirs = other.effects - own.effects
+    accesses = seen.footprint.accesses
+    return any((access.name, column) in theirs for access in accesses for column in access.overwritten)
+
+
+def _crashes(own: SoloRun) -> Iterator[Try]:
+    """One before the first change after each commit."""
+    route, has_committed = own.operation.route, False
+    for seen in own.observation.own:
+        if not seen.changes:
+            continue
+        if has_committed:
+            kind, of_view = digest_of("crash", route, seen.name, seen.step.origin), digest_of("crash", route)
+            yield Try(0, seen, CRASH, digest_of("crash", seen.name), kind, of_view, of_view, kind)
+        has_committed = not seen.step.is_in_transaction
+
+
+class Ranking:
+    """Ranks a try by the tries before it, including those of earlier batches and commands."""
+
+    def __init__(self, assignment: Assignment) -> None:
+        self.failing = set(assignment.failing)
+        """The origins of the findings that fail the command."""
+        self._tried = Counter(assignment.tried)
+        self._postponed = set(assignment.postponed)
+
+    def novelty(self, planned: Try, is_owed: bool) -> Novelty:
+        """A try that `is_owed` is no repetition, because the user needs its answer."""
+        if planned.place in self._postponed:
+            return Novelty.POSTPONED
+        return Novelty.NEW if is_owed or self.is_new(planned) else Novelty.REPETITION
+
+    def is_new(self, planned: Try) -> bool:
+        return planned.is_likely and not (self._tried[planned.kind] or self._tried[planned.views])
+
+    def round(self, planned: Try) -> int:
+        """How often its source lines have had their turn."""
+        return self._tried[planned.lines]
+
+    def note_turn(self, planned: Try) -> None:
+        """Called if its lines have had their turn without a result, so that others get theirs."""
+        self._tried[planned.lines] += 1
+
+    def note(self, made: Try, route: str, symptoms: list[Symptom], result: PairResult) -> None:
+        """Takes a try that has held or killed a request of this `route`, and adds its groups to the result.
+
+        More holds at the place of a serious race would mostly show it again. They are postponed for as long
+        as it fails the command, so nothing can hide behind it in a command that passes."""
+        groups = [made.lines, made.kind]
+        if symptoms and all(symptom.kind in ("crash", "error") for symptom in symptoms):
+            groups.append(made.views)  # more of these would only show the same again
+        self._tried.update(groups)
+        result.groups += groups
+        for symptom in symptoms:
+            if symptom.harm <= Harm.DUPLICATE and symptom.route == route:
+                result.races_at.add((made.place, symptom.origin))
+                if symptom.origin in self.failing:
+                    self._postponed.add(made.place)

@@ -1,0 +1,97 @@
+"""How far a command searches, with batches that follow a script."""
+
+import pytest
+
+from stormcellar.checkers.serial.findings import Harm
+from stormcellar.harness.core.interfaces.progress import Progress, showing
+from stormcellar.harness.one_run.report.explanation.value import Explanation
+from stormcellar.harness.races import phase as phases
+from stormcellar.harness.races.options import RaceOptions
+from stormcellar.harness.races.pairs import pairs_of
+from stormcellar.harness.races.results import (
+    PROVE,
+    Captured,
+    Finding,
+    Novelty,
+    PairResult,
+    Proof,
+    Report,
+    Symptom,
+)
+from stormcellar.harness.races.verdict import SuiteResult
+from stormcellar.harness.search.loop import Search
+from stormcellar.harness.search.player import Player
+from tests.harness.races.test_batch import ASSIGNMENT, COMMAND, SUITE
+
+
+def symptom(route="buy", cause="save()", harm=Harm.DUPLICATE):
+    return Symptom("race", (f"n in {route}",), cause, route, harm)
+
+
+class Command:
+    """Its one batch takes an hour to start, and then a second and ten replays for each of its `tries`. Each
+    is its novelty, or the symptom of a new try."""
+
+    def __init__(self, monkeypatch, root, tries, seconds=1e9):
+        self.result = SuiteResult(RaceOptions(root, COMMAND, {}, seconds), SUITE, pairs_of(SUITE))
+        self.now_s, self.proved, self.printed = 0, [], []
+        self._messages = self._batch(tries)
+        monkeypatch.setattr(phases, "BatchProcess", lambda *_: self)
+        self.phase = phases.SuitePhase(iter([ASSIGNMENT]), self.result, lambda: self.now_s)
+
+    def run(self):
+        with showing(Progress(self.printed.append, False)):
+            Search([self.phase], Player(), self.phase, most=100).run()
+        return self
+
+    def ask(self, word):
+        return self._messages.send(word if self.now_s else None)
+
+    def close(self):
+        pass
+
+    def _batch(self, tries):
+        self.now_s += 3_600
+        yield Captured()
+        novelties = [Novelty.NEW if isinstance(each, Symptom) else each for each in tries]
+        for number, each in enumerate(tries, 1):
+            self.now_s += 1
+            if isinstance(each, Symptom) and (yield each) == PROVE:
+                self.proved.append(each)
+                details = (), "n is 1 instead of 2", Explanation("")
+                yield Proof([Finding("race", each.names, each.cause, each.route, each.harm, *details)])
+            repeated = 10 * novelties[:number].count(Novelty.REPETITION)
+            yield Report(PairResult("pair", number), next(iter(novelties[number:]), None), repeated)
+
+
+@pytest.mark.parametrize(("seconds", "tries"), [(3, 3), (0.001, 1)])
+def test_time_begins_after_the_setup(monkeypatch, tmp_path, seconds, tries):
+    result = Command(monkeypatch, tmp_path, [Novelty.NEW] * 9, seconds).run().result
+    assert (result.tries, result.is_out_of_time) == (tries, True)
+
+
+@pytest.mark.parametrize(
+    ("first", "replays"), [(Novelty.NEW, phases.REPEATED_MIN), (symptom(), phases.REPEATED_IF_FAILING)]
+)
+def test_only_repetitions_are_limited(monkeypatch, tmp_path, first, replays):
+    tries = [first, *[Novelty.NEW] * 99, *[Novelty.REPETITION] * 100]
+    assert Command(monkeypatch, tmp_path, tries).run().result.tries == 100 + replays // 10
+
+
+def test_postponed_tries_wait(monkeypatch, tmp_path):
+    assert Command(monkeypatch, tmp_path, [symptom(), Novelty.POSTPONED]).run().result.tries == 1
+
+
+def test_each_cause_is_proved_once(monkeypatch, tmp_path):
+    first, other, worse = symptom(), symptom(cause="stale read"), symptom("move", harm=Harm.LOST_CHANGE)
+    command = Command(monkeypatch, tmp_path, [first, symptom("pay"), other, worse]).run()
+    assert command.proved == [first, other, worse]
+    assert "Found n in buy: n is 1 instead of 2" in command.printed[0]
+
+
+def test_progress_tells_rerun_from_tries(monkeypatch, tmp_path):
+    phase = Command(monkeypatch, tmp_path, []).phase
+    phase.propose()
+    assert not phase.progress().startswith("try")
+    assert phase.observe(Captured()) is None
+    assert phase.progress().startswith("try 1,")
