@@ -218,6 +218,11 @@ class Postgres(SqlServer):
             raise ValueError(f"Postgres: locale is {locale!r}; allowed: one of those that `locale -a` lists")
         self._locale = (f"--locale={locale}",) if locale else _usual_locale(self._folder)
 
+    @property
+    def programs(self) -> Path:
+        """The directory of `initdb` and `postgres`."""
+        return self._folder
+
     def _require(self, oldest: int) -> None:
         if self._version is not None and self._version < oldest:
             raise ValueError(

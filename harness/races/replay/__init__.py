@@ -7,6 +7,7 @@ In the process of the tests:
 calls, clients, views   a request of a test client, the hooks that catch it, and the application's routes
 hook                    sees and holds each statement of Django or SQLAlchemy
 for_django, for_sqlalchemy   what leads each ORM to the private server, and out of the test's transaction
+migrations              loads a dump of Django's test database instead of migrating it again
 copies, worker          a fork that stops at a request, and its forks that replay it
 guard                   what protects the machine if there is no sandbox
 sockets                 our own connections, in a suite that forbids sockets

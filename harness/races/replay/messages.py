@@ -27,6 +27,11 @@ class Site(NamedTuple):
     def caches(self) -> Path:
         return self.folder / "caches"
 
+    @property
+    def migrated(self) -> Path:
+        """See `migrations.py`."""
+        return self.folder / "migrated"
+
 
 class Capture(NamedTuple):
     """A request at which a copy waits, and what it has found in its test. The copy listens at `address`."""

@@ -101,6 +101,14 @@ class PrivateDatabase(ABC, Generic[C]):
         return
 
     @abstractmethod
+    def dump(self, connection: Any) -> bytes:
+        """All that the connection's database holds. It is empty if `load` could not bring all of it back."""
+
+    @abstractmethod
+    def load(self, connection: Any, dump: bytes) -> None:
+        """Fills an empty database, which stays empty if this raises."""
+
+    @abstractmethod
     def name_of(self, connection: Any) -> str: ...
 
     @abstractmethod

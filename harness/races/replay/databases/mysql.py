@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 import re
 import signal
 from collections.abc import Callable, Iterator
@@ -20,6 +21,7 @@ from stormcellar.harness.races.replay.databases.base import (
 )
 from stormcellar.harness.races.replay.databases.server import PrivateServer
 from stormcellar.harness.races.replay.hook import Statement
+from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.harness.statements.datastores.mysql.client import TIMEOUT_S, MySQLClient, Row, identifier
 from stormcellar.harness.statements.datastores.mysql.schema import IS_OWN, Layout, read_structure
 from stormcellar.harness.statements.datastores.mysql.state import MySQLContents, MySQLState, Stored
@@ -30,6 +32,12 @@ _WAITERS: Final = (
     "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'",
     "SELECT 'others', COUNT(*) FROM information_schema.processlist WHERE state RLIKE '^(User|Wait).* lock'",
 )
+_BEYOND_TABLES: Final = (
+    f"SELECT 1 FROM information_schema.views WHERE table_schema {IS_OWN}",
+    f"SELECT 1 FROM information_schema.routines WHERE routine_schema {IS_OWN}",
+    f"SELECT 1 FROM information_schema.events WHERE event_schema {IS_OWN}",
+)
+"""Finds what the contents of a `MySQLState` lack."""
 
 
 class PrivateMySQL(PrivateServer[MySQLContents]):
@@ -100,6 +108,27 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
         if insert := _INSERT.match(statement.shape):
             next_id = _next_id(statement.connection, insert[1].replace('"', "`"))
             fetch(statement.connection, f"SET insert_id = {next_id or 0}")
+
+    def dump(self, connection: Any) -> bytes:
+        own = self.name_of(connection)
+        if any(fetch(connection, query) for query in _BEYOND_TABLES):
+            return b""
+        with closing(self._state_of(own)) as state:
+            return pickle.dumps(
+                {name: table for name, table in state.read().tables.items() if name[0] == own}
+            )
+
+    def load(self, connection: Any, dump: bytes) -> None:
+        with closing(self._state_of(self.name_of(connection))) as state:
+            empty = state.read()
+            try:
+                state.restore(empty._replace(tables={**empty.tables, **pickle.loads(dump)}))
+            except NotRestorable:
+                state.restore(empty)
+                raise
+
+    def _state_of(self, name: str) -> MySQLState:
+        return MySQLState(self.login._replace(database=name))
 
     def name_of(self, connection: Any) -> str:
         return str(fetch(connection, "SELECT DATABASE()")[0][0])

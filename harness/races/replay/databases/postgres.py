@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import signal
+import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
@@ -28,9 +30,11 @@ from stormcellar.harness.statements.datastores.postgres.client import (
     identifier,
     quoted,
 )
+from stormcellar.harness.statements.datastores.postgres.row_security import ADMIN
 from stormcellar.harness.statements.datastores.postgres.rows import DatabaseContents, Row, Table
 from stormcellar.harness.statements.datastores.postgres.schema import (
     FINGERPRINT,
+    FIRST_OID,
     QUERIES,
     Relation,
     Schema,
@@ -64,6 +68,11 @@ _DROP: Final = re.compile(r"DROP TABLE\b", re.IGNORECASE)
 _END_READERS: Final = """
 SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
 WHERE datname = current_database() AND state LIKE 'idle in transaction%' AND pid != pg_backend_pid()"""
+_BEYOND_DUMP: Final = f"""
+SELECT 1 FROM pg_db_role_setting
+UNION ALL SELECT 1 FROM pg_roles WHERE oid >= {FIRST_OID} AND rolname != {quoted(ADMIN)}
+UNION ALL SELECT 1 FROM pg_matviews WHERE ispopulated"""
+"""Finds what `pg_dump` leaves out. It would compute the rows of a materialized view again."""
 
 _schemas: dict[tuple[str, str], Schema] = {}
 
@@ -159,6 +168,28 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
             _value(statement.connection, f"SELECT information_schema.stormcellar_next_ids({table})")
         elif _DROP.match(shape):
             _value(statement.connection, _END_READERS)
+
+    def dump(self, connection: Any) -> bytes:
+        if fetch(connection, _BEYOND_DUMP):
+            return b""
+        return self._run("pg_dump", connection, "--format=custom", "--compress=1")
+
+    def load(self, connection: Any, dump: bytes) -> None:
+        self._run("pg_restore", connection, "--single-transaction", given=dump)
+
+    def _run(self, program: str, connection: Any, *options: str, given: bytes = b"") -> bytes:
+        """The user's own variables for PostgreSQL must not lead the program elsewhere."""
+        host, port, user, password, _ = self.login
+        variables = {name: value for name, value in os.environ.items() if not name.startswith("PG")}
+        login = (
+            f"--host={host}",
+            f"--port={port}",
+            f"--username={user}",
+            f"--dbname={self.name_of(connection)}",
+        )
+        words = [str(self.server().programs / program), *login, *options]
+        environment = variables | {"PGPASSWORD": password}
+        return subprocess.run(words, input=given, env=environment, capture_output=True, check=True).stdout
 
     def name_of(self, connection: Any) -> str:
         return _value(connection, "SELECT current_database()")

@@ -76,6 +76,14 @@ class PrivateSQLite(PrivateDatabase[SQLiteContents]):
     def connect(self, dialect: Any, name: str, options: dict[str, Any], is_swapped: bool) -> Any:
         return dialect.connect(self._path(name), **options | {"check_same_thread": False})
 
+    def dump(self, connection: Any) -> bytes:
+        return for_memory(connection.serialize())
+
+    def load(self, connection: Any, dump: bytes) -> None:
+        with _opened(SQLiteContents(dump, {})) as source:
+            source.execute("SELECT count(*) FROM sqlite_master")  # it fails unless this is a database
+            source.backup(connection)
+
     def name_of(self, connection: Any) -> str:
         """A database in memory has no name, so its tables stand for one."""
         return str(
