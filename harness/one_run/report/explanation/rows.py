@@ -40,14 +40,13 @@ def with_generated(step: Step, access: Access) -> Access:
 
 
 def changed_columns(read: Step, write: Step) -> set[str] | None:
-    """The columns to which an update gives another value than the read has returned, apart from timestamps.
-    None if the read does not show what they held."""
+    """The columns to which an update gives another value than the read has returned, apart from the
+    timestamps that it only renews. None if the read does not show what they held."""
     before, after = _by_column(read.shape, read.result), assigned(write)
     if not after or any(len(before.get(column, ())) != 1 for column in after):
         return None
-    return {
-        column for column, value in after.items() if before[column] != (value,) and not _TIME.match(value)
-    }
+    renewed = {column for column in after if _TIME.match(after[column]) and before[column] != ("null",)}
+    return {column for column, value in after.items() if before[column] != (value,)} - renewed
 
 
 def assigned(update: Step) -> dict[str, str]:

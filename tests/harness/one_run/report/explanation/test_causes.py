@@ -51,6 +51,15 @@ def test_whole_row_needs_update_fields():
     assert not explained(saved_by_id(DJANGO, other=("renamed", 0))).diagnosis.is_whole_row
 
 
+def test_filled_timestamp_is_a_change():
+    found = explained("""
+    A SELECT id, name, done FROM t WHERE id = 7 => (7, 'a', NULL)
+    B UPDATE t SET name = 'a', done = '2024-01-01 10:00:00' WHERE id = 7 => 1 row
+    A UPDATE t SET name = 'b', done = NULL WHERE id = 7 => 1 row
+    """)
+    assert found.diagnosis.is_whole_row
+
+
 def test_only_tested_pattern_is_named():
     suspect = Suspect("lost update", "items")
     untested = explained(LOST_UPDATE, tested={})
