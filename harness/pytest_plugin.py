@@ -93,6 +93,7 @@ def add_races_flags(add: Callable[..., object]) -> None:
         action="store_true",
         help="search from the beginning, whatever earlier commands have tried",
     )
+    add("--races-once", action="store_true", help="run the tests only for the search, and do not report them")
     add("--races-strict", action="store_true", help="also fail for server errors and half-done changes")
     add("--races-time", metavar="TIME", help="search for this long after the set-up (default: no limit)")
     add("--races-db", choices=("postgres", "mysql", "sqlite"), help="the kind of database in production")

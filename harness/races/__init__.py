@@ -10,6 +10,7 @@ operations  notes each request with the tables that it uses
 pairs       orders the pairs of requests that can overlap, and divides them into batches
 search      starts the loop for the pairs with tries left (`memory`, `code`), and keeps the ledger
 phase       gives the loop its jobs and suspects from a `batch_process` (`results`), and decides when to stop
+kept_database   keeps the migrated database for the next batch and the next command
 options, verdict, output   what the user has asked for, what the search has found, and its words
 
 In the sandbox of a batch:

@@ -24,6 +24,7 @@ from stormcellar.harness.races.replay import sandbox
 from stormcellar.harness.races.results import (
     Assignment,
     Message,
+    Watch,
 )
 
 TICK_S: Final = 1.0
@@ -33,8 +34,8 @@ EXIT_S: Final = 10.0
 class BatchProcess:
     """It only works between `ask` and its answer, and so it stops whenever the loop does."""
 
-    def __init__(self, assignment: Assignment, options: RaceOptions) -> None:
-        self._assignment = msgspec.json.encode(assignment) + b"\n"
+    def __init__(self, assignment: Assignment | Watch, options: RaceOptions) -> None:
+        self.assign(assignment)
         self._is_working = False
         with ExitStack() as stack:
             folder = stack.enter_context(_scratch())
@@ -51,6 +52,10 @@ class BatchProcess:
             )
             stack.enter_context(self._process)
             self._open = stack.pop_all()
+
+    def assign(self, assignment: Assignment | Watch) -> None:
+        """A process that has answered a `Watch` takes its assignment next."""
+        self._assignment = msgspec.json.encode(assignment) + b"\n"
 
     def ask(self, word: bytes) -> Message:
         """The assignment takes the place of the first word. Raises `Failed` and KeyboardInterrupt."""

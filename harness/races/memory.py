@@ -12,9 +12,10 @@ import msgspec
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.races.code import file_of, units_of
 from stormcellar.harness.races.operations import Suite
+from stormcellar.harness.races.options import ACCEPTED, RaceOptions
 from stormcellar.harness.races.pairs import Pair, key_of
 from stormcellar.harness.races.results import CHANGED, PairResult
-from stormcellar.harness.search.fingerprint import Fingerprint
+from stormcellar.harness.search.fingerprint import Fingerprint, take_fingerprint
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -87,6 +88,14 @@ class SuiteMemory:
         stored = _Stored(FORMAT, self._fingerprint, {**others, **results}, self._units, packed, searched_in)
         self._path.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(self._path, msgspec.json.encode(stored))
+
+
+def project_fingerprint(options: RaceOptions, settings: object, modules: Iterable[str]) -> Fingerprint | None:
+    """`modules` are the files that the tests have loaded. With `--races-once`, this process has not, so only
+    they show the code that lies outside of the project."""
+    ignored = options.root / "runs", options.root / ACCEPTED
+    outside = [path for path in map(Path, modules) if not path.is_relative_to(options.root)]
+    return take_fingerprint(settings, options.environment, [options.root], ignored, options.began_ns, outside)
 
 
 def _change(old: Fingerprint | None, new: Fingerprint | None) -> str:

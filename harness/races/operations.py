@@ -84,6 +84,8 @@ class Suite(Struct):
     writing_views: set[str] = field(default_factory=set)
     files: set[str] = field(default_factory=set)
     """The project's modules that were loaded."""
+    failures: dict[str, str] = {}
+    """The error of each test that has failed on the private database, if it has only run there."""
 
     def add(self, other: Suite) -> None:
         """Takes the part that another process has run."""
@@ -145,11 +147,12 @@ class Observer(Numbering):
         super().__init__()
         self.suite = Suite()
         self._began_s = time.monotonic()
-        self._requests: list[tuple[RequestId, str, int, set[Sql]]] = []
+        self._requests: dict[RequestId, tuple[str, int, set[Sql]]] = {}
+        """The route, the status and the statements of each."""
         self._texts: set[Sql] = set()
         """Those of the present request."""
         clients.watch(self)
-        hook.listen(self._note)
+        hook.listen(self.note)
 
     def begin(self, test: str, phase: str) -> None:
         super().begin(test, phase)
@@ -163,13 +166,18 @@ class Observer(Numbering):
         self.suite.seconds += time.monotonic() - self._began_s
         self.suite.files.update(file for file in files if file and is_own_file(file))
         self.suite.writing_views |= views.writing_views()
-        for id, route, status, texts in self._requests:
-            statements = [hook.Statement(vendor, None, sql) for vendor, sql in texts]
-            operation = operation_of(id, route, status, statements)
-            if operation.writes or id.method not in READS:
-                self.suite.operations.append(operation)
+        self.suite.operations += filter(None, map(self.operation, self._requests))
         self.suite.name_everything()
         return self.suite
+
+    def operation(self, id: RequestId) -> Operation | None:
+        """Is None for a GET that has only read, and for a request outside of the tests."""
+        if id not in self._requests:
+            return None
+        route, status, texts = self._requests[id]
+        statements = [hook.Statement(vendor, None, sql) for vendor, sql in texts]
+        operation = operation_of(id, route, status, statements)
+        return operation if operation.writes or id.method not in READS else None
 
     @contextmanager
     def during(self, call: Call) -> Iterator[None]:
@@ -183,10 +191,10 @@ class Observer(Numbering):
                 yield
             finally:
                 if self.test:
-                    self._requests.append((id, call.route, call.status, self._texts))
+                    self._requests[id] = call.route, call.status, self._texts
                 self._texts = set()
 
-    def _note(self, statement: hook.Statement) -> AbstractContextManager[None]:
+    def note(self, statement: hook.Statement) -> AbstractContextManager[None]:
         if not self.suite.makes_tables:
             self.suite.makes_tables = bool(_MAKES_TABLES.search(statement.sql))
         if self.is_in_request:

@@ -35,6 +35,7 @@ class RaceOptions:
     searches_again: bool = False
     database: str = ""
     began_ns: int = field(default_factory=time.time_ns)
+    runs_once: bool = False
 
 
 def options_of(flags: Mapping[str, Any], root: Path, command: Command) -> RaceOptions:
@@ -43,4 +44,7 @@ def options_of(flags: Mapping[str, Any], root: Path, command: Command) -> RaceOp
     seconds = positive_seconds("--races-time", limit, InvalidInput) if limit else math.inf
     ignored = tuple(name.strip() for given in flags["races_ignore"] or () for name in given.split(","))
     switches = flags["races_accept"], flags["races_strict"], flags["races_again"]
-    return RaceOptions(root, command, dict(os.environ), seconds, ignored, *switches, flags["races_db"] or "")
+    database, runs_once = flags["races_db"] or "", flags["races_once"]
+    return RaceOptions(
+        root, command, dict(os.environ), seconds, ignored, *switches, database, runs_once=runs_once
+    )

@@ -15,6 +15,7 @@ from stormcellar.harness.one_run.analysis.notes import in_words
 from stormcellar.harness.one_run.report.html.findings import Listed, findings_page
 from stormcellar.harness.races.code import unwatched_libraries
 from stormcellar.harness.races.options import ACCEPTED, FOLDER
+from stormcellar.harness.races.pairs import COPIES_MAX
 from stormcellar.harness.races.replay.databases.choice import KINDS
 from stormcellar.harness.races.results import Fate, Finding, Kind, Symptom
 from stormcellar.harness.races.verdict import SuiteResult
@@ -112,6 +113,7 @@ class Output:
     def coverage(self, is_whole: bool = False) -> list[str]:
         result, suite = self._result, self._result.suite
         lines = [*self._covered(), *self._left(), *self._not_compared()] if result.tries else []
+        lines += self._single_run(is_whole)
         gaps = result.gaps
         routes = list(gaps)
         shown = routes if is_whole else routes[:GAPS_MAX]
@@ -153,6 +155,7 @@ class Output:
         counts = [
             (fates["waiting"], "pair", "not searched"),
             (fates["begun"] + fates["postponed"], "pair", "not searched completely"),
+            (len(self._result.suite.failures), "test", "not searched completely"),
             (len(self._result.gaps), "view", "not searched completely"),
         ]
         shortfalls = {}
@@ -195,6 +198,28 @@ class Output:
         else:
             why = "They rank lowest, and one command only makes a part of them"
         yield f"Left: {' and '.join(amounts)}. {why}. The next command continues there."
+
+    def _single_run(self, is_whole: bool) -> Iterator[str]:
+        """A test that has failed may not have sent all of its requests."""
+        result, failures = self._result, self._result.suite.failures
+        if not (result.options.runs_once and (result.suite.tests or failures)):
+            return
+        database, number = KINDS[result.database.kind].title, counted(len(result.suite.tests), "test")
+        yield (
+            f"Not checked: whether your tests pass. With --races-once, {number} only ran for the search, "
+            f"on a private {database}."
+        )
+        if result.run_again:
+            yield (
+                f"{counted(len(result.run_again), 'test')} had to run again, because a batch only keeps "
+                f"{COPIES_MAX} requests."
+            )
+        tests = list(failures)
+        shown = tests if is_whole else tests[:GAPS_MAX]
+        for test in shown:
+            yield f"Not searched completely: {test or 'a set-up'}, because it failed there: {failures[test]}"
+        if rest := tests[len(shown) :]:
+            yield f"Not searched completely either: {_some(rest, NAMED_MAX)}"
 
     def _other_database(self) -> Iterator[str]:
         """The remedy for tests that only work on their own kind of database."""
@@ -268,7 +293,7 @@ class Output:
         elif result.tries and not accepted:
             yield (
                 "No race was found in the part that was searched."
-                if result.gaps or not result.is_whole
+                if result.gaps or result.suite.failures or not result.is_whole
                 else "No race was found."
             )
 
@@ -278,6 +303,8 @@ class Output:
         words = [self._argument_for(test) for test in self._result.suite.tests if test in own]
         if found.kind != "race":
             words.append("--races-strict")
+        if options.runs_once:
+            words.append("--races-once")
         if options.database:
             words.append(f"--races-db={options.database}")
         if options.ignored:

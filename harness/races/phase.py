@@ -6,10 +6,13 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.verdict import Cause
 from stormcellar.escape import one_line
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.races.batch_process import BatchProcess
+from stormcellar.harness.races.kept_database import KeptDatabase
 from stormcellar.harness.races.results import (
     CONTINUE,
     PROVE,
@@ -49,9 +52,13 @@ class SuitePhase(Phase[Message]):
         assignments: Iterator[Assignment],
         result: SuiteResult,
         clock: Callable[[], float] = time.monotonic,
+        kept: KeptDatabase | None = None,
+        watcher: BatchProcess | None = None,
     ) -> None:
+        """The `watcher` has run all tests for `--races-once`, and gets the first assignment."""
         super().__init__()
         self._assignments, self._result, self._clock = assignments, result, clock
+        self._kept, self._watcher = kept, watcher
         self._proved_names, self._proved, self._fails = result.settled, result.new, result.fails
         self._batch: BatchProcess | None = None
         self._has_more = self._is_capturing = False
@@ -66,7 +73,7 @@ class SuitePhase(Phase[Message]):
             self.close()
             if (assignment := next(self._assignments, None)) is None:
                 return None
-            self._batch = BatchProcess(assignment, self._result.options)
+            self._batch = self._start(assignment)
             requests = sum(pair.kind == "itself" for pair in assignment.pairs)
             self._repeated_max = max(REPEATED_MIN, REPEATED_PER_REQUEST * requests)
             self._has_more = self._is_capturing = True
@@ -74,6 +81,9 @@ class SuitePhase(Phase[Message]):
 
     def observe(self, result: Message) -> Suspect | None:
         if isinstance(result, Captured):
+            self._result.run_again |= result.tests
+            if self._kept:
+                self._kept.keep(result.migrated, self._result.suite.files)
             self._is_capturing, self._observed_s = False, self._clock()
         elif isinstance(result, Report):
             self._note_step(result)
@@ -85,7 +95,8 @@ class SuitePhase(Phase[Message]):
 
     def progress(self) -> str:
         if self._is_capturing:
-            return "running tests again on the private database"
+            runs_once = self._result.options.runs_once
+            return "preparing the replays" if runs_once else "running tests again on the private database"
         reached, planned = len(self._result.results), len(self._result.pairs.chosen)
         return f"try {self._tries + 1:,}, with {reached:,} of {planned:,} pairs begun"
 
@@ -108,6 +119,14 @@ class SuitePhase(Phase[Message]):
         if self._batch is not None:
             self._batch.close()
         self._batch = None
+
+    def _start(self, assignment: Assignment) -> BatchProcess:
+        if (watcher := self._watcher) is not None:
+            self._watcher = None
+            watcher.assign(assignment)
+            return watcher
+        migrated = self._kept.dump if self._kept else b""
+        return BatchProcess(replace(assignment, migrated=migrated), self._result.options)
 
     def _note_step(self, report: Report) -> None:
         """The clock only runs between two steps, so the time for running tests again does not count. And the

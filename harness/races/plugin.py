@@ -7,18 +7,23 @@ import shlex
 import shutil
 import sys
 from collections.abc import Generator
+from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 import pytest
-from _pytest.junitxml import xml_key
+from _pytest.junitxml import LogXML, xml_key
 
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.core.interfaces.progress import Progress, showing
 from stormcellar.harness.races import rerun
 from stormcellar.harness.races.operations import Numbering, Observer, Suite
-from stormcellar.harness.races.options import options_of
+from stormcellar.harness.races.options import RaceOptions, options_of
+
+if TYPE_CHECKING:  # these take long to import, and only the main process needs them
+    from stormcellar.harness.races.output import Output
+    from stormcellar.harness.races.verdict import SuiteResult
 
 ALONE: Final = {
     **dict.fromkeys(("lf", "failedfirst", "stepwise", "usepdb", "trace", "reuse_db", "distload"), False),
@@ -30,11 +35,53 @@ ALONE: Final = {
     "continue_on_collection_errors": True,
 }
 """The options of the second run, which takes place in one process, and writes no reports."""
+SELECTING: Final = ("lf", "splits", "group")
+"""Those among them that select tests, which is still to be done with `--races-once`."""
 
 
 def plugin_for(config: pytest.Config) -> object:
-    """Must be called before any `conftest.py` is loaded, because that may already create an engine."""
-    return Rerunning(config, rerun.capturer) if rerun.capturer else Watching(config)
+    """Must be called before any `conftest.py` is loaded, because that may already create an engine. With
+    `--races-once`, it does the whole search and exits, so that this process loads nothing of the project."""
+    if isinstance(rerun.capturer, rerun.WatchingCapturer):
+        return RunningOnce(config, rerun.capturer)
+    if rerun.capturer:
+        return Rerunning(config, rerun.capturer)
+    flags = config.known_args_namespace
+    if flags.races_once and not (flags.help or flags.version or flags.collectonly):
+        sys.exit(_search_once(config))
+    return Watching(config)
+
+
+def _options(config: pytest.Config) -> RaceOptions:
+    given = config.invocation_params
+    command = rerun.Command(list(map(str, given.args)), str(given.dir), list(sys.path))
+    try:
+        return options_of(vars(config.known_args_namespace), config.rootpath, command)
+    except InvalidInput as error:
+        raise pytest.UsageError(str(error)) from None
+
+
+def _search_once(config: pytest.Config) -> int:
+    """Returns the exit code. Pytest has no terminal and no JUnit report yet."""
+    from stormcellar.harness.races.search import search_once
+
+    flags, options = config.known_args_namespace, _options(config)
+    junit = LogXML(flags.xmlpath, flags.junitprefix) if getattr(flags, "xmlpath", None) else None
+    if junit:
+        junit.pytest_sessionstart()
+    write = partial(print, end="", flush=True)
+    try:
+        with showing(Progress(write, sys.stdout.isatty(), shutil.get_terminal_size().columns)):
+            result = search_once(options)
+    except KeyboardInterrupt:
+        print("The tests were interrupted, so nothing was searched.")
+        return pytest.ExitCode.INTERRUPTED
+    output = _output(config, result)
+    print("", *output.lines(), sep="\n")
+    if junit:
+        _add_test_cases(junit, output, result)
+        junit.pytest_sessionfinish()
+    return pytest.ExitCode.INTERRUPTED if result.was_interrupted else result.exit_code
 
 
 class _Phases:
@@ -59,12 +106,7 @@ class Watching(_Phases):
     searched."""
 
     def __init__(self, config: pytest.Config) -> None:
-        given = config.invocation_params
-        command = rerun.Command(list(map(str, given.args)), str(given.dir), list(sys.path))
-        try:
-            self._options = options_of(vars(config.known_args_namespace), config.rootpath, command)
-        except InvalidInput as error:
-            raise pytest.UsageError(str(error)) from None
+        self._options = _options(config)
         self._config, self._observer = config, Observer()
         self._lines: list[str] = []
         self._exit_code = 0
@@ -104,7 +146,6 @@ class Watching(_Phases):
             terminalreporter.line(line)
 
     def _search(self, suite: Suite) -> None:
-        from stormcellar.harness.races.output import Output
         from stormcellar.harness.races.search import search_suite
 
         terminal: Any = self._config.pluginmanager.get_plugin("terminalreporter")
@@ -115,39 +156,51 @@ class Watching(_Phases):
 
         with showing(Progress(write, sys.stdout.isatty(), shutil.get_terminal_size().columns)):
             result = search_suite(suite, self._options)
-        output = Output(result, self._program(), self._argument_for)
+        output = _output(self._config, result)
         self._lines, self._exit_code = output.lines(), result.exit_code
-        reports = [_report(alike[0].title, output.block(alike)) for alike in output.causes]
-        if terminal and reports:  # so that the last line does not only say "passed"
-            terminal._add_stats("race" if len(reports) == 1 else "races", reports)
-        coverage = output.coverage()
-        whole = _report("search", coverage if result.error or result.is_vacuous else [])
-        for words, count in output.shortfalls().items():
-            if terminal:
-                terminal._add_stats(words, [whole] * count)
-            if whole.passed:
-                whole.outcome, whole.longrepr = "skipped", ("races", 0, "\n".join(coverage))
+        if terminal:  # so that the last line does not only say "passed"
+            races = {"race" if len(output.causes) == 1 else "races": len(output.causes)}
+            for words, count in (races | output.shortfalls()).items():
+                if count:
+                    terminal._add_stats(words, [_report("search", [])] * count)
         if junit := self._config.stash.get(xml_key, None):
-            for report in (*reports, whole):
-                junit.pytest_runtest_logreport(report)
-                junit.finalize(report)
+            _add_test_cases(junit, output, result)
         if result.was_interrupted:
             raise KeyboardInterrupt
 
-    def _argument_for(self, test: str) -> str:
+
+def _output(config: pytest.Config, result: SuiteResult) -> Output:
+    from stormcellar.harness.races.output import Output
+
+    def argument_for(test: str) -> str:
         """An id is relative to pytest's root folder, whereas an argument is relative to the user's."""
-        path = os.path.relpath(self._observer.suite.tests[test], self._config.invocation_params.dir)
+        path = os.path.relpath(result.suite.tests[test], config.invocation_params.dir)
         _, separator, names = test.partition("::")
         return path + separator + names
 
-    def _program(self) -> str:
-        """The user's command with the options that choose the settings, but without its tests."""
-        is_module = os.path.basename(sys.argv[0]) == "__main__.py"
-        words = ["python", "-m", "pytest"] if is_module else ["pytest"]
-        for flag, name in {"-c": "inifilename", "--ds": "ds", "--dc": "dc"}.items():
-            if value := self._config.getoption(name, None):
-                words += [flag, value]
-        return shlex.join(words)
+    return Output(result, _program(config), argument_for)
+
+
+def _program(config: pytest.Config) -> str:
+    """The user's command with the options that choose the settings, but without its tests."""
+    is_module = os.path.basename(sys.argv[0]) == "__main__.py"
+    words = ["python", "-m", "pytest"] if is_module else ["pytest"]
+    for flag, name in {"-c": "inifilename", "--ds": "ds", "--dc": "dc"}.items():
+        if value := getattr(config.known_args_namespace, name, None):
+            words += [flag, value]
+    return shlex.join(words)
+
+
+def _add_test_cases(junit: LogXML, output: Output, result: SuiteResult) -> None:
+    """A failed one for each cause, and one for the search as a whole."""
+    reports = [_report(alike[0].title, output.block(alike)) for alike in output.causes]
+    coverage = output.coverage()
+    whole = _report("search", coverage if result.error or result.is_vacuous else [])
+    if whole.passed and output.shortfalls():
+        whole.outcome, whole.longrepr = "skipped", ("races", 0, "\n".join(coverage))
+    for report in (*reports, whole):
+        junit.pytest_runtest_logreport(report)
+        junit.finalize(report)
 
 
 def _report(name: str, failure: list[str]) -> pytest.TestReport:
@@ -181,8 +234,38 @@ class Rerunning(_Phases):
 
     def pytest_exception_interact(self, node: Any, call: pytest.CallInfo[Any]) -> None:
         if call.excinfo is not None:
-            lines = call.excinfo.exconly().strip().splitlines()
-            if isinstance(node, pytest.Item):
-                self._capturer.note_failure(node.nodeid, lines[0])
-            else:
-                self._capturer.note_failure("", lines[-1])
+            test = node.nodeid if isinstance(node, pytest.Item) else ""
+            self._capturer.note_failure(test, _error_line(node, call.excinfo))
+
+
+class RunningOnce(_Phases):
+    """Runs all the tests that the user's command selects, for `--races-once`."""
+
+    def __init__(self, config: pytest.Config, capturer: rerun.WatchingCapturer) -> None:
+        super().__init__(capturer)
+        self._capturer = capturer
+        config.known_args_namespace.cov_source = []
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_cmdline_main(self, config: pytest.Config) -> Generator[None, object, object]:
+        vars(config.option).update({name: value for name, value in ALONE.items() if name not in SELECTING})
+        return (yield)
+
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        self._capturer.observer.suite.tests = {item.nodeid: str(item.path) for item in session.items}
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtestloop(self) -> Generator[None, object, object]:
+        done = yield
+        self._capturer.finish()
+        return done
+
+    def pytest_exception_interact(self, node: Any, call: pytest.CallInfo[Any]) -> None:
+        if call.excinfo is not None:
+            self._capturer.note_failure(node.nodeid, _error_line(node, call.excinfo))
+
+
+def _error_line(node: Any, error: pytest.ExceptionInfo[BaseException]) -> str:
+    """An error of the collection ends with its reason."""
+    lines = error.exconly().strip().splitlines()
+    return lines[0] if isinstance(node, pytest.Item) else lines[-1]

@@ -1,26 +1,34 @@
-"""Runs some tests again on the private database, and leaves a copy at each wanted request."""
+"""Runs tests on the private database, and leaves a copy at each wanted request.
+
+Usually these tests have already run in the user's command. With `--races-once`, this is their only run.
+"""
 
 from __future__ import annotations
 
 import os
 import pickle
 import runpy
+import signal
 import sys
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from importlib import import_module
+from itertools import count
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from stormcellar.harness.races.operations import Numbering, RequestId
+from stormcellar.harness.races.operations import Numbering, Observer, RequestId
 from stormcellar.harness.races.replay import clients, for_django, hook
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.copies import leave_copy
 from stormcellar.harness.races.replay.for_sqlalchemy import Redirection
 from stormcellar.harness.races.replay.messages import Capture, Site
+from stormcellar.harness.races.replay.migrations import reuse_migrations
 
 BEGUN: Final = None
 """The key of the journal's entries that name a test as it begins."""
+WATCHED: Final = ...
+"""The key of the journal's entry with the `Suite` of a `WatchedRun`."""
 
 
 class Command(NamedTuple):
@@ -45,6 +53,15 @@ class Rerun(NamedTuple):
     migrates: bool
 
 
+class WatchedRun(NamedTuple):
+    """Lets all tests of the command run, of which nothing is known yet. At most `copies_max` copies stay."""
+
+    command: Command
+    site: Site
+    journal: Path
+    copies_max: int
+
+
 class Capturer(Numbering):
     def __init__(self, rerun: Rerun) -> None:
         super().__init__()
@@ -52,10 +69,13 @@ class Capturer(Numbering):
         self._journal = rerun.journal.open("ab")
         self._rows: dict[str, Any] | None = None
         self._connections: set[int] = set()
-        self._copies = 0
+        self._copies: dict[RequestId, int] = {}
+        """The process of each."""
+        self._numbers = count(1)
         rerun.site.database.provide_driver()
         for_django.use_database(rerun.site.database, rerun.migrates)
-        Redirection(rerun.site.database, rerun.makes_tables)
+        reuse_migrations(rerun.site)
+        self._redirection = Redirection(rerun.site.database, rerun.makes_tables)
         clients.watch(self)
         hook.listen(self._prepare)
 
@@ -67,7 +87,10 @@ class Capturer(Numbering):
         self._append(test, error)
 
     def needs_body(self, call: Call) -> bool:
-        return not self.is_in_request and self.next_id(call) in self.rerun.wanted
+        return not self.is_in_request and self._is_wanted(self.next_id(call))
+
+    def _is_wanted(self, id: RequestId) -> bool:
+        return id in self.rerun.wanted
 
     @contextmanager
     def during(self, call: Call) -> Iterator[None]:
@@ -76,22 +99,24 @@ class Capturer(Numbering):
             return
         with (
             self.numbered(call) as id,
-            self._capturing(id, call) if id in self.rerun.wanted else nullcontext(),
+            self._capturing(id, call) if self._is_wanted(id) else nullcontext(),
         ):
             yield
 
     @contextmanager
     def _capturing(self, id: RequestId, call: Call) -> Iterator[None]:
-        self._copies += 1
-        address, caches = f"{self.rerun.journal}.{self._copies}", for_django.read_caches()
+        address, caches = f"{self.rerun.journal}.{next(self._numbers)}", for_django.read_caches()
         call.route  # noqa: B018 -- loads the views, which each worker would otherwise do
-        leave_copy(call, self.rerun.site, address)
+        self._copies[id] = leave_copy(call, self.rerun.site, address)
         self._rows, self._connections = {}, set()
         try:
             yield
         finally:
             rows, self._rows = self._rows, None
-            self._append(id, Capture(address, call.request, call.route, call.status, rows, caches))
+            self._keep(id, Capture(address, call.request, call.route, call.status, rows, caches))
+
+    def _keep(self, id: RequestId, capture: Capture) -> None:
+        self._append(id, capture)
 
     def _prepare(self, statement: hook.Statement) -> AbstractContextManager[None]:
         """The rows are read as late as possible, because `SET TRANSACTION` must come before any query."""
@@ -112,14 +137,75 @@ class Capturer(Numbering):
         self._journal.flush()
 
 
+class WatchingCapturer(Capturer):
+    """Also does the work of an `Observer`. Only the end of a request shows whether it writes, so each one
+    gets a copy, and most copies are killed again at once."""
+
+    def __init__(self, run: WatchedRun) -> None:
+        self.observer = Observer()  # first, because the hooks only call whoever is the last to listen
+        super().__init__(Rerun(run.command, run.site, {}, set(), run.journal, False, True))
+        self._copies_max = run.copies_max
+        self._kept: dict[RequestId, Capture] = {}
+        self._signatures: set[str] = set()
+        self._repetitions: list[RequestId] = []
+        """The kept requests that look like an earlier one. They are the first to make room."""
+
+    def begin(self, test: str, phase: str) -> None:
+        super().begin(test, phase)
+        self.observer.begin(test, phase)
+
+    def note_failure(self, test: str, error: str) -> None:
+        self.observer.suite.failures.setdefault(test, error.strip())
+
+    def finish(self) -> None:
+        """The test runner calls this once all tests have run."""
+        for id, capture in self._kept.items():
+            self._append(id, capture)
+        self._append(WATCHED, self.observer.finish())
+
+    @contextmanager
+    def during(self, call: Call) -> Iterator[None]:
+        with super().during(call), self.observer.during(call):
+            yield
+
+    def _is_wanted(self, id: RequestId) -> bool:
+        has_room = len(self._kept) < self._copies_max or self._repetitions
+        return bool(id.test and has_room)
+
+    def _keep(self, id: RequestId, capture: Capture) -> None:
+        if (operation := self.observer.operation(id)) is None:
+            self._discard(id)
+            return
+        self._kept[id] = capture
+        if operation.signature in self._signatures:
+            self._repetitions.append(id)
+        self._signatures.add(operation.signature)
+        if len(self._kept) > self._copies_max:
+            self._discard(self._repetitions.pop())
+
+    def _discard(self, id: RequestId) -> None:
+        self._kept.pop(id, None)
+        copy = self._copies.pop(id)
+        with suppress(ProcessLookupError, ChildProcessError):
+            os.kill(copy, signal.SIGKILL)
+            os.waitpid(copy, 0)
+
+    def _prepare(self, statement: hook.Statement) -> AbstractContextManager[None]:
+        self.observer.note(statement)
+        if not self.observer.suite.makes_tables:
+            self._redirection.make_tables_for(statement)
+        return super()._prepare(statement)
+
+
 capturer: Capturer | None = None
 """Is only set in the process that runs the tests again."""
 
 
 def main() -> None:
     global capturer
-    capturer = Capturer(pickle.load(sys.stdin.buffer))
-    command = capturer.rerun.command
+    run = pickle.load(sys.stdin.buffer)
+    capturer = WatchingCapturer(run) if isinstance(run, WatchedRun) else Capturer(run)
+    command = run.command
     os.chdir(command.cwd)
     sys.path[:], sys.argv[:] = command.path, [command.script or "pytest", *command.arguments]
     if command.script:

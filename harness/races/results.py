@@ -9,6 +9,7 @@ from msgspec import Struct, field
 
 from stormcellar.checkers.serial.findings import Harm
 from stormcellar.harness.one_run.report.explanation.value import Explanation
+from stormcellar.harness.races.operations import Suite
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.rerun import Command
 from stormcellar.old_names import keep_attributes
@@ -87,7 +88,28 @@ class Proof(Struct, frozen=True, tag=True):
 
 
 class Captured(Struct, frozen=True, tag=True):
-    """The tests of a batch have run again, so its pairs come next."""
+    """These `tests` of a batch have run again, so its pairs come next. `migrated` is the dump of the migrated
+    database, if there is one."""
+
+    tests: set[str] = field(default_factory=set)
+    migrated: bytes = b""
+
+
+class Watch(Struct, frozen=True, tag=True):
+    """With `--races-once`, this comes before the first `Assignment`. It asks the batch to run all tests, and
+    to keep copies of their requests."""
+
+    command: Command
+    database: str
+    has_sandbox: bool
+    migrated: bytes
+
+
+class Watched(Struct, frozen=True, tag=True):
+    """The answer to `Watch`."""
+
+    suite: Suite
+    migrated: bytes
 
 
 class PairResult(Struct):
@@ -148,7 +170,7 @@ class Report(Struct, frozen=True, tag=True):
     code: dict[str, set[str]] = {}
 
 
-class Assignment(Struct, frozen=True):
+class Assignment(Struct, frozen=True, tag=True):
     """`tests` has the file of each test in the files of the `pairs`."""
 
     command: Command
@@ -172,6 +194,7 @@ class Assignment(Struct, frozen=True):
     """The number of earlier tries in each group."""
     postponed: set[str] = field(default_factory=set)
     """The places of the races that fail the command."""
+    migrated: bytes = b""
 
 
-Message = Captured | Symptom | Proof | Report
+Message = Watched | Captured | Symptom | Proof | Report

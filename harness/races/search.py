@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
 from itertools import islice, pairwise
-from typing import Final
+from typing import Final, NamedTuple
 
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Cause
@@ -19,8 +19,9 @@ from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.records.atomic_write import ArtifactsError
 from stormcellar.harness.definitions.journey.accepted import accepted_names
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
-from stormcellar.harness.races.batch_process import why_no_sandbox
-from stormcellar.harness.races.memory import SuiteMemory
+from stormcellar.harness.races.batch_process import BatchProcess, why_no_sandbox
+from stormcellar.harness.races.kept_database import KeptDatabase
+from stormcellar.harness.races.memory import SuiteMemory, project_fingerprint
 from stormcellar.harness.races.operations import Suite
 from stormcellar.harness.races.options import ACCEPTED, FOLDER, RaceOptions
 from stormcellar.harness.races.pairs import (
@@ -36,10 +37,10 @@ from stormcellar.harness.races.pairs import (
 from stormcellar.harness.races.phase import CHECKER, SuitePhase
 from stormcellar.harness.races.replay import for_django
 from stormcellar.harness.races.replay.databases.choice import choose
-from stormcellar.harness.races.results import OF_EARLIER_FINDING, Assignment
+from stormcellar.harness.races.results import CONTINUE, OF_EARLIER_FINDING, Assignment, Watch, Watched
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.search.accepted_names import append_names
-from stormcellar.harness.search.fingerprint import Fingerprint, take_fingerprint
+from stormcellar.harness.search.fingerprint import Fingerprint
 from stormcellar.harness.search.ledger import Entry, Ledger
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.player import Player
@@ -51,7 +52,37 @@ _WITHOUT_EFFECT: Final = re.compile(r"--races.*|--junit-?xml.*|-n\w*|-[qv]+")
 """Our own options, and those that only say how the tests are run and reported."""
 
 
-def search_suite(suite: Suite, options: RaceOptions) -> SuiteResult:
+class SetUp(NamedTuple):
+    """What all batches of a command share. The `watcher` is the process that has run the tests for
+    `--races-once`."""
+
+    has_sandbox: bool
+    kept: KeptDatabase
+    watcher: BatchProcess | None = None
+
+
+def search_once(options: RaceOptions) -> SuiteResult:
+    """Runs the tests in the sandbox of the first batch, on its database, and then continues as `search_suite`
+    does. That batch already has the copies of their requests, so it need not run them again."""
+    nothing = SuiteResult(options, Suite(), Pairs([], 0))
+    try:
+        nothing.database = choose(options.database, vendors=(), is_async=False)
+        advice = "" if options.database else " If production uses another database, name it with --races-db."
+        progress.conclude(f"The tests only run in the search's sandbox, on {nothing.database.words}.{advice}")
+        has_sandbox, kept, _ = _set_up(nothing)
+        watch = Watch(options.command, nothing.database.kind, has_sandbox, kept.dump)
+        with closing(BatchProcess(watch, options)) as watcher:
+            progress.show("running the tests on the private database")
+            watched = watcher.ask(CONTINUE)
+            assert isinstance(watched, Watched)
+            kept.keep(watched.migrated, watched.suite.files)
+            return search_suite(watched.suite, options, SetUp(has_sandbox, kept, watcher))
+    except (Failed, InvalidInput, OSError) as error:
+        nothing.error = str(error)
+        return nothing
+
+
+def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None) -> SuiteResult:
     """Searches a suite for races, and keeps the results, so that the next command continues with what is
     left. After Ctrl-C, it returns what it has found so far, and the caller must raise KeyboardInterrupt."""
     result = SuiteResult(options, suite, pairs_of(suite))
@@ -71,7 +102,7 @@ def search_suite(suite: Suite, options: RaceOptions) -> SuiteResult:
         _plan(result, memory, recency)
         try:
             if result.waiting:
-                _search(result, recency)
+                _search(result, recency, set_up)
         except KeyboardInterrupt:
             result.was_interrupted = True
         finally:
@@ -99,8 +130,7 @@ def _noting_failure(result: SuiteResult) -> Iterator[None]:
 def _fingerprint(result: SuiteResult) -> Fingerprint | None:
     options = result.options
     settings = result.database.kind, options.ignored, options.is_strict, _other_arguments(result)
-    ignored = options.root / "runs", options.root / ACCEPTED
-    return take_fingerprint(settings, options.environment, [options.root], ignored, options.began_ns)
+    return project_fingerprint(options, settings, result.suite.files)
 
 
 def _other_arguments(result: SuiteResult) -> list[str]:
@@ -141,17 +171,24 @@ def _plan(result: SuiteResult, memory: SuiteMemory, recency: Callable[[Pair], in
     result.remembered, result.change = len(result.results), memory.change
 
 
-def _search(result: SuiteResult, recency: Callable[[Pair], int]) -> None:
-    options = result.options
+def _search(result: SuiteResult, recency: Callable[[Pair], int], set_up: SetUp | None) -> None:
     progress.conclude(_announcement(result))
+    has_sandbox, kept, watcher = set_up or _set_up(result)
+    assignments = _assignments(result, recency, has_sandbox)
+    with closing(SuitePhase(assignments, result, kept=kept, watcher=watcher)) as phase:
+        Search([phase], Player(), phase, most=sys.maxsize).run()
+
+
+def _set_up(result: SuiteResult) -> SetUp:
+    options = result.options
     if lack := why_no_sandbox(options.root):
+        how = "The tests run" if options.runs_once else "Some tests run a second time"
         progress.conclude(
-            f"There is no sandbox here ({lack}). Some tests run a second time, as they are. A replay "
+            f"There is no sandbox here ({lack}). {how}, as they are. A replay "
             "cannot write files, start programs or use the network through Python, but NOTHING PROTECTS your "
             "files and servers from libraries in C, such as a database driver that is used without the ORM."
         )
-    with closing(SuitePhase(_assignments(result, recency, has_sandbox=not lack), result)) as phase:
-        Search([phase], Player(), phase, most=sys.maxsize).run()
+    return SetUp(not lack, KeptDatabase(options, (result.database.kind, _other_arguments(result))))
 
 
 def _announcement(result: SuiteResult) -> str:

@@ -23,7 +23,7 @@ from stormcellar.harness.races.results import (
 class Blocked(NamedTuple):
     """How many of the views or pairs that the search has `reached` could not be searched completely."""
 
-    noun: Literal["writing view", "pair"]
+    noun: Literal["test", "writing view", "pair"]
     number: int
     reached: int
 
@@ -52,6 +52,8 @@ class SuiteResult:
     """The digests of the pairs that this command has tried or finished."""
     code: dict[str, set[str]] = field(default_factory=dict)
     """The units that each operation has run in this command."""
+    run_again: set[str] = field(default_factory=set)
+    """The tests that a batch has run again."""
 
     def add(self, report: Report) -> int:
         """Takes a step of a batch, and returns the number of its tries."""
@@ -176,6 +178,7 @@ class SuiteResult:
                     of_views.setdefault(pair.first.route, set()).add(fate)
         views = sum(own - {"needless"} == {"blocked"} for own in of_views.values())
         for blocked in (
+            Blocked("test", len(self.suite.failures.keys() & self.suite.tests.keys()), len(self.suite.tests)),
             Blocked("writing view", views, len(of_views)),
             Blocked("pair", fates["blocked"], fates.total()),
         ):

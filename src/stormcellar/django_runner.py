@@ -27,7 +27,7 @@ from stormcellar.harness.races import rerun
 from stormcellar.harness.races.operations import Observer
 from stormcellar.harness.races.options import options_of
 from stormcellar.harness.races.output import Output
-from stormcellar.harness.races.search import search_suite
+from stormcellar.harness.races.search import search_once, search_suite
 
 
 class Races(DiscoverRunner):  # type: ignore[misc]
@@ -53,9 +53,12 @@ class Races(DiscoverRunner):  # type: ignore[misc]
     def build_suite(self, *arguments: Any, **keywords: Any) -> Any:
         suite = super().build_suite(*arguments, **keywords)
         tests = {test.id(): test for test in _test_cases(suite)}
-        if isinstance(self._watcher, rerun.Capturer):
-            return self.test_suite([tests[name] for name in self._watcher.rerun.tests if name in tests])
-        self._watcher.suite.tests = {
+        watcher = (
+            self._watcher.observer if isinstance(self._watcher, rerun.WatchingCapturer) else self._watcher
+        )
+        if isinstance(watcher, rerun.Capturer):
+            return self.test_suite([tests[name] for name in watcher.rerun.tests if name in tests])
+        watcher.suite.tests = {
             name: str(sys.modules[test.__module__].__file__) for name, test in tests.items()
         }
         return suite
@@ -63,6 +66,11 @@ class Races(DiscoverRunner):  # type: ignore[misc]
     def get_resultclass(self) -> type:
         usual: Any = super().get_resultclass() or unittest.TextTestResult
         watcher = self._watcher
+
+        def note_failure(error: Any) -> None:
+            if rerun.capturer and error:
+                line = traceback.format_exception_only(error[1])[0].partition("\n")[0]
+                rerun.capturer.note_failure(watcher.test, line)
 
         class Result(usual):  # type: ignore[misc]
             def startTest(self, test: Any) -> None:
@@ -74,27 +82,39 @@ class Races(DiscoverRunner):  # type: ignore[misc]
                 watcher.begin("", "")
 
             def addError(self, test: Any, error: Any) -> None:
-                if rerun.capturer:
-                    rerun.capturer.note_failure(watcher.test, traceback.format_exception_only(error[1])[0])
+                note_failure(error)
                 super().addError(test, error)
+
+            def addFailure(self, test: Any, error: Any) -> None:
+                note_failure(error)
+                super().addFailure(test, error)
+
+            def addSubTest(self, test: Any, subtest: Any, error: Any) -> None:
+                note_failure(error)
+                super().addSubTest(test, subtest, error)
 
         return Result
 
     def run_tests(self, *arguments: Any, **keywords: Any) -> int:
         """Returns the number of failed tests, and one more unless the search has passed."""
         if isinstance(self._watcher, rerun.Capturer):
-            return int(super().run_tests(*arguments, **keywords))
+            failures = int(super().run_tests(*arguments, **keywords))
+            if isinstance(self._watcher, rerun.WatchingCapturer):
+                self._watcher.finish()
+            return failures
         command = rerun.Command(sys.argv[1:], os.getcwd(), list(sys.path), sys.argv[0])
         try:
             options = options_of(self._flags, Path.cwd(), command)
         except InvalidInput as error:
             raise CommandError(str(error)) from None
-        failures: int = super().run_tests(*arguments, **keywords)
+        failures = 0 if options.runs_once else int(super().run_tests(*arguments, **keywords))
         if failures and self.failfast:
             return failures
         write = partial(print, end="", flush=True)
         with showing(Progress(write, sys.stdout.isatty(), shutil.get_terminal_size().columns)):
-            result = search_suite(self._watcher.finish(), options)
+            result = (
+                search_once(options) if options.runs_once else search_suite(self._watcher.finish(), options)
+            )
         words = ["python", sys.argv[0], "test"]
         words += [
             f"--{name}={self._flags[name]}" for name in ("testrunner", "settings") if self._flags.get(name)

@@ -25,15 +25,17 @@ from stormcellar.harness.races.replay.messages import Site
 from stormcellar.harness.races.replay.worker import Worker
 
 
-def leave_copy(call: Call, site: Site, address: str) -> None:
+def leave_copy(call: Call, site: Site, address: str) -> int:
+    """Returns the id of the new process."""
     listener = socket(AF_UNIX)
     listener.bind(address)
     listener.listen()
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")
-        if os.fork() == 0:
+        if (copy := os.fork()) == 0:
             _serve(listener, call, site)
     listener.close()
+    return copy
 
 
 def _serve(listener: socket, call: Call, site: Site) -> NoReturn:

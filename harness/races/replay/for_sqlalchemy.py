@@ -17,7 +17,7 @@ from stormcellar.harness.races.replay.databases.base import (
     REPLAYS,
     PrivateDatabase,
 )
-from stormcellar.harness.races.replay.hook import vendor_of
+from stormcellar.harness.races.replay.hook import Statement, vendor_of
 from stormcellar.harness.statements.drivers.imports import after_import
 
 _engines = WeakSet[Any]()
@@ -36,8 +36,24 @@ class Redirection:
         """The file of SQLite for which the name in an engine's URL stands."""
         self._databases: dict[Path, str] = {}
         self._existing: set[str] = set()
+        self._without_tables: list[tuple[Any, bool]] = []
+        """The URL of each database in which we have made no tables, and whether it is asynchronous."""
         after_import("sqlalchemy.engine.create", self._hook_creation)
         after_import("sqlalchemy.engine.base", _track_connections)
+
+    def make_tables_for(self, statement: Statement) -> None:
+        """Creates the tables of the models if the statement needs one. This is for a suite that has not
+        created any so far, and of which we do not know whether it ever will."""
+        if not self._without_tables or "sqlalchemy.orm" not in sys.modules:
+            return
+        registries = import_module("sqlalchemy.orm.mapper")._all_registries()
+        tables = {
+            table.name.lower() for registry in registries for table in registry.metadata.tables.values()
+        }
+        if any(access.name.lower() in tables for access in statement.store.accesses(statement.template)):
+            databases, self._without_tables = self._without_tables, []
+            for url, is_async in databases:
+                _make_tables(url, is_async)
 
     def _hook_creation(self, module: Any) -> None:
         usual = module.create_engine
@@ -108,6 +124,8 @@ class Redirection:
             self._private.create(name)
             if self._makes_tables:
                 _make_tables(url.set(database=name), is_async)
+            else:
+                self._without_tables.append((url.set(database=name), is_async))
         return name
 
 

@@ -239,6 +239,29 @@ class Refused(socket.socket):
 def no_sockets(monkeypatch):
     monkeypatch.setattr(socket, "socket", Refused)
 """
+FOR_ONE_RUN = """
+import apps
+from sqlalchemy import text
+
+def note(event):
+    with open("events", "a") as file:
+        print(event, file=file)
+
+note("import")
+with apps.engine.begin() as connection:
+    connection.execute(text("SELECT 1"))
+
+def test_visit():
+    note("visit")
+    with apps.engine.begin() as connection:  # nobody has created this table
+        connection.execute(text("INSERT INTO counters (id, value) VALUES (1, 0)"))
+    apps.flask.test_client().get("/nothing")
+    assert apps.flask.test_client().post("/flask/1").status_code == 200
+
+def test_broken():
+    note("broken")
+    raise ConnectionError("no Redis")
+"""
 WITHOUT_SANDBOX = """
 from stormcellar.harness.races import search
 search.why_no_sandbox = lambda root: "it needs Linux"
@@ -475,6 +498,22 @@ def test_replays_change_nothing_outside(has_sandbox: bool) -> None:
     assert ("There is no sandbox" not in output) == has_sandbox
     assert Path("kept").read_text() == "the user's"
     assert not list(Path().glob("by-*"))
+
+
+def test_tests_run_only_once() -> None:
+    """Without the sandbox, we can see what has run, and that it has stayed away from the user's database."""
+    copy("counters")
+    Path("test_once.py").write_text(FOR_ONE_RUN)
+    Path("unprotected.py").write_text(WITHOUT_SANDBOX)
+    output = run("python -m pytest -p unprotected --races-once --junitxml junit.xml", 1, BUG="1")
+    assert Path("events").read_text().split() == ["import", "visit", "broken"]
+    assert "value is 1 instead of 2" in output
+    assert "Not checked: whether your tests pass" in output
+    assert "test_once.py::test_broken, because it failed there: ConnectionError: no Redis" in output
+    assert "passed" not in output
+    report = ElementTree.parse("junit.xml")
+    assert len(report.findall(".//failure")) == len(report.findall(".//skipped")) == 1
+    assert not Path("developer.sqlite3").exists() or not Path("developer.sqlite3").stat().st_size
 
 
 def test_nothing_tried_does_not_pass() -> None:
