@@ -256,15 +256,15 @@ def update_ledger(ledger: Ledger, result: SuiteResult) -> None:
     for folder, entry in ledger.entries().items():
         names = set(entry.cause.kinds if entry.cause else ()) - result.accepted
         searched = of_pairs.get(entry.pair)
-        if not names or names & seen:
-            ledger.forget(folder)
-        elif searched and not (searched.gaps or searched.is_apart or searched.left):
-            result.earlier.append(EarlierFinding(entry.name, "absent", "its requests were searched again"))
+        is_searched = searched is not None and not (searched.gaps or searched.is_apart or searched.left)
+        fate = ledger.settle(folder, bool(names & seen), is_searched) if names else "accepted"
+        if fate in ("present", "accepted"):  # a failing one is kept again below, with its present names
             ledger.forget(folder)
         elif entry.pair in of_pairs:
-            result.earlier.append(
-                EarlierFinding(entry.name, "untried", "its pair was not searched completely")
+            why = (
+                "its requests were searched again" if is_searched else "its pair was not searched completely"
             )
+            result.earlier.append(EarlierFinding(entry.name, fate, why))
     for found in result.failing:
         pair = next(name for name, searched in of_pairs.items() if searched and found in searched.found)
         ledger.keep(Entry(Cause(CHECKER, found.names), found.title, pair=pair))

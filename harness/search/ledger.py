@@ -22,6 +22,7 @@ from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.case import Case
+from stormcellar.harness.one_run.report.search_notes import Fate
 
 ENTRY: Final = "finding.json"
 FORMAT: Final = 1
@@ -73,6 +74,16 @@ class Ledger:
             write_atomically(folder / SCHEDULE, schedule)
             plan = msgspec.structs.replace(plan, schedule=str(folder / SCHEDULE))
         RunDir(folder).write_plan(plan)
+
+    def settle(self, folder: Path, is_found: bool, is_searched: bool) -> Fate:
+        """Says what has become of a finding that could not be tried exactly. It is only absent, and
+        forgotten, if the command has made all tries that could have shown it."""
+        if is_found:
+            return "present"
+        if not is_searched:
+            return "untried"
+        self.forget(folder)
+        return "absent"
 
     def forget(self, folder: Path) -> None:
         shutil.rmtree(folder, ignore_errors=True)

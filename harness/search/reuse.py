@@ -99,11 +99,9 @@ class Reuse(Phase[Tried | InvalidInput]):
             cause = self._entries[folder].cause
             if note.fate == "present" and cause is None:  # it has now been kept under its name
                 self._ledger.forget(folder)
-            elif note.fate == "untried" and cause is not None and cause in found:
-                self._fates[folder] = EarlierFinding(note.name, "present")
-            elif note.fate == "untried" and is_whole:
-                self._fates[folder] = EarlierFinding(note.name, "absent", note.why)
-                self._ledger.forget(folder)
+            elif note.fate == "untried":
+                fate = self._ledger.settle(folder, cause is not None and cause in found, is_whole)
+                self._fates[folder] = EarlierFinding(note.name, fate, "" if fate == "present" else note.why)
 
     def notes(self) -> list[EarlierFinding]:
         names = [self._entries[folder].name for folder in self._left]

@@ -55,7 +55,7 @@ def holds_of(first: Observation, *others: Observation) -> list[Hold]:
     if is_twin or any(_turned_back(other, first) for other in others):
         theirs += first.own  # they will take the same path if they do not see the changes of the first
     conflicts = _Conflicts(theirs)
-    holds = []
+    holds: list[Hold] = []
     for steps in (first.own, first.of_jobs):
         evident = {step.name: _ranked(first, step, earlier) for step, earlier in _evident(steps, conflicts)}
         holds += evident.values()
