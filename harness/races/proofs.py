@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from stormcellar.checkers.serial.findings import Judged, Undecided
+from msgspec.structs import replace
+
+from stormcellar.checkers.serial.findings import Harm, Judged, SerialAnomaly, Undecided
 from stormcellar.harness.races.causes import Blamed, Played
 from stormcellar.harness.races.operations import RequestId
 from stormcellar.harness.races.results import Finding, Message, Proof, Symptom
 from stormcellar.harness.races.schedules import ScheduleRunner
+from stormcellar.harness.statements.footprints import footprint
 
 
 class NotJudged(Exception):
@@ -54,5 +57,18 @@ class Prover:
         return [blamed.explained() for blamed in self._blamed(answer, played)]
 
     def _blamed(self, answer: Judged, played: Played) -> list[Blamed]:
-        found = [Blamed(finding, played) for finding in answer.findings]
+        found = [Blamed(_as_it_counts(finding, played), played) for finding in answer.findings]
         return [blamed for blamed in found if blamed.kind != "lesser" or self._is_strict]
+
+
+def _as_it_counts(finding: SerialAnomaly, played: Played) -> SerialAnomaly:
+    """A request that is held before a read may answer with a newer value than in any serial order. The rows
+    are right, and a correct view that reports a counter's latest value does the same, so that is only a
+    lesser difference."""
+    held = played.executions[0].held
+    if finding.family != "response" or held is None:
+        return finding
+    uses = footprint(held)
+    if uses.commits or any(access.changes for access in uses.accesses):
+        return finding
+    return replace(finding, kind="other", harm=Harm.LESSER)

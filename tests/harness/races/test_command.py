@@ -193,12 +193,17 @@ def book():
         return "", 409
     return execute("UPDATE seats SET free = free - 1")
 
+@apps.flask.post("/add")
+def add():
+    execute("UPDATE seats SET free = free + 1")
+    return {"free": execute("SELECT free FROM seats")}
+
 @pytest.mark.parametrize("free", [9, 8, 1])
 def test_book(free):
     execute("DROP TABLE IF EXISTS seats")
     execute("CREATE TABLE seats (id int PRIMARY KEY, free int)")
     execute(f"INSERT INTO seats VALUES (1, {free})")
-    apps.flask.test_client().post("/book")
+    apps.flask.test_client().post("/add" if free == 8 else "/book")
 """
 ONLY_FOR_SQLITE = """
 import apps, pytest
@@ -412,10 +417,12 @@ def test_edits_end_earlier_results() -> None:
 
 
 def test_lookalike_at_limit_is_tried() -> None:
+    """`/add` is correct, although it answers with a newer value if it is held before its read."""
     copy("counters")
     Path("test_seats.py").write_text(LAST_SEAT)
     output = run("python -m pytest --races-db sqlite", 1)
     assert "from test_seats.py::test_book[1]" in output
+    assert "response to POST /add" not in output
     assert output.index("Found race: ") < output.index("RACE 1")
 
 
