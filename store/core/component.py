@@ -137,6 +137,10 @@ class NodeContext(ABC):
         """Cancel a timer; no effect if it has fired."""
         self._timers.cancel(token)
 
+    def page(self, usual: int) -> int:
+        """The size of a page or a batch, which is `usual` unless the options limit it."""
+        return min(usual, self.options.page_max)
+
     def next_rid(self) -> int:
         """A request number that this node has never used, restarts included."""
         self._last_rid += 1

@@ -37,6 +37,8 @@ class Options(Struct, frozen=True, kw_only=True):
     """The rate limit of anti-entropy, and of hint delivery."""
     transfer_per_second: int = 2_000
     """The rate limit, in records, at which a new owner pulls."""
+    page_max: int = 1 << 30
+    """Limits every page and batch of the background protocols. Tests lower it to reach the second page."""
     requests_bytes_max: int = 256 << 20
     """Memory for requests in progress and the answers to them."""
 

@@ -125,7 +125,7 @@ class StaleReads(Component):
         """Add the registers after the key `after`, some at a time."""
         if sums is not self._sums:
             return
-        page = self._node.journal.scan(ACCEPTOR, ACCEPTOR + after, SLICE_RECORDS)
+        page = self._node.journal.scan(ACCEPTOR, ACCEPTOR + after, self._node.page(SLICE_RECORDS))
         for key in [storage_key.removeprefix(ACCEPTOR) for storage_key in page]:
             try:
                 digest = digest_of(key, self._replica.acceptor(key).accepted)
@@ -133,7 +133,7 @@ class StaleReads(Component):
                 digest = self._node.rng.getrandbits(64)  # equals no other sum until its repair
             self._add(key, digest)
             self._through = key
-        self._complete = len(page) < SLICE_RECORDS
+        self._complete = len(page) < self._node.page(SLICE_RECORDS)
         if not self._complete:
             self._node.after(PAUSE_NANOS, lambda: self._count_on(sums, self._through))
 
@@ -236,10 +236,10 @@ class StaleReads(Component):
             }
             yield Sleep(SETTLE_NANOS)
             missed = [key for key, held in differing.items() if self._held(key) == held]
-            for start in range(0, len(missed), ALIGN_AT_ONCE):
+            for start in range(0, len(missed), self._node.page(ALIGN_AT_ONCE)):
                 ends = min(deadline, self._node.now + ANSWER_NANOS)
                 c = RequestContext(self._node, 0, ends)
-                some = missed[start : start + ALIGN_AT_ONCE]
+                some = missed[start : start + self._node.page(ALIGN_AT_ONCE)]
                 yield from run_all([settle(c, key, partial(self._alive, key)) for key in some])
 
     def _alive(self, key: str) -> Quorums:
@@ -257,10 +257,12 @@ class StaleReads(Component):
             self._itemize_data(peer, question)
             return
         entries = tuple([(key, self._held(key)) for key in self._keys(question.after)])
-        self._node.send(peer, Itemized(question.rid, entries, len(entries) == PAGE_KEYS))
+        self._node.send(peer, Itemized(question.rid, entries, len(entries) == self._node.page(PAGE_KEYS)))
 
     def _keys(self, after: str) -> list[str]:
-        page = self._node.journal.scan(ACCEPTOR, ACCEPTOR + max(after, AFTER_RESERVED), PAGE_KEYS)
+        page = self._node.journal.scan(
+            ACCEPTOR, ACCEPTOR + max(after, AFTER_RESERVED), self._node.page(PAGE_KEYS)
+        )
         return [storage_key.removeprefix(ACCEPTOR) for storage_key in page]
 
     def _held(self, key: str) -> int:

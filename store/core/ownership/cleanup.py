@@ -52,10 +52,15 @@ class Cleanup(Component):
         after, is_clean = "", True
         while place is self._node.placement:
             acceptors, data = (
-                [key.removeprefix(family) for key in self._node.journal.scan(family, family + after, PAGE)]
+                [
+                    key.removeprefix(family)
+                    for key in self._node.journal.scan(family, family + after, self._node.page(PAGE))
+                ]
                 for family in (ACCEPTOR, DATA)
             )
-            through = min([keys[-1] for keys in (acceptors, data) if len(keys) == PAGE], default=None)
+            through = min(
+                [keys[-1] for keys in (acceptors, data) if len(keys) == self._node.page(PAGE)], default=None
+            )
             for key in self._foreign(place, acceptors, through):
                 self._node.journal.put(ACCEPTOR + key, None)
                 self._dropped += 1

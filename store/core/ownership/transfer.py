@@ -126,7 +126,9 @@ class Transfer(Component):
                 self._node.journal.then(partial(self._node.begin, report))
                 return
             _, name = min(open_sources)  # the one that has failed least
-            question = Pull(self._node.next_rid(), place.epoch, self._sources[name].after, PAGE)
+            question = Pull(
+                self._node.next_rid(), place.epoch, self._sources[name].after, self._node.page(PAGE)
+            )
             page = yield from ask(name, question, ATTEMPT_NANOS)
             if place is not self._node.placement:
                 return
@@ -145,10 +147,10 @@ class Transfer(Component):
         for family in (ACCEPTOR, DATA):
             keys = [family]
             while True:
-                keys = self._node.journal.scan(family, keys[-1], PAGE)
+                keys = self._node.journal.scan(family, keys[-1], self._node.page(PAGE))
                 for key in keys:
                     self._replica.drop_leftover(key)
-                if len(keys) < PAGE:
+                if len(keys) < self._node.page(PAGE):
                     break
                 yield Sleep(0)
                 if place is not self._node.placement:
@@ -186,7 +188,9 @@ class Transfer(Component):
             except DamagedRecord:
                 self._replica.restore(key, record)
         while keys := [key for key in page.registers if key not in self._settled]:
-            [settled] = yield from run_all([self._settle(keys[:CONCURRENT_REGISTERS])], ATTEMPT_NANOS)
+            [settled] = yield from run_all(
+                [self._settle(keys[: self._node.page(CONCURRENT_REGISTERS)])], ATTEMPT_NANOS
+            )
             if place is self._node.placement:
                 self._settled.update(dict.fromkeys(settled))
                 yield Sleep(0 if settled else RETRY_NANOS)

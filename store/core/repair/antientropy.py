@@ -151,7 +151,7 @@ class AntiEntropy(Component):
             for some in _batches(branches, BRANCHES_ASKED_MAX):
                 slots, splits = yield from self._differing_slots(session, some)
                 session.outcome.differed = session.outcome.differed or bool(slots)
-                for few in _batches(slots, SLOTS_AT_ONCE):
+                for few in _batches(slots, self._node.page(SLOTS_AT_ONCE)):
                     yield from self._repair_slots(session, few, splits)
             session.outcome.equal = (yield from self._differing(peer, deadline)) == []
             session.outcome.silent = False
@@ -205,7 +205,9 @@ class AntiEntropy(Component):
             if self._node.write_refusal() is not None:
                 raise Interrupted
             sometimes("anti-entropy fetched records")
-            question = Obtain(self._node.next_rid(), session.epoch, tuple(wanted[:FETCH_KEYS]))
+            question = Obtain(
+                self._node.next_rid(), session.epoch, tuple(wanted[: self._node.page(FETCH_KEYS)])
+            )
             answer = yield from self._ask(session, question)
             if answer.covered > len(question.keys):
                 raise Interrupted
@@ -250,7 +252,7 @@ class AntiEntropy(Component):
         """The records of the first of `keys` that fit into a message; and the number of keys covered."""
         data: list[tuple[str, DataRecord]] = []
         size = count = 0
-        for key in keys[:FETCH_KEYS]:
+        for key in keys[: self._node.page(FETCH_KEYS)]:
             try:
                 record = self._replica.record(key)
             except DamagedRecord as damage:
@@ -285,9 +287,11 @@ class AntiEntropy(Component):
     def _itemize(self, peer: str, question: Itemize) -> None:
         if not self._can_answer(peer, question):
             return
-        page = self._forest.listing(peer, question.slots, question.after, PAGE_KEYS + 1, question.splits)
-        entries = tuple(page[:PAGE_KEYS])
-        self._node.send(peer, Itemized(question.rid, entries, len(page) > PAGE_KEYS))
+        page = self._forest.listing(
+            peer, question.slots, question.after, self._node.page(PAGE_KEYS) + 1, question.splits
+        )
+        entries = tuple(page[: self._node.page(PAGE_KEYS)])
+        self._node.send(peer, Itemized(question.rid, entries, len(page) > self._node.page(PAGE_KEYS)))
 
     def _obtain(self, peer: str, question: Obtain) -> None:
         data, covered = self._page(question.keys)

@@ -98,9 +98,9 @@ class Collector(Component):
     def _tombstones(self) -> Iterator[Page]:
         last = self._node.now - self._grace
         ripe = list(takewhile(lambda key: self._since[key] <= last, self._since))
-        for start in range(0, len(ripe), TOMBSTONES):
+        for start in range(0, len(ripe), self._node.page(TOMBSTONES)):
             page: Page = {}
-            for key in ripe[start : start + TOMBSTONES] if self._inventory.ready() else ():
+            for key in ripe[start : start + self._node.page(TOMBSTONES)] if self._inventory.ready() else ():
                 peers = self._to_ask(key, self._since.get(key, self._node.now))
                 if peers and self._is_old_tombstone(key):
                     page.setdefault(peers, []).append((key, self._inventory.forest.digest(key)))
@@ -112,8 +112,8 @@ class Collector(Component):
         after, deleted, more = AFTER_RESERVED, 0, self._node.epoch > 0
         while more:
             page: Page = {}
-            stored, size = self._node.journal.scan(ACCEPTOR, ACCEPTOR + after, REGISTERS), 0
-            more = len(stored) == REGISTERS
+            stored, size = self._node.journal.scan(ACCEPTOR, ACCEPTOR + after, self._node.page(REGISTERS)), 0
+            more = len(stored) == self._node.page(REGISTERS)
             for after in [storage_key.removeprefix(ACCEPTOR) for storage_key in stored]:
                 try:
                     held = self._replica.acceptor(after)

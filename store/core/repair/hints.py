@@ -133,13 +133,13 @@ class Hints(Component):
 
     def _load(self, after: str) -> None:
         """Rebuilds the index, page by page."""
-        page = self._node.journal.scan(HINT, after, PAGE_HINTS)
+        page = self._node.journal.scan(HINT, after, self._node.page(PAGE_HINTS))
         for storage_key in page:
             target, _, key = storage_key[len(HINT) :].partition("/")
             hint = self._read(target, key)
             if hint is not None:
                 self._remember(key, hint, None)
-        if len(page) == PAGE_HINTS:
+        if len(page) == self._node.page(PAGE_HINTS):
             self._node.after(PAUSE_NANOS, lambda: self._load(page[-1]))
         else:
             self._loaded = True
@@ -193,8 +193,8 @@ class Hints(Component):
     def _deliver(self, target: str) -> Procedure[None]:
         """Delivers batches that grow with each success. After a failure the rest waits for the next round."""
         keys, count = list(self._kept[target]), 1
-        for start in range(0, len(keys), PAGE_HINTS):
-            ready = self._ready(target, keys[start : start + PAGE_HINTS])
+        for start in range(0, len(keys), self._node.page(PAGE_HINTS)):
+            ready = self._ready(target, keys[start : start + self._node.page(PAGE_HINTS)])
             while ready and count:
                 batch: list[tuple[str, DataRecord]] = []
                 size = 0
@@ -205,7 +205,7 @@ class Hints(Component):
                         size += size_of(hint)
                     del ready[0]
                 well = yield from self._hand_over(target, batch)
-                count = min(2 * count, BATCH_HINTS_MAX) if well else 0
+                count = min(2 * count, self._node.page(BATCH_HINTS_MAX)) if well else 0
             yield Sleep(PAUSE_NANOS)
 
     def _ready(self, target: str, keys: list[str]) -> list[str]:

@@ -63,14 +63,14 @@ class Inventory:
         return peer in others(self._node.placement, self._node.name, key)
 
     def _read_on(self, after: str) -> None:
-        page = self._node.journal.scan(DATA, after, SLICE_RECORDS)
+        page = self._node.journal.scan(DATA, after, self._node.page(SLICE_RECORDS))
         for storage_key in page:
             key = storage_key[len(DATA) :]
             try:
                 self._changed(key, self._replica.record(key))
             except DamagedRecord:
                 self._damaged(storage_key)
-        if len(page) == SLICE_RECORDS:
+        if len(page) == self._node.page(SLICE_RECORDS):
             self._node.after(PAUSE_NANOS, lambda: self._read_on(page[-1]))
         else:
             self._read = True

@@ -67,8 +67,8 @@ class Expiries(Component):
 
     def _search(self, after: str = AFTER_RESERVED) -> None:
         """Reads a page of registers, and then the next one."""
-        page, size = self._node.journal.scan(ACCEPTOR, ACCEPTOR + after, PAGE), 0
-        self._is_searching = len(page) == PAGE
+        page, size = self._node.journal.scan(ACCEPTOR, ACCEPTOR + after, self._node.page(PAGE)), 0
+        self._is_searching = len(page) == self._node.page(PAGE)
         for storage_key in page:
             if size > PAGE_BYTES:
                 self._is_searching = True
@@ -131,7 +131,9 @@ class Expiries(Component):
     def _overdue(self, now_ms: int) -> list[str]:
         """Takes the next keys that are due, and returns those that have not been renewed or replaced."""
         overdue = []
-        for key in dict.fromkeys([key for queue in self._queues for key in queue.take(now_ms, BATCH)]):
+        for key in dict.fromkeys(
+            [key for queue in self._queues for key in queue.take(now_ms, self._node.page(BATCH))]
+        ):
             state = self._state(key)
             if state is not None and state.expires_ms > now_ms:
                 self._expires(key, state.expires_ms)

@@ -75,7 +75,7 @@ class Locks(Component):
     def _recover(self) -> None:
         """Try to end the transactions that hold keys for long, some at a time. All have a turn before one has
         another."""
-        due = list(islice(self._due(), BATCH))
+        due = list(islice(self._due(), self._node.page(BATCH)))
         for key in due:
             self._held[key] = self._held.pop(key)
 

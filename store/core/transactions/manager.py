@@ -204,7 +204,7 @@ class Transactions(Component):
     def _resume(self, after: str) -> None:
         """End the transactions that this node had decided to commit, a page at a time. One with a damaged
         record stays in doubt."""
-        page = self._node.journal.scan(DECISIONS, after, PAGE)
+        page = self._node.journal.scan(DECISIONS, after, self._node.page(PAGE))
         for storage_key in page:
             keys = self._node.journal.readable_note(storage_key)
             if keys is not None:

@@ -67,7 +67,7 @@ class ChangeLogs(Component):
             self._node.send(peer, Changed(asked.number, log.session, log.position, (), True, has_registers))
             return
         newer = list(takewhile(lambda key: log.keys[key] > asked.position, reversed(log.keys)))
-        keys = tuple(newer[::-1][:PAGE])
+        keys = tuple(newer[::-1][: self._node.page(PAGE)])
         if not keys:
             log.subscribers[peer, asked.number] = self._node.now
         position = log.keys[keys[-1]] if keys else log.position
@@ -104,7 +104,7 @@ class ChangeLogs(Component):
         self._keys += log.keys.pop(key, None) is None
         log.position += 1
         log.keys[key] = log.position
-        if len(log.keys) > LOG_KEYS_MAX or (self._keys > KEYS_MAX and len(log.keys) > 1):
+        if len(log.keys) > self._node.page(LOG_KEYS_MAX) or (self._keys > KEYS_MAX and len(log.keys) > 1):
             log.forgotten = log.keys.pop(next(iter(log.keys)))
             self._keys -= 1
         for peer, number in log.subscribers:
