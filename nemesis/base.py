@@ -69,6 +69,8 @@ class Fault(ABC):
     skews_clocks: ClassVar[bool] = False
     loses_copies: ClassVar[bool] = False
     """Acknowledged data may be lost where no two replicas are sure to have it."""
+    needs_fresh_keys: ClassVar[bool] = False
+    """It can only lose the last few writes, so some writes must go to keys that nobody overwrites."""
     forgetting: ClassVar[frozenset[str]] = frozenset()
     """The kinds after which a node may serve although it has forgotten what it acknowledged. Correct quorum
     systems lose data then, so `harness fuzz` chooses these kinds only if the user asks for them."""

@@ -29,6 +29,7 @@ from stormcellar.nemesis.packets import PacketsFault
 from stormcellar.nemesis.partition import ClientsFault, PartitionFault
 from stormcellar.nemesis.processes import KillFault, PauseFault, PowerFault, RestartFault
 from stormcellar.nemesis.requests import CancelFault, DisconnectFault, ResetFault, SlowFault
+from stormcellar.nemesis.stall import PowerStallFault
 from stormcellar.nemesis.steps import PowerStepFault, StepFault
 from stormcellar.nemesis.stress import StressFault
 from stormcellar.nemesis.targets import Target, now_s
@@ -50,6 +51,7 @@ FAULTS: Final[dict[str, type[Fault]]] = {
         RotFault,
         StepFault,
         PowerStepFault,
+        PowerStallFault,
         PowerFault,
         FilesFault,
         WorkerFault,

@@ -51,6 +51,7 @@ RUNS = {
         Run("register", "linearizable", "clients,restart", 300),
         Run("register", "linearizable", "step", 300),
         Run("kv", "quorum", "power-step", 300),
+        Run("register", "linearizable", "power-stall", 300),
         Run("kv", "quorum", "partition,kill,pause", 300),
         Run("kv", "quorum,sloppy", "partition,kill,pause", 300),
         Run("kv", "quorum", "membership,packets", 300),

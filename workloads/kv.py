@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.convergence import Convergence
 from stormcellar.checkers.final_reads import by_writes
 from stormcellar.checkers.history import Op
@@ -17,6 +19,9 @@ from stormcellar.checkers.linear import Linearizable, Stream
 from stormcellar.checkers.models import CasRegister
 from stormcellar.checkers.staleness import Staleness
 from stormcellar.checkers.verdict import Checker
+from stormcellar.harness.core.generators import numbered
+from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.seeded import mix64
 from stormcellar.workloads.final_reads import final_reads_checker
 from stormcellar.workloads.level_workload import RandomOperations, ReadWriteWorkload
 
@@ -24,6 +29,8 @@ KEYS: Final = 20
 RESTING_KEYS: Final = 10
 RESTING_AFTER: Final = 100
 """The first operations have keys of their own, so that some deletions get old enough to be dropped."""
+DELETED_AFTER: Final = 20
+"""The operations between the write of a fresh key and its deletion."""
 
 
 class KvWorkload(RandomOperations, ReadWriteWorkload):
@@ -40,6 +47,25 @@ class KvWorkload(RandomOperations, ReadWriteWorkload):
         if not draw >> 63:
             return Op(f="read", key=key)
         return Op(f="write", key=key, value=i + 1 if (draw >> 40) % 8 else None)
+
+    def generator(self, seed: int) -> Generator:
+        if not (one_in := self.fresh_one_in(seed)):
+            return super().generator(seed)
+        return numbered(lambda i: self._with_fresh_keys(i, seed, one_in))
+
+    def _with_fresh_keys(self, i: int, seed: int, one_in: int) -> Op:
+        """One write in `one_in` gets a key of its own. Half of these keys are deleted a little later, and
+        nothing hides the loss of that deletion either."""
+
+        def is_fresh(number: int) -> bool:
+            is_write = self.operation(number, mix64(seed, number)).value is not None
+            return is_write and (mix64(seed, number) >> 20) % one_in == 0
+
+        earlier = i - DELETED_AFTER
+        if earlier >= 0 and earlier % 2 == 0 and is_fresh(earlier):
+            return Op(f="write", key=f"f{earlier}")
+        op = self.operation(i, mix64(seed, i))
+        return replace(op, key=f"f{i}") if is_fresh(i) else op
 
     def checkers(self) -> list[Checker]:
         final = final_reads_checker(self.level, by_writes)

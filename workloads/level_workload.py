@@ -12,7 +12,7 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import numbered
 from stormcellar.harness.core.generators.generator import Generator
-from stormcellar.harness.core.generators.seeded import mix64
+from stormcellar.harness.core.generators.seeded import choice, fork, mix64
 from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.harness.core.interfaces.workload import Steps, Workload
 from stormcellar.levels import parse_level
@@ -25,6 +25,7 @@ from stormcellar.workloads.final_reads import (
 from stormcellar.workloads.integers import int_or_text
 
 LINEARIZABLE: Final = "linearizable"
+FRESH_ONE_IN: Final = (2, 5, 10)
 ALL_RANGES: Final = tuple([f"range{number}" for number in range(200)])
 """Stands for the keys of an operation that needs a quorum in every range of the ring, such as a scan."""
 
@@ -109,6 +110,13 @@ class ReadWriteWorkload(ReadableWorkload):
     """Registers of positive integers; a `write` of None deletes the key."""
 
     operations: tuple[str, ...] = ("write",)
+    has_fresh_keys = False
+    """Whether some writes go to keys that are never written again, so that nothing can hide their loss."""
+
+    def fresh_one_in(self, seed: int) -> int:
+        """How many writes there are for each one to a fresh key, or 0 if there are no fresh keys. It varies,
+        because races need the writes that compete for a key."""
+        return choice(fork(seed, "fresh keys"), FRESH_ONE_IN) if self.has_fresh_keys else 0
 
     def change(self, op: Op) -> Steps:
         yield Call("delete", op.key) if op.value is None else Call("write", op.key, (op.value,))

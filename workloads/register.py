@@ -29,7 +29,7 @@ class RegisterWorkload(ReadWriteWorkload):
 
     def generator(self, seed: int) -> Generator:
         operations = ("read", "read", "write", "cas") if self._linearizable else ("read", "write")
-        return Keyed(operations, seed, "r")
+        return Keyed(operations, seed, "r", fresh_one_in=self.fresh_one_in(seed))
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         return read_everywhere(keys_of(history))

@@ -88,6 +88,9 @@ class Recording(Bare):
     async def fail_steps(self, *values):
         return self._tell("fail_steps", values)
 
+    async def stall_disks(self, stall):
+        return self._tell("stall_disks", stall)
+
     async def end_step_faults(self):
         return self._tell("end_step_faults", None)
 

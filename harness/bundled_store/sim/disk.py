@@ -2,9 +2,9 @@
 
 One commit runs at a time. It takes a random time and contains all records that were persisted before it
 began. A crash loses the records that wait, and keeps a random prefix of the running commit: records are
-written in order, so none survives without all before it. A full disk commits nothing and drops nothing. A
-damaged record is still listed, but cannot be read until it is written again. Undetected damage is left out,
-as the real storage has checksums.
+written in order, so none survives without all before it. A stalled disk keeps none of it. A full disk commits
+nothing and drops nothing. A damaged record is still listed, but cannot be read until it is written again.
+Undetected damage is left out, as the real storage has checksums.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from stormcellar.harness.bundled_store.sim.payloads import CommitPayload
-from stormcellar.harness.core.world.disk import DiskState
+from stormcellar.harness.core.world.disk import STALLED, DiskState
 from stormcellar.harness.core.world.failpoints import Failpoints
 from stormcellar.harness.core.world.world import US, World
 from stormcellar.harness.statements.node_steps import NodeStep
@@ -113,7 +113,8 @@ class SimDisk(DiskState):
 
     def crash(self) -> int:
         """Loses what is not durable; returns the number of lost records."""
-        survive = self._rng.randint(0, len(self._committing) if self._torn else 0)
+        may_tear = self._torn and self.slowness < STALLED
+        survive = self._rng.randint(0, len(self._committing) if may_tear else 0)
         lost = len(self._committing) - survive + len(self._waiting)
         self._keep(self._committing[:survive])
         self._committing, self._waiting = [], []

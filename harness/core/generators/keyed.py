@@ -30,7 +30,7 @@ UNIQUE: Final = frozenset({"write", "put", "append", "add", "increment", "enqueu
 class Keyed(Struct, frozen=True):
     """Endless operations of the kinds `fs`, each with equal probability. `latest` has the last known values
     of the current keys, so that some cas operations succeed. `amount`: the value of each `add`, instead of a
-    unique one."""
+    unique one. One write in `fresh_one_in` goes to a key that is never written again; 0 means none."""
 
     fs: tuple[str, ...]
     seed: int
@@ -39,6 +39,7 @@ class Keyed(Struct, frozen=True):
     answered: int = 0
     latest: tuple[tuple[str, int], ...] = ()
     amount: int | None = None
+    fresh_one_in: int = 0
 
     def op(self, ctx: Context) -> Answer:
         if not ctx.free:
@@ -50,6 +51,8 @@ class Keyed(Struct, frozen=True):
         f = self.fs[(draw >> 32) % len(self.fs)]
         if ctx.rush and (draw >> 16) % 4 and (writes := [f for f in self.fs if f in UNIQUE]):
             f, key = writes[0], f"{self.prefix}-{ctx.time // 1_000_000_000}s-{thread}"
+        elif self.fresh_one_in and f in UNIQUE and (draw >> 48) % self.fresh_one_in == 0:
+            key = f"{self.prefix}-{self.count}"
         op = Op(time=ctx.time, process=ctx.processes[thread], f=f, key=key, value=self._value(f, key, draw))
         return op, replace(self, count=self.count + 1)
 
@@ -72,7 +75,8 @@ class Keyed(Struct, frozen=True):
             return self
         value = event.value[1] if event.f == "cas" else event.value
         latest = self.latest
-        if isinstance(value, int) and "cas" in self.fs:
+        is_fresh = self.fresh_one_in and event.key.startswith(f"{self.prefix}-")
+        if isinstance(value, int) and "cas" in self.fs and not is_fresh:
             others = [item for item in latest if item[0] != event.key]
             latest = (*others, (event.key, value))[-KEYS_IN_USE:]
         return replace(self, answered=self.answered + 1, latest=latest)

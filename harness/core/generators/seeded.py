@@ -32,6 +32,11 @@ def uniform_int(seed: int, n: int, i: int = 0) -> int:
     return mix64(seed, i) * n >> 64
 
 
+def log_uniform(seed: int, least: float, most: float) -> float:
+    """A number between these positive limits, in which every order of magnitude is equally likely."""
+    return float(least * (most / least) ** (mix64(seed, 0) / _MASK))
+
+
 def choice(seed: int, options: Sequence[T]) -> T:
     """A random one of `options`."""
     return options[uniform_int(seed, len(options))]

@@ -499,6 +499,18 @@ class StepFailure(NamedTuple):
     wait_s: float
 
 
+class DiskStall(Struct, frozen=True, omit_defaults=True):
+    """Once `spared_syncs` have begun at the `nodes`, no further sync finishes there. Their power fails
+    `stall_ms` after the first of those, and the nodes in `isolated` are then cut off. `target` is the one
+    for which the nodes were chosen."""
+
+    target: str
+    nodes: list[str]
+    stall_ms: int
+    spared_syncs: int = 0
+    isolated: list[str] = field(default_factory=list)
+
+
 @runtime_checkable
 class FailsSteps(Protocol):
     def step_names(self) -> list[str]:
@@ -508,6 +520,12 @@ class FailsSteps(Protocol):
         """Returns when the last failpoint has struck, or its step has not come."""
 
     async def end_step_faults(self) -> Evidence: ...
+
+
+@runtime_checkable
+class StallsDisks(FailsSteps, Protocol):
+    async def stall_disks(self, stall: DiskStall) -> Evidence:
+        """Returns when the nodes have lost their power and restarted."""
 
 
 @runtime_checkable

@@ -120,7 +120,8 @@ class RequestedFault(NamedTuple):
     `begins`, `ends`: the `f`s of its operations that inject and that heal. `undone_by`: those of other faults
     that heal it as well, and whose evidence is about the other fault. `effects`: by `f`, of all operations
     but `ends`. `crashes`: it ends processes without warning, after which acknowledged data must still be
-    readable. `choices`: the items of `--faults`, if several ask for this fault with different choices."""
+    readable. `choices`: the items of `--faults`, if several ask for this fault with different choices.
+    `awaits_sync`: it waits for a write by itself, so clients need not rush before it."""
 
     name: str
     begins: frozenset[str]
@@ -129,6 +130,7 @@ class RequestedFault(NamedTuple):
     effects: Mapping[str, Effect] = {}
     crashes: bool = False
     choices: tuple[str, ...] = ()
+    awaits_sync: bool = False
 
     @property
     def operations(self) -> frozenset[str]:

@@ -19,7 +19,7 @@ from stormcellar.checkers.verdict import Status, Verdict, worst
 from stormcellar.harness.core.interfaces.cluster import chosen
 from stormcellar.harness.core.interfaces.fault import RequestedFault, asked_by
 
-OF_STEPS: Final = ("step", "power-step")
+OF_STEPS: Final = ("step", "power-step", "power-stall")
 
 
 class FaultEntry(Struct, frozen=True):

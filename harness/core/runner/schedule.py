@@ -221,8 +221,9 @@ def _storm(plan: Plan, requests: Generator, faults: Faults, seed: int, in_bursts
     planned = continued(time_limit(plan.time_limit_s, injections), again)
     if away := nodes_away(plan):
         planned = sequence(planned, faults.repair_others(away, seed), sleep(SERVE_S))
-    if in_bursts:
-        healings = frozenset[str]().union(*(fault.ends for fault in faults.requested))
+    waiting = [fault.begins for fault in faults.requested if fault.awaits_sync]
+    if in_bursts or waiting:  # these come so often that a rush before each would be most of the run
+        calm = frozenset[str]().union(*(fault.ends for fault in faults.requested), *waiting)
         size = BURST_PER_CLIENT * plan.concurrency
-        return burst(size, 2 * RUSH_S, healings, requests, nemesis(planned), until_over=True)
+        return burst(size, 2 * RUSH_S, calm, requests, nemesis(planned), until_over=True)
     return rush(RUSH_S, requests, nemesis(planned), until_over=True)

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
 
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
+
+STALLED: Final = 1e5
+"""The slowness of a disk whose syncs outlast every stall."""
 
 
 @dataclass(slots=True)

@@ -12,7 +12,7 @@ from typing import Final
 
 from stormcellar.harness.core.interfaces.cluster import Failpoint, listed
 from stormcellar.harness.core.world.network import Network
-from stormcellar.harness.core.world.world import MS, World
+from stormcellar.harness.core.world.world import MS, Future, World
 from stormcellar.harness.statements.node_steps import NodeStep, Payload, Plain
 
 STEPS_MAX: Final = 200_000
@@ -39,11 +39,15 @@ class Failpoints:
         self.crashed: dict[str, int] = {}
         """The time at which each node crashes. A process asks for several things at once, so it may seem to
         send more after that, which must get nowhere."""
+        self.stalled: Sequence[str] = ()
+        """The nodes whose syncs do not finish."""
+        self.stalled_syncs: list[NodeStep] = []
         self.world = world
         self._network = network
         self._nodes = nodes
         self._halt = halt
         self._to_forget: NodeStep | None = None
+        self._awaited_sync: tuple[Sequence[str], Future[None]] | None = None
         self._underway: dict[tuple[int, str], tuple[object, NodeStep]] = {}
 
     def begin(self) -> None:
@@ -64,6 +68,8 @@ class Failpoints:
         self.steps.append(step)
         if self.is_counting:
             self.seen[step.payload.name] += 1
+        if step.kind == "sync":
+            self._sync_begins(step)
         if self._to_forget is not None:
             self._forget_after(step, self._to_forget)
         elif self.armed and self._is_due(step, self.armed[0]):
@@ -95,6 +101,21 @@ class Failpoints:
             underway[1].arrived_ns = self.world.now
 
     # Failures ------------------------------------------------------------------------------------------
+
+    async def until_sync(self, nodes: Sequence[str], most_ns: int) -> None:
+        """Waits until one of these nodes begins a sync, but no longer than `most_ns`."""
+        begun: Future[None] = Future(self.world)
+        self._awaited_sync = nodes, begun
+        self.world.at(self.world.now + most_ns, begun.resolve, None)
+        await begun
+        self._awaited_sync = None
+
+    def _sync_begins(self, step: NodeStep) -> None:
+        if step.sender in self.stalled:
+            step.fate = "stalled until the power failed"
+            self.stalled_syncs.append(step)
+        if self._awaited_sync is not None and step.sender in self._awaited_sync[0]:
+            self.world.at(step.sent_ns, self._awaited_sync[1].resolve, None)
 
     def _is_due(self, step: NodeStep, point: Failpoint) -> bool:
         if step.payload.name != point.step or (step.sender, step.receiver) in self._network.blocked:

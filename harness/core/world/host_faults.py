@@ -166,6 +166,13 @@ class HostFaults(ABC, Generic[H]):
             host.slow(SLOW_FACTOR)
         return Evidence(bool(nodes), f"commits take {SLOW_FACTOR:g} times as long at: {listed(list(nodes))}")
 
+    def _set_slowness(self, node: str, factor: float) -> float:
+        """Returns the previous slowness of the node's disk."""
+        host = self._hosts[node]
+        previous = host.disk.slowness
+        host.slow(factor)
+        return previous
+
     async def mend_disks(self) -> Evidence:
         mended = []
         for host in self._named(self._hosts):

@@ -1,4 +1,4 @@
-"""The fault `step` on a cluster whose messages pass through the simulated network."""
+"""The faults `step` and `power-stall` on a cluster whose messages pass through the simulated network."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from itertools import islice
 from typing import Final
 
 from stormcellar.checkers.operations import counted
-from stormcellar.harness.core.interfaces.cluster import Evidence, NodeState, StepFailure, listed
+from stormcellar.harness.core.interfaces.cluster import DiskStall, Evidence, NodeState, StepFailure, listed
+from stormcellar.harness.core.world.disk import STALLED
 from stormcellar.harness.core.world.failpoints import Failpoints
 from stormcellar.harness.core.world.world import MS, SECOND
 
@@ -17,10 +18,13 @@ POLL_NS: Final = 5 * MS
 SETTLE_NS: Final = 150 * MS
 """The time for the burst of writes before a fault to reach all nodes, so that any of them can be elected."""
 RECENT_STEPS: Final = 60
+SYNC_WAIT_NS: Final = SECOND
+"""Stalled disks wait this long for their first sync."""
+NO_SYNCS: Final = "raise --rate; if the nodes never sync, use the fault power instead"
 
 
 class StepFaults(ABC):
-    """Implements `FailsSteps`."""
+    """Implements `FailsSteps` and `StallsDisks`."""
 
     failpoints: Failpoints
     nodes: tuple[str, ...]
@@ -43,6 +47,11 @@ class StepFaults(ABC):
     @abstractmethod
     async def _start_at_once(self, node: str) -> None:
         """Takes as little time as possible, so that the node meets the messages of the same election."""
+
+    def _set_slowness(self, node: str, factor: float) -> float:
+        """Sets the slowness of the node's disk, and returns the previous one. Only clusters with `Power`
+        have disks."""
+        raise NotImplementedError
 
     def _halt(self, node: str) -> None:
         if self._state(node) == "up":  # otherwise another fault has it
@@ -77,6 +86,32 @@ class StepFaults(ABC):
             return Evidence(False, missed, remedy="name another step or occasion, or raise --fault-interval")
         finally:
             points.disarm()
+
+    async def stall_disks(self, stall: DiskStall) -> Evidence:
+        """The power fails even if no sync has come, because one may be about to begin."""
+        points, world = self.failpoints, self.failpoints.world
+        if not (running := [node for node in stall.nodes if self._state(node) == "up"]):
+            return Evidence(False, f"not running: {listed(stall.nodes)}", begun=False)
+        for _ in range(stall.spared_syncs):
+            await points.until_sync(running, SYNC_WAIT_NS)
+        points.stalled, points.stalled_syncs = running, []
+        usual = {node: self._set_slowness(node, STALLED) for node in running}
+        points.note(f"the {'disk' if len(running) == 1 else 'disks'} of {listed(running)} stalled", world.now)
+        await points.until_sync(running, SYNC_WAIT_NS)
+        await world.sleep(stall.stall_ms * MS)
+        self._loses_power, points.stalled = True, ()
+        points.crash(running, world.now)
+        await world.sleep(MS)
+        for node in stall.isolated:
+            points.cut_off(node)
+        for node, slowness in usual.items():
+            self._set_slowness(node, slowness)
+        await self._restart(running)
+        if not points.stalled_syncs:
+            return Evidence(False, f"no sync began within {SYNC_WAIT_NS / SECOND:g} s", remedy=NO_SYNCS)
+        syncing = listed(sorted({step.sender for step in points.stalled_syncs}))
+        points.struck = [f"{counted(len(points.stalled_syncs), 'sync')} of {syncing} never finished"]
+        return Evidence(True, points.struck[0])
 
     async def end_step_faults(self) -> Evidence:
         """Also starts a node again that has exited after its restart, as the other faults do."""

@@ -50,7 +50,7 @@ from stormcellar.nemesis.own import fault_of
 from stormcellar.nemesis.targets import check_roles
 from stormcellar.workloads import by_name
 from stormcellar.workloads.by_name import WEAK, WORKLOADS, Expected
-from stormcellar.workloads.level_workload import LINEARIZABLE
+from stormcellar.workloads.level_workload import LINEARIZABLE, ReadWriteWorkload
 from stormcellar.workloads.transactions import STRICT, within_sessions
 
 __all__ = ["AMOUNTS", "CLUSTERS", "FAULTS", "WORKLOADS", "Pieces", "assemble"]
@@ -292,6 +292,8 @@ def workload_of(plan: Plan) -> Workload:
     except ValueError as error:
         raise PlanError(f"--workload: {error}") from None
     workload.level = plan.levels[0]
+    if isinstance(workload, ReadWriteWorkload):
+        workload.has_fresh_keys = any(fault.needs_fresh_keys for fault in _declared(plan.fault_specs))
     return workload
 
 

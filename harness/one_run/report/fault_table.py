@@ -96,6 +96,12 @@ def _parameter(name: str, chosen: Any) -> str:
         return _grudge(chosen)
     if isinstance(chosen, Mapping):
         return ", ".join(f"{node} {_offset(name, amount)}" for node, amount in chosen.items())
+    if name == "isolated" and isinstance(chosen, (list, tuple)):
+        return f"{' '.join(map(str, chosen))} cut off afterwards"
+    if name == "stall_ms":
+        return f"stalled for {chosen} ms"
+    if name == "spared_syncs" and isinstance(chosen, int):
+        return f"from sync {chosen + 1} on"
     if isinstance(chosen, (list, tuple)):
         return " ".join(map(str, chosen))
     if isinstance(chosen, (int, float)) and name in ("fraction", "delay_ms"):

@@ -2,6 +2,7 @@
 
 early_ack   the leader acknowledges a write when it is on its own disk, before a follower has it
 late_vote   a vote reaches the disk only with the next entry, so a node that restarts in between votes again
+late_sync   a follower confirms entries a millisecond before it syncs them
 no_elections  a node that has restarted never stands for election
 """
 
@@ -136,7 +137,10 @@ class Node:
         for index, entry in enumerate(entries, start):
             if index >= len(self.log) or self.log[index][0] != entry[0]:
                 self.log[index:] = entries[index - start :]
-                self.save(index)
+                if BUG == "late_sync":
+                    asyncio.get_running_loop().call_later(0.001, self.save, index)
+                else:
+                    self.save(index)
                 break
         self.commit(min(commit, start + len(entries) - 1))
         return True
