@@ -108,11 +108,10 @@ campaign: .venv/dev.stamp
 	$(BIN)/python -m tests.campaign transactions --seeds $$(($(SEEDS) * 10)) --first $(FIRST)
 	STORMCELLAR_VOYAGES=$$(($(SEEDS) * 2)) STORMCELLAR_FIRST_SEED=$(FIRST) $(BIN)/python $(PYTEST) -q -n logical $(TESTS)
 
-# How soon each planted bug of the store and of some services is found. Replaces the tables of benchmarks/mutants.md.
+# Prints the table of benchmarks/mutants.md: how soon a search finds each planted bug of the store without any help.
 ALL_MUTANTS := $(sort $(wildcard tests/mutants/*.toml))
 mutants: .venv/dev.stamp
-	sed -i '/^## /,$$d' benchmarks/mutants.md
-	$(BIN)/harness fuzz $(addprefix --mutants ,$(ALL_MUTANTS)) >>benchmarks/mutants.md
+	$(BIN)/python -m benchmarks.unaided $(ALL_MUTANTS)
 
 # The checkers of linearizability and isolation against some that try every order; damaged files.
 HISTORIES ?= 100000

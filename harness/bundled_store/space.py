@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import cached_property
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, NamedTuple
 
 from stormcellar.checkers.ladder import LINEARIZABLE
-from stormcellar.harness.core.generators.seeded import choice, fork
+from stormcellar.harness.core.generators.seeded import choice, fork, log_uniform
 from stormcellar.harness.core.interfaces.fault import FaultSpec
-from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.plan.plan import Plan, node_names
 from stormcellar.harness.search.fuzz.rules import Remedy, Rule, delay_ms, without
 from stormcellar.harness.search.fuzz.space import AT_ALL_LEVELS, CONCURRENCIES, Space
+from stormcellar.harness.search.fuzz.swarm import STALL, few_faults, strikes
 from stormcellar.levels import SLOPPY
 from stormcellar.old_names import keep_attributes
 
@@ -28,6 +29,9 @@ STORE_WORKLOADS: Final = (
 )
 """Each as often as its share. The workload is chosen before the level, because otherwise the few that fit all
 levels would get most runs."""
+INTERVAL_MIN_S: Final = 0.05
+ATTEMPTS_PER_FAULT: Final = 5
+"""If this many proposals with a fault have not fitted the user's settings, it is the next fault's turn."""
 LEAVE: Final = "membership:leave"
 TWO_PHASE: Final = "commit=two-phase"
 NO_HINTS: Final = "hints=false"
@@ -40,24 +44,94 @@ SLOW_MS: Final = 3
 """Messages with this much delay make operations slow."""
 
 
+class Pace(NamedTuple):
+    """The ranges of a run's length, of its operations, and of the injections of each of its faults."""
+
+    length_s: tuple[float, float]
+    operations: tuple[int, int]
+    injections: tuple[int, int]
+
+
+USUAL: Final = Pace((1, 20), (100, 600), (2, 12))
+CROWDED: Final = Pace((0.3, 3), (300, 800), (2, 12))
+"""Without faults, only operations that overlap can go wrong."""
+STALLING: Final = Pace((1, 5), (200, 800), (10, 50))
+"""Stalls need many operations at once, rather than time."""
+CHANGING: Final = Pace((6, 20), (100, 400), (3, 12))
+"""A change of the members takes seconds, during which the clients continue at their rate."""
+
+
 class StoreSpace(Space):
-    options: ClassVar = {**Space.options, "replication": (3, 3, 3, 5), "repair": ("all", "majority")}
+    """Each seed is a small world of its own. It has a few kinds of fault, and its length, its load and the
+    rate of its faults each vary over orders of magnitude."""
+
+    options: ClassVar = {
+        "nodes": tuple(map(node_names, (3, 3, 3, 3, 3, 3, 4, 5, 5, 7))),
+        "concurrency": (3, 6, 6, 10, 20),
+        "replication": (3, 3, 3, 5),
+        "repair": ("all",) * 5 + ("majority",),
+    }
     pairs: ClassVar = {
-        **Space.pairs,
+        "world": {
+            **Space.pairs["world"],
+            "latency": ("", "", "", "", "0", "0", "0", "3"),
+            "jitter": ("", "", "", "", "", "0", "3", "3"),
+            "duplicate": ("", "", "", "", "0.1", "0.5"),
+        },
         "set": {
-            "commit": ("", "two-phase"),
+            "commit": ("", "", "", "two-phase"),
             "gossip": ("", "", "", "false"),
             "scrub": ("", "", "", "false"),
             "hints": ("", "", "", "false"),
             "compare": ("", "", "", "false"),
         },
     }
+    related = ("faults", "time_limit_s", "rate", "fault_interval_s")
     operations_max = 2000
 
-    def proposal(self, number: int, seed: int) -> dict[str, Any]:
+    @property
+    def needs_aimed_tries(self) -> bool:
+        """The store's steps are so frequent that its random runs strike them all, unless the user has chosen
+        their faults."""
+        return "faults" in self.given
+
+    def proposal(self, number: int, seed: int, attempt: int = 0) -> dict[str, Any]:
         """A subclass of the store may have other settings, and need not work with a majority."""
-        own = () if self.usual.system == Plan().system else ("repair", "set")
-        return {name: value for name, value in super().proposal(number, seed).items() if name not in own}
+        own = [] if self.usual.system == Plan().system else ["repair", "set"]
+        own += [] if self.takes_settings else ["set"]
+        available = [*self.supported, *strikes(self)]
+        faults = few_faults(available, self.usual.seed + attempt // ATTEMPTS_PER_FAULT, fork(seed, "faults"))
+        chosen = {**super().proposal(number, seed), **self._pace(faults, seed), "faults": faults}
+        return {name: value for name, value in chosen.items() if name not in own}
+
+    def _pace(self, faults: Sequence[str], seed: int) -> dict[str, float]:
+        """The length of the run, and the rates of its operations and faults."""
+        names = {FaultSpec.parse(fault).name for fault in self.given.get("faults", faults)}
+        pace = _pace_for(names)
+        time_limit_s = round(log_uniform(fork(seed, "time"), *pace.length_s), 1)
+        if "time_limit_s" in self.fixed:
+            time_limit_s = self.usual.time_limit_s
+        elif "rate" in self.fixed:
+            time_limit_s = min(time_limit_s, max(1.0, round(self.operations_max / self.usual.rate, 1)))
+        operations = log_uniform(fork(seed, "operations"), *pace.operations)
+        injections = log_uniform(fork(seed, "injections"), *pace.injections)
+        chosen = {
+            "time_limit_s": time_limit_s,
+            "rate": float(max(1, round(operations / time_limit_s))),
+            "fault_interval_s": max(INTERVAL_MIN_S, round(time_limit_s / injections, 2)),
+        }
+        return {name: value for name, value in chosen.items() if name not in self.fixed}
+
+    def within_budget(self, plan: Plan) -> dict[str, Any]:
+        """The proposal has made the other settings fit each other."""
+        return {"rate": super().within_budget(plan)["rate"], "faults": tuple(sorted(plan.faults))}
+
+    def varied_settings(self, plan: Plan, seed: int) -> tuple[str, ...]:
+        """A sloppy write may exist as a hint only, and hints expire before the grace is over."""
+        varied = super().varied_settings(plan, seed)
+        if plan.level.endswith(SLOPPY):
+            return tuple([setting for setting in varied if not setting.startswith("grace_s=")])
+        return varied
 
     def levels(self) -> Sequence[str]:
         return STORE_LEVELS
@@ -123,13 +197,21 @@ class StoreSpace(Space):
     def _own_settings(self) -> set[str]:
         """Read from the store itself, because a value has several spellings, and because an instance or a
         subclass has settings that no plan names."""
-        store = self.definition.create_system(self.usual.system, self.usual.set)
+        store = self.system
         applies = {
             TWO_PHASE: store.commit == "two-phase",
             NO_HINTS: not store.hints,
             NO_COMPARISON: not store.compare,
         }
         return {setting for setting in applies if applies[setting]}
+
+
+def _pace_for(faults: Collection[str]) -> Pace:
+    if "membership" in faults:
+        return CHANGING
+    if STALL in faults:
+        return STALLING
+    return USUAL if faults else CROWDED
 
 
 def _rules_of_members() -> list[Rule]:

@@ -10,6 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from concurrent.futures import BrokenExecutor
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
@@ -36,7 +37,7 @@ from stormcellar.terminal import Console, Text
 from stormcellar.whole_number import whole
 
 EPILOG: Final = """examples:
-  harness fuzz                                 the bundled store, for a minute
+  harness fuzz                                 the bundled store, for two CPU minutes
   harness fuzz --system registers:Registers    your database in Python
   harness fuzz --faults kill,power --time 1h   the other settings are random
   harness fuzz --resume runs/fuzz/TIME         continue after Ctrl-C
@@ -54,7 +55,7 @@ exit codes: the first of these that applies
 CODES: Final = {"invalid": 1, "failed": 255, "valid": 0, "unknown": 2, "vacuous": 3}
 """By the status of a run; the first one present counts."""
 AIMED_SHARE: Final = 1 / 3
-"""Of the time, at most."""
+"""Of the time or the processor time, at most."""
 LINE_S: Final = 5.0
 """The time between two lines of progress without a terminal."""
 
@@ -73,7 +74,8 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         "--time",
         type=parse_seconds,
         metavar="TIME",
-        help="stop starting runs after this long (default without --runs: 1m, or 5m for Maelstrom)",
+        help="stop starting runs after this long (default without --runs: two minutes of processor time, "
+        "or 20 runs for Maelstrom)",
     )
     add(
         "--jobs",
@@ -110,13 +112,11 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         given = {"seed": secrets.randbelow(1 << 32), **given}
         drawn(given, given["seed"])  # raises `PlanError` before anything is written
         campaign = Campaign(create_run_dir(ROOT, "fuzz", datetime.now(UTC)).path, given)
-    if args.time is None:
-        args.time = math.inf if args.runs else space_of(campaign.given).usual_s
+    budget = _budget(args, campaign)
     console = Console()
     try:
-        runs = RandomRuns(campaign, Budget(args.runs, args.time, args.jobs, args.dask))
-        budget = Budget(args.runs, AIMED_SHARE * args.time, 1 if args.dask else args.jobs)
-        aimed = None if args.resume else step_tries(runs.space, budget)
+        runs = RandomRuns(campaign, budget)
+        aimed = None if args.resume else step_tries(runs.space, _share_of_aimed(budget))
         _play(aimed, runs, console)
     except BrokenExecutor:
         raise Failed(
@@ -135,6 +135,23 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
             statuses.discard("valid")
     _print_results(campaign, console)
     return next((code for status, code in CODES.items() if status in statuses), CODES["vacuous"])
+
+
+def _budget(args: argparse.Namespace, campaign: Campaign) -> Budget:
+    """Only `--time` makes the number of runs depend on how busy the machine is."""
+    if args.runs or args.time is not None:
+        budget = Budget(args.runs, math.inf if args.time is None else args.time)
+    else:
+        budget = space_of(campaign.given).usual_budget
+        if budget.runs is not None:  # a search that is resumed gets as many runs again
+            budget = replace(budget, runs=budget.runs + len(campaign.results))
+    return replace(budget, jobs=args.jobs, dask=args.dask)
+
+
+def _share_of_aimed(budget: Budget) -> Budget:
+    """The aimed tries are always made on this machine."""
+    jobs = 1 if budget.dask else budget.jobs
+    return Budget(budget.runs, AIMED_SHARE * budget.seconds, jobs, None, AIMED_SHARE * budget.processor_s)
 
 
 def _print_coverage(aimed: AimedTries, console: Console) -> None:

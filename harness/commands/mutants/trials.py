@@ -60,7 +60,7 @@ WAYS: Final[tuple[Way, ...]] = ("random", "aimed")
 class Effort(NamedTuple):
     """The most `runs` of each search, the number of `searches`, and the processor time for finding a smaller
     run. `keep_in` is the folder in which that run is recorded. Each search goes through the `ways`, and
-    gives each at most `processor_s`."""
+    gives each at most `processor_s`. With `seeds`, each of these begins a search instead."""
 
     runs: int = 300
     searches: int = 3
@@ -68,6 +68,7 @@ class Effort(NamedTuple):
     keep_in: str = ""
     ways: tuple[Way, ...] = WAYS
     processor_s: float = math.inf
+    seeds: tuple[int, ...] = ()
 
 
 class Small(msgspec.Struct, frozen=True):
@@ -138,7 +139,10 @@ def search(
 
 @warm_starts()
 def search_all(given: dict[str, Any], effort: Effort, definition: Definition = NAMES_ONLY) -> Found:
-    """Searches, each after the failure of the one before."""
+    """Searches from each of the effort's seeds, or else each time after the failure of the search before."""
+    if effort.seeds:
+        limits = effort.runs, definition, effort.ways, effort.processor_s
+        return Found(tuple([search({**given, "seed": seed}, *limits) for seed in effort.seeds]))
     searches: list[Cost] = []
     seed = given["seed"]
     for _ in range(effort.searches):

@@ -85,6 +85,10 @@ class Database:
     run: Mapping[str, Option] = {}
     """The database's own defaults for the options of `harness run`, such as `{"nodes": 3, "faults":
     "partition,kill"}`."""
+    search_settings: Mapping[str, Sequence[Option]] = {}
+    """The values from which a search chooses a setting for each run, unless the user gives it, such as
+    `{"snapshot_every": [2, 10, 10_000]}`. Tiny sizes and timeouts let a short run reach their limits. The
+    database must keep its promises with any combination."""
     examples: Mapping[str, Example] = {}
 
     traits: Traits = Traits()

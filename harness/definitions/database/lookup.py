@@ -11,7 +11,7 @@ import importlib
 import inspect
 import pkgutil
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final, Literal, NamedTuple, get_args, get_origin, get_type_hints
@@ -23,7 +23,7 @@ from stormcellar.harness.core.plan.settings import PlanError
 from stormcellar.harness.core.plan.user_class import add_current_directory
 from stormcellar.harness.core.runner.client_exceptions import place
 from stormcellar.harness.definitions.database.clients import Client
-from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.database import Database, Option
 from stormcellar.harness.definitions.database.requirements import check_libraries
 
 _KINDS: Final = {bool: "true or false", int: "a whole number", float: "a number"}
@@ -152,6 +152,32 @@ def settings_of(kind: Callable[..., Any]) -> dict[str, Any]:
     named = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
     parameters = inspect.signature(kind).parameters.values()
     return {parameter.name: parameter.default for parameter in parameters if parameter.kind in named}
+
+
+def search_settings(system: object) -> dict[str, Sequence[Option]]:
+    """The values that a search may choose for each setting. Raises `PlanError`.
+
+    A subclass inherits the attribute, but may have a constructor without these settings. It has then decided
+    them itself."""
+    declared: Mapping[str, Sequence[Option]] = getattr(system, "search_settings", {})
+    kind = type(system)
+    known = settings_of(kind)
+    owner = next((each for each in kind.__mro__ if "search_settings" in vars(each)), kind)
+    for name, values in declared.items():
+        if name not in settings_of(owner):
+            raise PlanError(f"--system: its search_settings has {name!r}, so its constructor must take that")
+        if isinstance(values, str) or not isinstance(values, Sequence) or not values:
+            raise PlanError(
+                f"--system: its search_settings has {values!r} for {name}; allowed: a list of values"
+            )
+        for value in values if name in known else ():
+            _arguments(kind.__name__, kind, [as_setting(name, value)])
+    return {name: values for name, values in declared.items() if name in known}
+
+
+def as_setting(name: str, value: Option) -> str:
+    """The text for `--set`."""
+    return f"{name}={str(value).lower() if isinstance(value, bool) else value}"
 
 
 def cannot_create(name: str, error: BaseException) -> PlanError:

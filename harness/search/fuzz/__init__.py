@@ -7,6 +7,7 @@ campaign    the runs of many seeds, and the folder of their results
 single_run  the run of one seed
 draw        the plan of a seed
 space       what a search may try on a system
+swarm       the few faults of each run of a database
 rules       which settings it must not combine
 services    what it tries on a user's programs
 maelstrom   what it tries on Maelstrom's programs

@@ -57,9 +57,9 @@ def drawn(
     best: tuple[Plan, Pieces] | None = None
     fewest = len(rules) + 1
     for attempt in range(ATTEMPTS):
-        options = _proposal(space, number, fork(seed, f"plan {attempt}"), like)
+        options = _proposal(space, number, attempt, fork(seed, f"plan {attempt}"), like)
         try:
-            plan = complete({**_adjusted(space, rules, options), **space.given}, (), definition)
+            plan = _completed(space, _adjusted(space, rules, options), fork(seed, "settings"))
             broken = conflicts(rules, plan, options)
             if len(broken) < fewest:
                 best, fewest = _assembled(space, plan, broken), len(broken)
@@ -72,11 +72,12 @@ def drawn(
     return best
 
 
-def _proposal(space: Space, number: int, seed: int, like: Plan | None) -> dict[str, Any]:
+def _proposal(space: Space, number: int, attempt: int, seed: int, like: Plan | None) -> dict[str, Any]:
     """Random values for the settings that the user has left open."""
-    options = space.proposal(number, seed)
+    options = space.proposal(number, seed, attempt)
     for name in options if like else ():
-        if uniform_int(fork(seed, f"new {name}"), NEW_ONE_IN):
+        group = space.related[0] if name in space.related else name
+        if uniform_int(fork(seed, f"new {group}"), NEW_ONE_IN):
             options[name] = getattr(like, name)
     return {name: value for name, value in options.items() if name not in space.given}
 
@@ -86,6 +87,14 @@ def _adjusted(space: Space, rules: Sequence[Rule], options: Mapping[str, Any]) -
     plan = yielded(rules, replace(space.usual, **options, **space.given), options)
     plan = replace(plan, **space.within_budget(plan))
     return {name: getattr(plan, name) for name in options}
+
+
+def _completed(space: Space, options: Mapping[str, Any], seed: int) -> Plan:
+    """The plan with these options, and with the sizes and timeouts that the system lets a search choose."""
+    settings = {**options, **space.given}
+    if varied := space.varied_settings(replace(space.usual, **settings), seed):
+        settings["set"] = (*settings.get("set", space.usual.set), *varied)
+    return complete(settings, (), space.definition)
 
 
 def _assembled(space: Space, plan: Plan, broken: Sequence[Rule]) -> tuple[Plan, Pieces]:

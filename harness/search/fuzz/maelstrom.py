@@ -9,6 +9,7 @@ from stormcellar.harness.core.generators.seeded import choice, fork
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.search.fuzz.space import Space
+from stormcellar.harness.search.phase import Budget
 
 INTERVALS_S: Final = (2.0, 5.0, 10.0)
 
@@ -19,7 +20,8 @@ class MaelstromSpace(Space):
 
     first_runs = 1
     tries_per_run = 3
-    usual_s = 300.0
+    usual_budget = Budget(runs=20)
+    """These programs run in real time, and mostly wait."""
 
     def __init__(
         self, usual: Plan, given: Mapping[str, Any], supported: Sequence[str], definition: Definition
@@ -29,7 +31,7 @@ class MaelstromSpace(Space):
             usual, {**given, "workload": usual.workload, "level": usual.level}, faults, definition
         )
 
-    def proposal(self, number: int, seed: int) -> dict[str, Any]:
+    def proposal(self, number: int, seed: int, attempt: int = 0) -> dict[str, Any]:
         return {
             "faults": tuple(self.supported),
             "fault_interval_s": choice(fork(seed, "interval"), INTERVALS_S),

@@ -2,7 +2,7 @@
 
 A run of real programs costs far more than one of the bundled store, and a test has time for only a few dozen.
 So the first round has a short run for each fault that applies. Later runs grow, and every second one has a
-random mix of faults.
+random mix of faults. A database of several nodes also gets runs in which their disks stall again and again.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from stormcellar.harness.one_run.assembly.catalog import FAULTS, faults_for
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.search.fuzz.rules import Rule
 from stormcellar.harness.search.fuzz.space import Space, some_faults
+from stormcellar.harness.search.fuzz.swarm import STALL, stall_form, strikes
 
 
 class Load(NamedTuple):
@@ -61,6 +62,10 @@ MILD: Final = ("disk", "clock", "restart", "clients", "packets", "strobe", "drif
 """The faults that break few services, and so share their runs of the first round."""
 TAKING_AWAY: Final = ("kill", "partition", "pause", "power")
 """The faults with which a run can end with a majority. The first one that applies is used."""
+STALL_INTERVALS_S: Final = (0.3, 0.5, 1.0)
+"""Most of them leave a cluster the time to elect a leader between two strikes."""
+STALLS: Final = 15
+"""In one run."""
 ROUND_RUNS: Final = 17
 """The length of a first round in which all faults apply."""
 
@@ -73,14 +78,28 @@ class ProgramSpace(Space):
     @property
     def owed_faults(self) -> Sequence[str]:
         is_open = "faults" not in self.given and "nodes" in self.fixed and not self.usual.min_operations
-        return applicable(self.supported, self.usual, self.definition) if is_open else ()
+        if not is_open:
+            return ()
+        names = applicable(self.supported, self.usual, self.definition)
+        return [*names, STALL] if self._may_stall else names
 
-    def proposal(self, number: int, seed: int) -> dict[str, Any]:
+    @property
+    def _may_stall(self) -> bool:
+        return STALL in strikes(self) and "faults" not in self.given and not self.usual.min_operations
+
+    def proposal(self, number: int, seed: int, attempt: int = 0) -> dict[str, Any]:
         options = super().proposal(number, seed)
         own = {name: getattr(self.usual, name) for name in (self.fixed - {"faults"}) | self.given.keys()}
         names = applicable(self.supported, replace(self.usual, **{**options, **self.given}), self.definition)
         mix = partial(some_faults, names, fork(seed, "faults"))
-        growing = settings_of_run(number, seed, first_round(names, self.definition), mix, own)
+        first = first_round(names, self.definition)
+        later, is_ordinary = divmod(number - len(first), 2)
+        if not self._may_stall or number < len(first):
+            growing = settings_of_run(number, seed, first, mix, own)
+        elif is_ordinary:
+            growing = settings_of_run(len(first) + later, seed, first, mix, own)
+        else:
+            growing = _settings_with_stalls(names, seed)
         world = {text.partition("=")[0]: text for text in (*options.get("world", ()), *growing["world"])}
         growing["world"] = tuple(world.values())
         return options | {name: value for name, value in growing.items() if name not in own}
@@ -105,6 +124,20 @@ class ProgramSpace(Space):
         if "stop_on_violation" in self.fixed or not is_linearizable(plan):
             return plan
         return replace(plan, stop_on_violation=workload.stream() is not None)
+
+
+def _settings_with_stalls(faults: Collection[str], seed: int) -> dict[str, Any]:
+    """The settings of every second run of a database after the first round."""
+    interval_s = choice(fork(seed, "interval"), STALL_INTERVALS_S)
+    return {
+        "faults": (stall_form(faults, seed),),
+        "time_limit_s": STALLS * interval_s,
+        "min_operations": 0,
+        "rate": float(STEADY.rate),
+        "world": (),
+        "fault_interval_s": interval_s,
+        "concurrency": choice(fork(seed, "clients"), CONCURRENCIES[1:]),
+    }
 
 
 def _leaves_all_nodes(plan: Plan) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import Any, ClassVar, Final
 
 from stormcellar.checkers.ladder import EVENTUAL, LEVELS, LINEARIZABLE
@@ -10,9 +11,11 @@ from stormcellar.checkers.transactions.models import MODELS, REAL_TIME
 from stormcellar.harness.core.generators.seeded import choice, fork, shuffled, uniform_int
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan, node_names
+from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.search.fuzz.rules import Rule, delay_ms, without
+from stormcellar.harness.search.phase import Budget
 
 INJECTIONS_MAX: Final = 40
 """Of all faults together, as clients send as fast as they can before each."""
@@ -56,6 +59,9 @@ class Space:
         },
     }
     """The settings of the form NAME=VALUE. An empty value leaves the name as it is."""
+    related: ClassVar[tuple[str, ...]] = ()
+    """The settings that were chosen to fit each other. A run that is like another one has all or none of
+    them in common with it."""
     operations_max: ClassVar[int] = 500
     """The most operations before the time limit, so that a run takes a few seconds."""
     first_runs: ClassVar[int] = 0
@@ -63,8 +69,9 @@ class Space:
     operation and each fault, because it makes too few runs to rely on their number."""
     tries_per_run: ClassVar[float] = 1 / 4
     """The aimed tries at the steps of the nodes, in a search that is limited by its number of runs."""
-    usual_s: ClassVar[float] = 60.0
-    """The time of `harness fuzz`, unless the user limits it."""
+    usual_budget: ClassVar[Budget] = Budget(processor_s=120)
+    """The budget of `harness fuzz`, unless the user gives one. It does not depend on the clock, so that a
+    busy machine does not pass after a few runs."""
 
     def __init__(
         self, usual: Plan, given: Mapping[str, Any], supported: Sequence[str], definition: Definition
@@ -81,8 +88,43 @@ class Space:
         """The faults that the first runs go through."""
         return ()
 
-    def proposal(self, number: int, seed: int) -> dict[str, Any]:
-        """The settings for the run with this number, counted from 0. Those in `given` replace them."""
+    @cached_property
+    def system(self) -> Any:
+        """The system with the settings that the user has given."""
+        return self.definition.create_system(self.usual.system, self.usual.set)
+
+    @property
+    def has_peers(self) -> bool:
+        """Whether it may be a database whose nodes talk to each other. The statements that an application
+        sends to its database have a planner of their own."""
+        is_application = getattr(self.system, "queried", ()) or getattr(self.system, "servers", ())
+        return len(self.usual.nodes) > 1 and not is_application
+
+    @property
+    def needs_aimed_tries(self) -> bool:
+        """Whether the steps of its nodes also fail one by one, beside the random runs."""
+        return True
+
+    @property
+    def takes_settings(self) -> bool:
+        """Whether a search may choose settings of the system. Those of an instance are all fixed."""
+        return self.definition.system is None or isinstance(self.definition.system, type)
+
+    def varied_settings(self, plan: Plan, seed: int) -> tuple[str, ...]:
+        """Random values for those of the system's `search_settings` that the plan leaves open. Raises
+        `PlanError` if they are declared wrongly."""
+        if not self.takes_settings:
+            return ()
+        taken = {setting.partition("=")[0] for setting in plan.set}
+        declared = lookup.search_settings(self.system)
+        defaults = lookup.settings_of(type(self.system))
+        values = {name: choice(fork(seed, f"setting {name}"), declared[name]) for name in declared}
+        changed = {name: value for name, value in values.items() if value != defaults[name]}
+        return tuple([lookup.as_setting(name, value) for name, value in changed.items() if name not in taken])
+
+    def proposal(self, number: int, seed: int, attempt: int = 0) -> dict[str, Any]:
+        """The settings for the run with this number, counted from 0. Those in `given` replace them.
+        `attempt` counts the earlier proposals for this run, none of which fitted the given settings."""
         chosen = {name: choice(fork(seed, name), values) for name, values in self.options.items()}
         chosen |= {name: _pairs(values, fork(seed, name)) for name, values in self.pairs.items()}
         chosen = {name: value for name, value in chosen.items() if name not in self.fixed}
@@ -163,20 +205,23 @@ def _pairs(values: Mapping[str, tuple[str, ...]], seed: int) -> tuple[str, ...]:
 
 
 def some_faults(supported: Sequence[str], seed: int) -> tuple[str, ...]:
-    """Any number of the `supported` faults, each with all its kinds or targets, or with one, which
-    may have an amount. At most one fault destroys copies: each leaves a good one, two together might not.
-    Kinds that make a node forget are left out, because no system promises to survive them."""
+    """Any number of the `supported` faults. At most one of them destroys replicas, because each leaves a good
+    one, but two together might not."""
     names = shuffled(seed, supported)[: uniform_int(fork(seed, "number"), len(supported) + 1)]
     faults = [name for name in names if name not in catalog.FAULTS]  # the user's own
     names = [name for name in names if name in catalog.FAULTS]
     losing = [name for name in names if catalog.FAULTS[name].loses_copies]
-    for name in [name for name in names if name not in losing[1:]]:
-        kinds = catalog.FAULTS[name].kinds
-        forgetting = catalog.FAULTS[name].forgetting
-        survivable = tuple([kind for kind in kinds if kind not in forgetting])
-        kind = choice(fork(seed, name), kinds[""].targets if "" in kinds else survivable)
-        forms = [f"{name}:{kind}"] if forgetting else [name, f"{name}:{kind}"]
-        if amount := (kinds.get(kind) or kinds[""]).amount:
-            forms.append(f"{name}:{kind}={amount.draw(fork(seed, f'{name} amount'))}")
-        faults.append(choice(fork(seed, f"{name} or kind"), forms))
-    return tuple(faults)
+    return (*faults, *[in_some_form(name, seed) for name in names if name not in losing[1:]])
+
+
+def in_some_form(name: str, seed: int) -> str:
+    """The fault with all its kinds or targets, or with one, which may have an amount. Kinds that make a node
+    forget are left out, because no system promises to survive them."""
+    kinds = catalog.FAULTS[name].kinds
+    forgetting = catalog.FAULTS[name].forgetting
+    survivable = tuple([kind for kind in kinds if kind not in forgetting])
+    kind = choice(fork(seed, name), kinds[""].targets if "" in kinds else survivable)
+    forms = [f"{name}:{kind}"] if forgetting else [name, f"{name}:{kind}"]
+    if amount := (kinds.get(kind) or kinds[""]).amount:
+        forms.append(f"{name}:{kind}={amount.draw(fork(seed, f'{name} amount'))}")
+    return choice(fork(seed, f"{name} or kind"), forms)

@@ -52,14 +52,12 @@ def step_tries(space: Space, budget: Budget, done: Collection[str] = ()) -> Aime
 
 
 def _allows_tries(space: Space) -> bool:
-    """The statements that an application sends to its database have a planner of their own."""
     usual, definition = space.usual, space.definition
     if not {"step", "power-step"}.isdisjoint(definition.skip_faults):
         return False
     if usual.repair != "all" or usual.schedule or usual.min_operations:
         return False
-    system = definition.create_system(usual.system, usual.set)
-    return not (getattr(system, "queried", ()) or getattr(system, "servers", ()))
+    return space.has_peers and space.needs_aimed_tries
 
 
 def _brief_plan(space: Space) -> Plan | None:

@@ -24,6 +24,7 @@ from stormcellar.harness.definitions.database.traits import Traits
 from stormcellar.loopback import is_loopback
 from stormcellar.store.config import Timing
 from stormcellar.store.core.messages import Report, Status
+from stormcellar.store.core.options import Options
 from stormcellar.store.net.address import Address, parse_address
 from stormcellar.store.net.secret import Secret
 from stormcellar.store.net.security import PLAIN, Security
@@ -48,6 +49,11 @@ class Store(Database):
     every_node_serves = True
     levels: Mapping[str, str] = {}
     run: Mapping[str, str] = {"cluster": "sim"}
+    search_settings: Mapping[str, Sequence[int]] = {
+        "page_max": (0, 0, 2, 2, 3, 8),
+        "grace_s": (2, 2, 4, TIMING.tombstone_grace_s),
+        "transfer_per_second": (100, TIMING.transfer_per_second),
+    }
     traits = Traits(
         offers=STORE_OFFERS,
         package=PACKAGE,
@@ -65,9 +71,24 @@ class Store(Database):
         hints: bool = True,
         compare: bool = True,
         scrub: bool = True,
+        page_max: int = 0,
+        grace_s: int = TIMING.tombstone_grace_s,
+        transfer_per_second: int = TIMING.transfer_per_second,
     ) -> None:
         """`commit`: the way in which transactions are committed. `network`: between the nodes of cluster
-        `sim`. The others are background protocols of the nodes, which can be switched off."""
+        `sim`. The next four are background protocols of the nodes, which can be switched off.
+
+        `page_max` limits the pages and batches of those protocols in the simulator, unless it is 0. `grace_s`
+        is how long a deletion is kept, and hints live for three quarters of that. A new owner fetches
+        `transfer_per_second` records."""
+        for name, value, least in [
+            ("page_max", page_max, 0),
+            ("grace_s", grace_s, 2),
+            ("transfer_per_second", transfer_per_second, 1),
+        ]:
+            if value < least:
+                raise PlanError(f"--set: {name} is {value}; allowed: at least {least}")
+        self.page_max = page_max
         self.commit = commit
         self.network = network
         self.hints = hints
@@ -76,8 +97,9 @@ class Store(Database):
             probe_ms=TIMING.probe_ms * gossip,
             compare_s=TIMING.compare_s * compare,
             scrub_s=TIMING.scrub_s * scrub,
-            tombstone_grace_s=TIMING.tombstone_grace_s,
-            hint_life_s=TIMING.hint_life_s if hints else 1,
+            tombstone_grace_s=grace_s,
+            hint_life_s=grace_s * 3 // 4 if hints else 1,
+            transfer_per_second=transfer_per_second,
         )
         self.plan = Plan()
 
@@ -85,6 +107,8 @@ class Store(Database):
         self.plan = plan
         if self.network != "reliable" and plan.cluster != "sim":
             raise PlanError(f"--set network={self.network} is only for --cluster sim")
+        if self.page_max and plan.cluster != "sim":
+            raise PlanError(f"--set page_max={self.page_max} is only for --cluster sim")
 
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         listen, reached = parse_address(node.bind(self.port)), Address(node.host, node.port)
@@ -124,7 +148,8 @@ class Store(Database):
 
     def simulated(self, spares: int) -> SimCluster:
         plan, conditions = self.plan, parse_conditions(self.plan.world)
-        options = SimOptions.under(conditions, NETWORKS[self.network], self.timing.options(), spares)
+        core = self.timing.options(page_max=self.page_max or Options().page_max)
+        options = SimOptions.under(conditions, NETWORKS[self.network], core, spares)
         return SimCluster(plan.nodes, plan.replication, plan.seed, options)
 
     def search_space(self) -> type[Space]:

@@ -12,6 +12,7 @@ from stormcellar.harness.commands.run import add_settings, plan_of
 from stormcellar.harness.core.plan.plan import Plan, PlanError, node_names, replay_command
 from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.search.fuzz.space import some_faults
+from stormcellar.harness.search.fuzz.swarm import LEADING
 
 SEEDS = range(40)
 
@@ -50,10 +51,16 @@ def test_settings_keep_promises() -> None:
     assert len({plan.world for plan in plans()}) > 20
 
 
+@pytest.mark.slow
 def test_members_leave_only_where_they_can() -> None:
-    nodes = {count: drawn({"nodes": node_names(count)}, 100083)[0] for count in (3, 5)}
-    assert "membership:leave" in nodes[5].faults
-    assert "membership:leave" not in nodes[3].faults
+    """Each run of the store has its own faults, so this looks at the runs that change the members."""
+    changing = [seed for seed in range(400) if LEADING[seed % len(LEADING)] == "membership"]
+    faults = {
+        count: {fault for seed in changing for fault in drawn({"nodes": node_names(count)}, seed)[0].faults}
+        for count in (3, 5)
+    }
+    assert "membership:leave" in faults[5]
+    assert "membership:leave" not in faults[3]
 
 
 def test_given_settings_are_kept() -> None:
@@ -87,4 +94,4 @@ def test_forgetting_faults_are_not_chosen() -> None:
 
 def test_rot_meets_absent_nodes():
     given = {"faults": ("kill", "rot"), "workload": "register", "level": "linearizable"}
-    assert {drawn(given, seed)[0].repair for seed in range(8)} == {"all", "majority"}
+    assert {drawn(given, seed)[0].repair for seed in SEEDS} == {"all", "majority"}

@@ -71,6 +71,13 @@ def conflicts(plan):
     return [names for names, is_present in found if is_present]
 
 
+def without_sizes(plan):
+    """A search still varies these if the user gives other settings of the store."""
+    return replace(
+        plan, set=tuple(each for each in plan.set if each.split("=")[0] not in Store.search_settings)
+    )
+
+
 def plans(system, count=12, operations=None, **options):
     given, definition = read_arguments(system, operations, {"seed": 1, **options})
     return [drawn(given, 1 + number, None, definition)[0] for number in range(count)]
@@ -92,7 +99,7 @@ def test_only_given_settings_conflict(seed):
             continue
         for like in (None, None, earlier):
             plan = drawn(given, rng.randrange(10**6), like)[0]
-            assert {name: getattr(plan, name) for name in given} == given
+            assert {name: getattr(without_sizes(plan), name) for name in given} == given
             assert all(names <= given.keys() for names in conflicts(plan)), replay_command(plan)
             checked += 1
     assert checked
@@ -106,7 +113,11 @@ def test_two_phase_search_is_valid():
 
 def test_conflicting_user_settings_are_kept():
     for plan in plans(None, 3, set="commit=two-phase", repair="majority", concurrency=20):
-        assert (plan.set, plan.repair, plan.concurrency) == (("commit=two-phase",), "majority", 20)
+        assert (without_sizes(plan).set, plan.repair, plan.concurrency) == (
+            ("commit=two-phase",),
+            "majority",
+            20,
+        )
     (plan,) = plans(None, 1, faults="membership:leave", nodes=3)
     assert (plan.faults, plan.replication) == (("membership:leave",), 3)
 
@@ -114,7 +125,7 @@ def test_conflicting_user_settings_are_kept():
 def test_store_settings_count_by_value():
     assert {plan.level for plan in plans(None, workload="kv", set="compare=0")} == {"linearizable"}
     assert len({plan.level for plan in plans(None, workload="kv", set="compare=true")}) > 1
-    assert {plan.repair for plan in plans(None, set="commit=consensus")} == {"all", "majority"}
+    assert {plan.repair for plan in plans(None, 40, set="commit=consensus")} == {"all", "majority"}
     assert {plan.repair for plan in plans(Store(commit="two-phase"), faults="kill")} == {"all"}
 
 
@@ -157,8 +168,8 @@ def test_lag_fits_short_timeout():
 
 
 def test_aimed_tries_yield_too():
-    usual = aimed_plan(None, seed=1)
-    slow = aimed_plan(None, seed=1, set="commit=two-phase")
+    usual = aimed_plan(None, seed=1, faults="kill")
+    slow = aimed_plan(None, seed=1, faults="kill", set="commit=two-phase")
     assert slow == replace(usual, set=("commit=two-phase",), concurrency=3)
-    assert aimed_plan(None, set="commit=two-phase", concurrency=8).concurrency == 8
+    assert aimed_plan(None, faults="kill", set="commit=two-phase", concurrency=8).concurrency == 8
     assert aimed_plan(OneClient).concurrency == 1

@@ -28,7 +28,7 @@ def plans(numbers, system=None, operations=CALLS, **options):
     ("options", "more"),
     [
         ({}, {"disconnect"}),
-        ({"nodes": 2}, {"disconnect", "partition", "packets"}),
+        ({"nodes": 2}, {"disconnect", "partition", "packets", "power-stall"}),
         ({"system": Waiting, "operations": None}, {"cancel"}),
         ({"system": Service(["gunicorn", "-b", "{address}", "shop:app"], nodes=1)}, {"disconnect", "worker"}),
     ],
