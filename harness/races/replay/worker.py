@@ -103,7 +103,7 @@ class Worker:
         if not self._order.is_watched or (is_ending and connection not in self._open):
             yield
             return
-        model = for_django.saved_model(sys._getframe(3)) if statement.sql.startswith("UPDATE") else ""
+        model = for_django.saved_model(sys._getframe(3)) if "UPDATE " in statement.sql else ""
         with self._lock:
             self._channel.send(Sent(connection, statement.text, application_frames(), model))
             self._channel.recv()

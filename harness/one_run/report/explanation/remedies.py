@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final, Literal
 
+from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.harness.statements.step import Step
 
 Framework = Literal["", "Django", "SQLAlchemy", "ActiveRecord", "Sequelize"]
@@ -93,9 +94,10 @@ def in_users_words(remedy: Remedy, steps: Sequence[Step]) -> str:
 def framework_of(steps: Sequence[Step]) -> Framework:
     """Each ORM has its own way to quote and to name things, which also shows on real processes."""
     for step in steps:
+        text = "".join(piece for kind, piece in sql_text.pieces(step.text) if kind != "comment").strip()
         for framework, handwriting in _HANDWRITING.items():
-            if handwriting.search(step.text):
+            if handwriting.search(text):
                 return framework
-        if step.origin and step.origin.file.endswith(".py") and _QUOTED_COLUMNS.match(step.text):
+        if step.origin and step.origin.file.endswith(".py") and _QUOTED_COLUMNS.match(text):
             return "Django"
     return ""

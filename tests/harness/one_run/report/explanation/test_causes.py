@@ -35,6 +35,7 @@ def saved_by_id(read, found=7, other=("a, (b)", 1)):
         (DJANGO, "select_for_update()"),
         ("SELECT t.id AS t_id, t.name AS t_name, t.n AS t_n FROM t WHERE t.n > 0", "with_for_update()"),
         ("""SELECT "t".* FROM "t" WHERE "t"."name" = 'a' LIMIT 1""", "with_lock"),
+        ("""/* shop */ SELECT "t".* FROM "t" WHERE "t"."name" = 'a' LIMIT 1""", "with_lock"),
         ("""SELECT "id", "name", "n" FROM "t" AS "T" WHERE "T"."name" = 'a'""", "lock: true"),
         ("""select * from "t" where "name" = 'a' limit 1""", "FOR UPDATE"),
     ],
