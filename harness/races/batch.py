@@ -160,7 +160,7 @@ def search(order: Watch | Assignment, folder: Path) -> None:
         kept: dict[RequestId, Capture] = {}
         if isinstance(order, Watch):
             suite, kept = _watch(order.command, site)
-            if not (line := _answer_to(Watched(suite, site.migrated.read_bytes()))):
+            if not (line := _answer_to(Watched(suite, set(kept), site.migrated.read_bytes()))):
                 return
             assignment = msgspec.json.decode(line, type=Assignment)
         else:

@@ -268,4 +268,4 @@ class RunningOnce(_Phases):
 def _error_line(node: Any, error: pytest.ExceptionInfo[BaseException]) -> str:
     """An error of the collection ends with its reason."""
     lines = error.exconly().strip().splitlines()
-    return lines[0] if isinstance(node, pytest.Item) else lines[-1]
+    return lines[0] if isinstance(node, pytest.Item) else lines[-1].removeprefix("E   ")

@@ -10,6 +10,7 @@ import pickle
 import runpy
 import signal
 import sys
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from importlib import import_module
@@ -146,9 +147,9 @@ class WatchingCapturer(Capturer):
         super().__init__(Rerun(run.command, run.site, {}, set(), run.journal, False, True))
         self._copies_max = run.copies_max
         self._kept: dict[RequestId, Capture] = {}
-        self._signatures: set[str] = set()
-        self._repetitions: list[RequestId] = []
-        """The kept requests that look like an earlier one. They are the first to make room."""
+        self._signatures = Counter[str]()
+        self._repetitions: dict[RequestId, int] = {}
+        """For each kept request that looks like earlier ones, their number. The highest makes room first."""
 
     def begin(self, test: str, phase: str) -> None:
         super().begin(test, phase)
@@ -177,14 +178,15 @@ class WatchingCapturer(Capturer):
             self._discard(id)
             return
         self._kept[id] = capture
-        if operation.signature in self._signatures:
-            self._repetitions.append(id)
-        self._signatures.add(operation.signature)
+        if earlier := self._signatures[operation.signature]:
+            self._repetitions[id] = earlier
+        self._signatures[operation.signature] += 1
         if len(self._kept) > self._copies_max:
-            self._discard(self._repetitions.pop())
+            self._discard(max(self._repetitions, key=self._repetitions.__getitem__))
 
     def _discard(self, id: RequestId) -> None:
         self._kept.pop(id, None)
+        self._repetitions.pop(id, None)
         copy = self._copies.pop(id)
         with suppress(ProcessLookupError, ChildProcessError):
             os.kill(copy, signal.SIGKILL)

@@ -9,7 +9,7 @@ from msgspec import Struct, field
 
 from stormcellar.checkers.serial.findings import Harm
 from stormcellar.harness.one_run.report.explanation.value import Explanation
-from stormcellar.harness.races.operations import Suite
+from stormcellar.harness.races.operations import RequestId, Suite
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.rerun import Command
 from stormcellar.old_names import keep_attributes
@@ -106,9 +106,10 @@ class Watch(Struct, frozen=True, tag=True):
 
 
 class Watched(Struct, frozen=True, tag=True):
-    """The answer to `Watch`."""
+    """The answer to `Watch`. The batch has `copies` of these requests."""
 
     suite: Suite
+    copies: set[RequestId]
     migrated: bytes
 
 

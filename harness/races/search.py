@@ -6,7 +6,7 @@ import os
 import re
 import sys
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Set
 from contextlib import closing, contextmanager
 from functools import partial
 from itertools import islice, pairwise
@@ -22,7 +22,7 @@ from stormcellar.harness.one_run.report.search_notes import EarlierFinding
 from stormcellar.harness.races.batch_process import BatchProcess, why_no_sandbox
 from stormcellar.harness.races.kept_database import KeptDatabase
 from stormcellar.harness.races.memory import SuiteMemory, project_fingerprint
-from stormcellar.harness.races.operations import Suite
+from stormcellar.harness.races.operations import RequestId, Suite
 from stormcellar.harness.races.options import ACCEPTED, FOLDER, RaceOptions
 from stormcellar.harness.races.pairs import (
     COPIES_MAX,
@@ -54,11 +54,12 @@ _WITHOUT_EFFECT: Final = re.compile(r"--races.*|--junit-?xml.*|-n\w*|-[qv]+")
 
 class SetUp(NamedTuple):
     """What all batches of a command share. The `watcher` is the process that has run the tests for
-    `--races-once`."""
+    `--races-once`, and has `copies` of these requests."""
 
     has_sandbox: bool
     kept: KeptDatabase
     watcher: BatchProcess | None = None
+    copies: Set[RequestId] = frozenset()
 
 
 def search_once(options: RaceOptions) -> SuiteResult:
@@ -69,14 +70,14 @@ def search_once(options: RaceOptions) -> SuiteResult:
         nothing.database = choose(options.database, vendors=(), is_async=False)
         advice = "" if options.database else " If production uses another database, name it with --races-db."
         progress.conclude(f"The tests only run in the search's sandbox, on {nothing.database.words}.{advice}")
-        has_sandbox, kept, _ = _set_up(nothing)
+        has_sandbox, kept, *_ = _set_up(nothing)
         watch = Watch(options.command, nothing.database.kind, has_sandbox, kept.dump)
         with closing(BatchProcess(watch, options)) as watcher:
             progress.show("running the tests on the private database")
             watched = watcher.ask(CONTINUE)
             assert isinstance(watched, Watched)
             kept.keep(watched.migrated, watched.suite.files)
-            return search_suite(watched.suite, options, SetUp(has_sandbox, kept, watcher))
+            return search_suite(watched.suite, options, SetUp(has_sandbox, kept, watcher, watched.copies))
     except (Failed, InvalidInput, OSError) as error:
         nothing.error = str(error)
         return nothing
@@ -173,8 +174,8 @@ def _plan(result: SuiteResult, memory: SuiteMemory, recency: Callable[[Pair], in
 
 def _search(result: SuiteResult, recency: Callable[[Pair], int], set_up: SetUp | None) -> None:
     progress.conclude(_announcement(result))
-    has_sandbox, kept, watcher = set_up or _set_up(result)
-    assignments = _assignments(result, recency, has_sandbox)
+    has_sandbox, kept, watcher, copies = set_up or _set_up(result)
+    assignments = _assignments(result, recency, has_sandbox, copies)
     with closing(SuitePhase(assignments, result, kept=kept, watcher=watcher)) as phase:
         Search([phase], Player(), phase, most=sys.maxsize).run()
 
@@ -201,15 +202,21 @@ def _announcement(result: SuiteResult) -> str:
 
 
 def _assignments(
-    result: SuiteResult, recency: Callable[[Pair], int], has_sandbox: bool
+    result: SuiteResult,
+    recency: Callable[[Pair], int],
+    has_sandbox: bool,
+    copies: Set[RequestId] = frozenset(),
 ) -> Iterator[Assignment]:
-    """Once the command fails anyway, it starts no further batch that only has late pairs."""
+    """The first batch gets all pairs for which it already has the `copies`. Once the command fails anyway,
+    it starts no further batch that only has late pairs."""
 
     def urgency(pair: Pair) -> tuple[bool, int]:
         return pair.is_late and recency(pair) != OF_EARLIER_FINDING, recency(pair)
 
-    parts = sorted(batches(result.waiting, result.suite), key=lambda part: min(map(urgency, part)))
-    for number, part in enumerate(parts):
+    ready = [pair for pair in result.waiting if {pair.first.id, pair.second.id} <= copies]
+    others = [pair for pair in result.waiting if not {pair.first.id, pair.second.id} <= copies]
+    later = sorted(filter(None, batches(others, result.suite)), key=lambda part: min(map(urgency, part)))
+    for number, part in enumerate(filter(None, [ready, *later])):
         is_late, _ = min(map(urgency, part))
         if number and is_late and result.fails:
             return

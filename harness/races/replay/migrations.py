@@ -31,7 +31,7 @@ def reuse_migrations(site: Site) -> None:
 
         @wraps(usual)
         def create_test_db(creation: Any, *arguments: Any, **keywords: Any) -> Any:
-            management = import_module("django.core.management")
+            management: Any = import_module("django.core.management")
             call_command = management.call_command
 
             def intercept(name: str, *words: Any, **options: Any) -> None:
