@@ -21,12 +21,20 @@ class Problem(Exception):
     """There is nothing to measure. The message is for the user."""
 
 
-class Cost(NamedTuple):
-    """`causes` has the headline of each cause that fails the search."""
+class Cause(NamedTuple):
+    """A cause that fails the search. Its `name` is printed when it is proved, and its `headline` later."""
 
+    name: str
+    headline: str
+
+    def is_shown_by(self, line: str) -> bool:
+        return f"Found {self.name}: " in line or line.endswith(self.headline)
+
+
+class Cost(NamedTuple):
     plain: Measurement
     search: Measurement
-    causes: list[str]
+    causes: list[Cause]
 
     def count_of(self, singular: str, plural: str) -> int | None:
         """A number from the search's closing lines. It is None if this version does not print it."""
@@ -34,9 +42,9 @@ class Cost(NamedTuple):
         numbers = re.findall(pattern, self.search.output)
         return int(numbers[-1].replace(",", "")) if numbers else None
 
-    def time_to(self, cause: str) -> float:
-        """The CPU seconds until its headline was first printed, or until the end if only JUnit has it."""
-        times = (line.cpu_s for line in self.search.lines if line.text.endswith(cause))
+    def time_to(self, cause: Cause) -> float:
+        """The CPU seconds until it was first printed, or until the end if only JUnit has it."""
+        times = (line.cpu_s for line in self.search.lines if cause.is_shown_by(line.text))
         return next(times, self.search.cpu_s)
 
 
@@ -61,13 +69,13 @@ def _expect(measurement: Measurement, exit_codes: set[int], subject: str) -> Mea
     return measurement
 
 
-def causes_in(report: Path) -> list[str]:
-    headlines = []
+def causes_in(report: Path) -> list[Cause]:
+    causes = []
     for case in ElementTree.parse(report).iter("testcase"):
         failure = case.find("failure")
         if failure is not None and case.get("classname") == "races" and case.get("name") != "search":
-            headlines.append((failure.text or "").partition("\n")[0])
-    return headlines
+            causes.append(Cause(case.get("name", ""), (failure.text or "").partition("\n")[0]))
+    return causes
 
 
 def rows(cost: Cost) -> Iterator[tuple[str, str]]:
@@ -106,7 +114,7 @@ def main(arguments: Sequence[str]) -> int:
             print(f"| {name} | {value} |")
         print()
         for cause in sorted(cost.causes, key=cost.time_to):
-            print(f"{cost.time_to(cause):6.1f} s  {cause}")
+            print(f"{cost.time_to(cause):6.1f} s  {cause.headline}")
         if options.log:
             options.log.write_text("".join(f"{line.cpu_s:6.1f} {line.text}\n" for line in cost.search.lines))
     except (Problem, NoTaskClock, OSError) as problem:

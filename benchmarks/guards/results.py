@@ -13,7 +13,7 @@ from benchmarks.guards.project import Problem, Search
 from benchmarks.guards.selection import Selection
 
 FORMAT: Final = 1
-Verdict = Literal["found", "missed", "tests fail", "no test", "not removable", "waiting"]
+Verdict = Literal["found", "probably found", "missed", "tests fail", "no test", "not removable", "waiting"]
 
 
 class Settings(Struct, frozen=True):
@@ -89,13 +89,22 @@ def outcome_of(case: Case, version: Version) -> Outcome:
         return Outcome("missed", _why_nothing(removed))
     if unchanged is None:
         return Outcome("waiting")
-    new = sorted(set(removed.names) - set(unchanged.names))
+    new = _new_names(set(removed.names), set(unchanged.names))
     if not new:
         return Outcome("missed", f"the unchanged project has all its findings ({len(removed.names)})")
     if unchanged.has_broken_off or unchanged.failed_tests:
         return Outcome("missed", "the search of the unchanged project has failed, so nothing can be compared")
-    doubt = "" if unchanged.is_whole else " (but the unchanged project was not searched completely)"
-    return Outcome("found", "; ".join(new) + doubt)
+    return Outcome("found" if unchanged.is_whole else "probably found", "; ".join(new))
+
+
+def _new_names(removed: set[str], unchanged: set[str]) -> list[str]:
+    """A name that has only moved is not new, because two searches may blame different views for one race."""
+
+    def without_view(name: str) -> str:
+        return name.rpartition(" in ")[0]
+
+    gone = set(map(without_view, unchanged - removed))
+    return sorted(name for name in removed - unchanged if without_view(name) not in gone)
 
 
 def _why_nothing(search: Search) -> str:

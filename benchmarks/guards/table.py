@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
 
 from benchmarks.guards.results import Results, Version, outcome_of
+
+FOUND: Final = ("found", "probably found")
+COUNTED: Final = (*FOUND, "missed")
 
 
 def lines(projects: Sequence[Results], harmless: Mapping[str, str]) -> Iterator[str]:
@@ -23,7 +27,7 @@ def lines(projects: Sequence[Results], harmless: Mapping[str, str]) -> Iterator[
                 cells.append(": ".join(filter(None, outcome)))
                 if name not in harmless:
                     counts[label][outcome.verdict] += 1
-                elif outcome.verdict == "found":
+                elif outcome.verdict in FOUND:
                     counts[label]["found although harmless"] += 1
             place = "a request" if case.selection.runs_in_request else "a direct call"
             kind = f"{case.guard.kind} (harmless)" if name in harmless else case.guard.kind
@@ -39,10 +43,11 @@ def lines(projects: Sequence[Results], harmless: Mapping[str, str]) -> Iterator[
 
 
 def _summary(counts: Counter[str]) -> str:
-    text = f"found {counts['found']} of {counts['found'] + counts['missed']}"
-    others = [
-        f"{verdict}: {count}" for verdict, count in counts.items() if verdict not in ("found", "missed")
-    ]
+    found = counts["found"] + counts["probably found"]
+    text = f"found {found} of {found + counts['missed']}"
+    if counts["probably found"]:
+        text += f" ({counts['probably found']} of them only probably)"
+    others = [f"{verdict}: {count}" for verdict, count in counts.items() if verdict not in COUNTED]
     return f"{text}; not counted: {', '.join(others)}" if others else text
 
 

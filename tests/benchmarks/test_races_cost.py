@@ -6,9 +6,10 @@ import sys
 import pytest
 
 from benchmarks.process_tree import Line, Measurement, measure
-from benchmarks.races_cost import Cost, causes_in, rows
+from benchmarks.races_cost import Cause, Cost, causes_in, rows
 
 PLAIN = Measurement(cpu_s=2, memory_mb=50, exit_code=0, lines=[])
+SEAT = Cause("race: seats", "lost seat")
 BURN = "import time\nwhile time.process_time() < 0.1: pass"
 
 
@@ -18,9 +19,9 @@ def figures(causes, *lines):
 
 def test_causes_count_when_first_printed():
     shown = figures(
-        ["lost seat", "lost vote", "only in the report"],
-        (4, "RACE 1: lost vote"),
-        (6, "RACE 2: lost seat"),
+        [SEAT, Cause("race: votes", "lost vote"), Cause("race: likes", "only in the report")],
+        (4, "Found race: votes: 1 instead of 2"),
+        (6, "Found race: seats: 0 instead of 1"),
         (19, "RACE 1: lost seat"),
         (19, "RACE 2: lost vote"),
         (19, "Covered: 3 of 4 pairs. The search made 41 tries and 1,200 replays on PostgreSQL."),
@@ -32,7 +33,7 @@ def test_causes_count_when_first_printed():
 
 
 def test_missing_counts_are_not_guessed():
-    shown = figures(["lost seat"], (19, "The search made 1 try on PostgreSQL."))
+    shown = figures([SEAT], (19, "The search made 1 try on PostgreSQL."))
     assert shown["tries"] == "1"
     assert shown["replays"] == shown["replays for each cause"] == "not printed"
     assert shown["until the first cause"].startswith("20.0 ")
@@ -46,7 +47,7 @@ def test_only_races_are_causes(tmp_path):
         <testcase classname="races" name="search"><failure>It broke off.</failure></testcase>
         </testsuite>"""
     )
-    assert causes_in(tmp_path / "junit.xml") == ["lost seat"]
+    assert causes_in(tmp_path / "junit.xml") == [SEAT]
 
 
 @pytest.mark.real

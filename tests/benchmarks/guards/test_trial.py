@@ -47,8 +47,8 @@ def test_other():
 """
 
 
-def searched(*names, exit_code=0, failed_tests=()):
-    return Search(exit_code, list(names), list(failed_tests), is_whole=True, output=[])
+def searched(*names, exit_code=0, failed_tests=(), is_whole=True):
+    return Search(exit_code, list(names), list(failed_tests), is_whole, output=[])
 
 
 def reaching(test, path="view", is_request=True, has_passed=True):
@@ -79,6 +79,9 @@ def test_chosen_tests_are_varied(seed):
     [
         (searched("old", "new"), searched("old"), "found"),
         (searched("old"), searched("old", "other"), "missed"),
+        (searched("race: a.n in GET /", "race: a.n in PUT /"), searched("race: a.n in GET /"), "found"),
+        (searched("race: a.n in PUT /"), searched("race: a.n in GET /"), "missed"),
+        (searched("new"), searched(is_whole=False), "probably found"),
         (searched(), None, "missed"),
         (searched(exit_code=3), None, "missed"),
         (searched("new"), searched(exit_code=3), "missed"),
