@@ -29,6 +29,17 @@ def add_guest(db, check):
         db.execute("INSERT INTO guests (name, show) VALUES ('ann', 1)")
 
 
+def invite(db):
+    [show] = db.execute("SELECT sum FROM accounts WHERE id = 1").fetchone()
+    db.execute("INSERT INTO guests (name, show) VALUES ('bob', %s)", (show,))
+
+
+def next_show(db):
+    with db.transaction():
+        db.execute("UPDATE accounts SET sum = sum + 1 WHERE id = 1")
+        db.execute("DELETE FROM guests")
+
+
 def pay(db, accounts):
     with db.transaction():
         for account in accounts:
@@ -45,6 +56,10 @@ class Handler(BaseHTTPRequestHandler):
                         "SELECT count(*) FROM guests, visits, accounts WHERE accounts.id = 1"
                     ).fetchone()
                     status = 200 if guests <= 1 else 409
+                elif path == "invite":
+                    invite(db)
+                elif path == "next":
+                    next_show(db)
                 elif path in CHECKS:
                     add_guest(db, path)
                 else:

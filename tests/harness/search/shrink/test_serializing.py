@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from stormcellar import Postgres, Scenario, Service, invariant, operation, run
+from stormcellar import Postgres, Scenario, Service, invariant, journey, operation, run
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import PatternTested
 from stormcellar.harness.core.interleaving.naming import Named
@@ -58,3 +58,14 @@ def test_only_the_cause_is_named(tmp_path, monkeypatch, paths, held, notes):
     assert [note for note in result.typed_notes if isinstance(note, PatternTested)] == notes, result.text
     assert f"{notes[-1].name.capitalize()}: " in result.text
     assert "lost update" not in result.report.read_text()
+
+
+def test_journey_names_a_stale_read(tmp_path, monkeypatch):
+    @journey
+    def invite_too_late(node):
+        assert [post(node, "/invite"), post(node, "/next")] == [200, 200]
+
+    monkeypatch.chdir(tmp_path)
+    result = run(SERVICE, invite_too_late, cluster="sim", seed=1, skip_aims=["steps"], keep_going=False)
+    assert "Stale read: " in result.text, result.text
+    assert "a stale read of accounts (id = 1)" in " ".join(result.text.split())

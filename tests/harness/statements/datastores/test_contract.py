@@ -57,6 +57,9 @@ class LargeTable(SmallTable):
 
 class MySQLTable(SmallTable):
     server = ChosenMySQL
+    read, write = (
+        sql.replace("key", '"key"') for sql in (SmallTable.read, SmallTable.write)
+    )  # a reserved word
 
     def __init__(self, url):
         url = urlsplit(url)
