@@ -196,7 +196,7 @@ class Output:
         elif result.is_out_of_time:
             why = "The time of --races-time ran out"
         else:
-            why = "They rank lowest, and one command only makes a part of them"
+            why = "This command has reached its limit for repetitions and unlikely tries"
         yield f"Left: {' and '.join(amounts)}. {why}. The next command continues there."
 
     def _single_run(self, is_whole: bool) -> Iterator[str]:
