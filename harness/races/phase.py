@@ -60,6 +60,7 @@ class SuitePhase(Phase[Message]):
         self._assignments, self._result, self._clock = assignments, result, clock
         self._kept, self._watcher = kept, watcher
         self._proved_names, self._proved, self._fails = result.settled, result.new, result.fails
+        self._unprinted: list[Finding] = []
         self._batch: BatchProcess | None = None
         self._has_more = self._is_capturing = False
         self._repeated_max = self._tries = 0
@@ -135,10 +136,18 @@ class SuitePhase(Phase[Message]):
         self._searched_s += now_s - self._observed_s
         self._observed_s = now_s
         self._tries += self._result.add(report)
+        self._print_findings()
         if report.following is Novelty.REPETITION:
             self._has_more = report.repeated < (REPEATED_IF_FAILING if self._fails else self._repeated_max)
         else:
             self._has_more = report.following is Novelty.NEW
+
+    def _print_findings(self) -> None:
+        """Prints the new findings as soon as they are in the result, because the command may be killed before
+        its summary."""
+        for found in self._unprinted:
+            progress.conclude(one_line(f"Found {found.title}: {found.difference}"))
+        self._unprinted.clear()
 
     def _needs_proof(self, symptom: Symptom) -> bool:
         """Each cause is proved once, also across commands, and again only if it does worse harm. Its names
@@ -159,10 +168,9 @@ class SuitePhase(Phase[Message]):
         return message
 
     def _note_finding(self, found: Finding) -> None:
-        """Prints it at once, because the command may be killed before its summary."""
         result = self._result
         if result.can_fail(found) and self._needs_proof(found):
-            progress.conclude(one_line(f"Found {found.title}: {found.difference}"))
+            self._unprinted.append(found)
             self._fails = not result.options.accepts
         self._proved_names.update(found.names)
         if not result.accepted.issuperset(found.names):

@@ -1,5 +1,7 @@
 """How far a command searches, with batches that follow a script."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from stormcellar.checkers.serial.findings import Harm
@@ -54,14 +56,16 @@ class Command:
         self.now_s += 3_600
         yield Captured()
         novelties = [Novelty.NEW if isinstance(each, Symptom) else each for each in tries]
+        found = []
         for number, each in enumerate(tries, 1):
             self.now_s += 1
             if isinstance(each, Symptom) and (yield each) == PROVE:
                 self.proved.append(each)
                 details = (), "n is 1 instead of 2", Explanation("")
-                yield Proof([Finding("race", each.names, each.cause, each.route, each.harm, *details)])
+                found.append(Finding("race", each.names, each.cause, each.route, each.harm, *details))
+                yield Proof(found[-1:])
             repeated = 10 * novelties[:number].count(Novelty.REPETITION)
-            yield Report(PairResult("pair", number), next(iter(novelties[number:]), None), repeated)
+            yield Report(PairResult("pair", number, [*found]), next(iter(novelties[number:]), None), repeated)
 
 
 @pytest.mark.parametrize(("seconds", "tries"), [(3, 3), (0.001, 1)])
@@ -87,6 +91,17 @@ def test_each_cause_is_proved_once(monkeypatch, tmp_path):
     command = Command(monkeypatch, tmp_path, [first, symptom("pay"), other, worse]).run()
     assert command.proved == [first, other, worse]
     assert "Found n in buy: n is 1 instead of 2" in command.printed[0]
+
+
+def test_interrupt_keeps_printed_finding(monkeypatch, tmp_path):
+    def interrupt(text):
+        raise KeyboardInterrupt
+
+    command = Command(monkeypatch, tmp_path, [symptom(), Novelty.NEW])
+    command.printed = SimpleNamespace(append=interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        command.run()
+    assert [found.route for found in command.result.failing] == ["buy"]
 
 
 def test_progress_tells_rerun_from_tries(monkeypatch, tmp_path):
