@@ -36,7 +36,7 @@ class BatchProcess:
 
     def __init__(self, assignment: Assignment | Watch, options: RaceOptions) -> None:
         self.assign(assignment)
-        self._is_working = False
+        self._is_working = self._is_closed = False
         with ExitStack() as stack:
             folder = stack.enter_context(_scratch())
             self._errors = stack.enter_context(tempfile.TemporaryFile())
@@ -78,6 +78,10 @@ class BatchProcess:
         return message
 
     def close(self) -> None:
+        """A second call does nothing, because the process's id may belong to another one by then."""
+        if self._is_closed:
+            return
+        self._is_closed = True
         if not self._is_working:
             with suppress(subprocess.TimeoutExpired):
                 self._process.communicate(timeout=EXIT_S)
