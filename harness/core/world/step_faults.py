@@ -53,6 +53,10 @@ class StepFaults(ABC):
         have disks."""
         raise NotImplementedError
 
+    def _is_server_syncing(self, node: str) -> bool:
+        """Whether a real server is in a sync on this node. Its syncs are not recorded as steps."""
+        return False
+
     def _halt(self, node: str) -> None:
         if self._state(node) == "up":  # otherwise another fault has it
             self._halted += (node,)
@@ -99,6 +103,8 @@ class StepFaults(ABC):
         points.note(f"the {'disk' if len(running) == 1 else 'disks'} of {listed(running)} stalled", world.now)
         await points.until_sync(running, SYNC_WAIT_NS)
         await world.sleep(stall.stall_ms * MS)
+        seen = {step.sender for step in points.stalled_syncs}
+        syncing = [node for node in running if node in seen or self._is_server_syncing(node)]
         self._loses_power, points.stalled = True, ()
         points.crash(running, world.now)
         await world.sleep(MS)
@@ -107,10 +113,9 @@ class StepFaults(ABC):
         for node, slowness in usual.items():
             self._set_slowness(node, slowness)
         await self._restart(running)
-        if not points.stalled_syncs:
+        if not syncing:
             return Evidence(False, f"no sync began within {SYNC_WAIT_NS / SECOND:g} s", remedy=NO_SYNCS)
-        syncing = listed(sorted({step.sender for step in points.stalled_syncs}))
-        points.struck = [f"{counted(len(points.stalled_syncs), 'sync')} of {syncing} never finished"]
+        points.struck = [f"a sync never finished at {listed(syncing)}"]
         return Evidence(True, points.struck[0])
 
     async def end_step_faults(self) -> Evidence:

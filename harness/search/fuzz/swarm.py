@@ -11,7 +11,7 @@ from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.search.fuzz.space import Space, in_some_form
 
 STALL: Final = "power-stall"
-LEADING: Final = (
+LEADING: Final[Sequence[str]] = (
     *(STALL, "partition", "", "membership", STALL, "packets", "kill", "clock"),
     *(STALL, "pause", "membership", "step", STALL, "partition", "packets", "rot"),
     "other",
@@ -41,7 +41,8 @@ def few_faults(available: Sequence[str], turn: int, seed: int) -> tuple[str, ...
     if not first or not available:
         return ()
     if first == "other":
-        first = choice(fork(seed, "other"), [name for name in available if name not in LEADING] or available)
+        unlisted = [name for name in available if name not in LEADING]
+        first = choice(fork(seed, "other"), unlisted or list(available))
     weighted = [*available, *[name for name in leading if name in available]]
     others = [name for name in dict.fromkeys(shuffled(fork(seed, "companions"), weighted)) if name != first]
     names = [first, *others[: choice(fork(seed, "number"), COMPANIONS)]]

@@ -497,6 +497,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             self._hosts[node].start()
             self._hosts[node].resume()  # which skips the time for loading
 
+    def _is_server_syncing(self, node: str) -> bool:
+        return self._starts.launcher.is_syncing(self._running_database.nodes[self.nodes.index(node)].home)
+
     def _surviving(self, length: int) -> int:
         """How many of the bytes written since the last sync survive."""
         return max(0, self._tears.randint(-length, length)) if self._conditions.unsynced == "torn" else 0

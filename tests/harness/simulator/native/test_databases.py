@@ -67,6 +67,8 @@ def test_safe_settings_lose_nothing(kind, server):
         (ledgers.Psycopg, Postgres, {"synchronous_commit": "off"}, "power:db", "invalid"),
         (ledgers.RedisPy, Redis, {"appendfsync": "everysec"}, "power:db", "invalid"),
         (ledgers.RedisPy, Redis, {"appendfsync": "everysec"}, "kill:db", "valid"),
+        (ledgers.RedisPy, Redis, {"appendfsync": "everysec"}, "power-stall:restart@db", "invalid"),
+        (ledgers.RedisPy, Redis, {}, "power-stall:restart@db", "valid"),
         (ledgers.RedisPy, Redis, {"appendonly": False}, "kill:db", "invalid"),
     ],
 )
