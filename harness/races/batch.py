@@ -34,7 +34,8 @@ LOG_LINES: Final = 8
 
 
 class Captures:
-    """`missing` says for each other request of the batch why it has no capture."""
+    """The copies of a batch's requests. `missing` says for each other request of the batch why it has no
+    capture."""
 
     def __init__(self, assignment: Assignment, site: Site) -> None:
         self.found: dict[RequestId, Capture] = {}
@@ -151,7 +152,7 @@ def _entries(journal: Path) -> Iterator[tuple[Any, Any]]:
 
 
 def search(order: Watch | Assignment, folder: Path) -> None:
-    """Raises `Failed`."""
+    """Starts the database, captures the requests, and makes the tries. Raises `Failed`."""
     lifeline, _ = os.pipe()
     database = KINDS[order.database](folder)
     with database.running():

@@ -32,7 +32,8 @@ EXIT_S: Final = 10.0
 
 
 class BatchProcess:
-    """It only works between `ask` and its answer, and so it stops whenever the loop does."""
+    """The process of a batch. It only works between `ask` and its answer, and so it stops whenever the loop
+    does."""
 
     def __init__(self, assignment: Assignment | Watch, options: RaceOptions) -> None:
         self.assign(assignment)
@@ -92,7 +93,7 @@ class BatchProcess:
 
 
 def why_no_sandbox(root: Path) -> str:
-    """Is empty if this machine can make one."""
+    """The reason why this machine cannot make a sandbox, or nothing if it can."""
     if sys.platform != "linux":
         return "it needs Linux"
     with _scratch() as folder:
@@ -107,7 +108,7 @@ def _sandbox(folder: Path, root: Path) -> list[str]:
 
 @contextmanager
 def _scratch() -> Iterator[Path]:
-    """Its path must be short, because it has Unix sockets."""
+    """A temporary folder. Its path must be short, because it has Unix sockets."""
     is_short = len(tempfile.gettempdir()) < 60
     folder = Path(tempfile.mkdtemp(prefix="races-", dir=None if is_short else "/tmp")).resolve()
     janitor = Janitor(folder / "data", folder)

@@ -42,7 +42,8 @@ def is_own_file(file: str) -> bool:
 
 
 def unit_of(file: str, function: str) -> str:
-    """Functions of one file with the same name are one unit."""
+    """The name under which we compare a function with its earlier version. Functions of one file with the
+    same name are one unit."""
     return f"{file}::{function.rpartition('.')[2]}"
 
 

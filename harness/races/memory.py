@@ -24,8 +24,9 @@ FORMAT: Final = 5
 
 
 class _Stored(msgspec.Struct):
-    """`units` has a digest of each function, and `code` has for each operation the positions of those that it
-    has run. `searched_in` has the number of the last command that searched each pair, by the pair's name."""
+    """The contents of the file. `units` has a digest of each function, and `code` has for each operation the
+    positions of those that it has run. `searched_in` has the number of the last command that searched each
+    pair, by the pair's name."""
 
     format: int = FORMAT
     fingerprint: Fingerprint | None = None
@@ -36,9 +37,9 @@ class _Stored(msgspec.Struct):
 
 
 class SuiteMemory:
-    """Any change of the `fingerprint` ends all results, because a cached function or a settings file can
-    change a request that never runs or reads it. The functions that have changed only decide what is searched
-    first. `change` says what has ended the results, if anything has."""
+    """What earlier commands have searched. Any change of the `fingerprint` ends all results, because a cached
+    function or a settings file can change a request that never runs or reads it. The functions that have
+    changed only decide what is searched first. `change` says what has ended the results, if anything has."""
 
     def __init__(self, path: Path, suite: Suite, fingerprint: Fingerprint | None) -> None:
         self._path, self._fingerprint = path, fingerprint
@@ -72,8 +73,8 @@ class SuiteMemory:
         searched: Collection[str],
         code: Mapping[str, Iterable[str]],
     ) -> None:
-        """This command has `searched` the pairs with these digests, and seen its operations run this `code`.
-        Raises OSError and `ArtifactsError`."""
+        """Writes the file for the next command. This command has `searched` the pairs with these digests, and
+        seen its operations run this `code`. Raises OSError and `ArtifactsError`."""
         command = 1 + max(self.searched_in.values(), default=0)
         searched_in = dict(self.searched_in)
         for pair in pairs:
@@ -91,8 +92,8 @@ class SuiteMemory:
 
 
 def project_fingerprint(options: RaceOptions, settings: object, modules: Iterable[str]) -> Fingerprint | None:
-    """`modules` are the files that the tests have loaded. With `--races-once`, this process has not, so only
-    they show the code that lies outside of the project."""
+    """The fingerprint of the project under test. `modules` are the files that the tests have loaded. With
+    `--races-once`, this process has not, so only they show the code that lies outside of the project."""
     ignored = options.root / "runs", options.root / ACCEPTED
     outside = [path for path in map(Path, modules) if not path.is_relative_to(options.root)]
     return take_fingerprint(settings, options.environment, [options.root], ignored, options.began_ns, outside)
@@ -108,7 +109,7 @@ def _change(old: Fingerprint | None, new: Fingerprint | None) -> str:
 
 
 def _read(path: Path) -> _Stored:
-    """A file that cannot be read only makes the search begin again."""
+    """Reads what the last command has kept. A file that cannot be read only makes the search begin again."""
     with suppress(OSError, ValueError):
         stored = msgspec.json.decode(path.read_bytes(), type=_Stored)
         numbers = (number for own in stored.code.values() for number in own)

@@ -23,7 +23,8 @@ FOLDER: Final = "runs/races"
 
 @dataclass(frozen=True)
 class RaceOptions:
-    """`root` is the project's folder, and `environment` is the one with which the `command` was started."""
+    """What the user has asked for. `root` is the project's folder, and `environment` is the one with which
+    the `command` was started."""
 
     root: Path
     command: Command

@@ -52,14 +52,15 @@ RUNNER: Final = "python manage.py test --testrunner stormcellar.django_runner.Ra
 
 
 class Output:
-    """`program` is the command that starts a search, and `argument_for` names a test on its command line."""
+    """Puts the result of a search into words. `program` is the command that starts a search, and
+    `argument_for` names a test on its command line."""
 
     def __init__(self, result: SuiteResult, program: str, argument_for: Callable[[str], str] = str) -> None:
         self._result, self._program, self._argument_for = result, program, argument_for
         self.causes = by_cause(result.failing)
 
     def lines(self) -> list[str]:
-        """Also writes the page."""
+        """The summary for the terminal. Also writes the page."""
         lines: list[str] = []
         has_room = True
         for number, alike in enumerate(self.causes, 1):
@@ -167,7 +168,7 @@ class Output:
         return shortfalls
 
     def _covered(self) -> Iterator[str]:
-        """A pair is only covered once it has had all of its tries."""
+        """Accounts for each pair. A pair is only covered once it has had all of its tries."""
         result, fates = self._result, self._result.fates()
         writing = sum(pair.kind == "itself" for pair in result.pairs.chosen)
         text = (

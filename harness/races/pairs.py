@@ -37,7 +37,8 @@ class Pair(Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        """Unlike the `digest`, it survives a fix that changes the statements."""
+        """Stands for the pair in the ledger. Unlike the `digest`, it survives a fix that changes the
+        statements."""
         return digest_of(self.kind, self.first.id, self.second.id)
 
     @property
@@ -100,7 +101,7 @@ def _ids(pair: Pair) -> tuple[RequestId, RequestId]:
 
 
 def _usable(suite: Suite) -> list[Operation]:
-    """In the order of the tests."""
+    """The requests without a server error, in the order of the tests."""
     places = {test: place for place, test in enumerate(suite.tests)}
     usable = [operation for operation in suite.operations if operation.status < 500]
     return sorted(usable, key=lambda operation: places.get(operation.id.test, 0))
@@ -139,7 +140,8 @@ def _nearest_first(operations: Sequence[Operation]) -> Iterator[tuple[int, int]]
 
 
 def _broadest_first(pairs: Sequence[Pair]) -> list[Pair]:
-    """Each view meets one other view at each table that both write, before any meets its second one."""
+    """Sorts the pairs so that the early ones reach many views. Each view meets one other view at each table
+    that both write, before any meets its second one."""
     turns, rounds = Counter[tuple[str, str]](), []
     for pair in pairs:
         routes = {pair.first.route, pair.second.route}
@@ -178,7 +180,8 @@ def _may_collide(one: Operation, two: Operation) -> bool:
 
 
 def batches(pairs: Sequence[Pair], suite: Suite) -> Iterator[list[Pair]]:
-    """The late pairs get batches of their own, unless all requests fit into one."""
+    """Divides the pairs into batches. The late pairs get batches of their own, unless all requests fit into
+    one."""
     if len(requests_of(pairs)) <= COPIES_MAX:
         yield list(pairs)
         return
@@ -187,8 +190,8 @@ def batches(pairs: Sequence[Pair], suite: Suite) -> Iterator[list[Pair]]:
 
 
 def _in_blocks(pairs: Sequence[Pair], suite: Suite) -> Iterator[list[Pair]]:
-    """Requests of neighboring tests form a block, and the pairs between two blocks stay together, so that few
-    tests have to run more than once again."""
+    """Divides the pairs by the positions of their tests. Requests of neighboring tests form a block, and the
+    pairs between two blocks stay together, so that few tests have to run more than once again."""
     places = {test: place for place, test in enumerate(suite.tests)}
     ids = sorted(requests_of(pairs), key=lambda id: places.get(id.test, 0))
     block_of = {id: place // (COPIES_MAX // 2) for place, id in enumerate(ids)}

@@ -41,8 +41,9 @@ REPEATED_IF_FAILING: Final = 100
 
 
 class SuitePhase(Phase[Message]):
-    """A job lets the present batch work until it has seen a symptom or taken a step. The phase is also the
-    loop's `Examiner`, because only that batch can prove a symptom. It adds each step to `result`.
+    """The phase that lets the batches of a suite work, one after another. A job lets the present batch work
+    until it has seen a symptom or taken a step. The phase is also the loop's `Examiner`, because only that
+    batch can prove a symptom. It adds each step to `result`.
 
     A batch makes all of its new tries, then repetitions up to a limit that grows with its requests, and none
     of the postponed tries."""
@@ -105,10 +106,11 @@ class SuitePhase(Phase[Message]):
         progress.detail(f"{self.progress()}, checking {suspect.cause.kinds[1]}")
 
     def shrink(self, suspect: Suspect, tries: object) -> None:
-        """Two requests with one hold cannot get any smaller."""
+        """Does nothing. Two requests with one hold cannot get any smaller."""
 
     def confirm(self, suspect: Suspect, shared: object) -> Finding | None:
-        """A finding that turns out to be accepted must not stand for others."""
+        """Has the batch prove its symptom. A finding that turns out to be accepted must not stand for
+        others."""
         proof = self._ask(PROVE)
         assert isinstance(proof, Proof)
         for found in proof.found:
@@ -130,8 +132,9 @@ class SuitePhase(Phase[Message]):
         return BatchProcess(replace(assignment, migrated=migrated), self._result.options)
 
     def _note_step(self, report: Report) -> None:
-        """The clock only runs between two steps, so the time for running tests again does not count. And the
-        time limit only applies after the first try, so that even a short command makes progress."""
+        """Adds a step to the result, and decides whether the batch takes another. The clock only runs between
+        two steps, so the time for running tests again does not count. And the time limit only applies after
+        the first try, so that even a short command makes progress."""
         now_s = self._clock()
         self._searched_s += now_s - self._observed_s
         self._observed_s = now_s
@@ -150,8 +153,9 @@ class SuitePhase(Phase[Message]):
         self._unprinted.clear()
 
     def _needs_proof(self, symptom: Symptom) -> bool:
-        """Each cause is proved once, also across commands, and again only if it does worse harm. Its names
-        are not enough, because two causes may spoil the same column."""
+        """Whether the symptom may be a new finding. Each cause is proved once, also across commands, and
+        again only if it does worse harm. Its names are not enough, because two causes may spoil the same
+        column."""
         if self._result.accepted.issuperset(symptom.names):
             return False
         if self._result.needs_own_proof(symptom):

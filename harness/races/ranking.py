@@ -26,7 +26,8 @@ CRASH: Final = Risk.UNLIKELY + 1
 
 
 class Try(NamedTuple):
-    """The request at `position` in its setup is held or killed before the step `seen`.
+    """A planned hold or crash. The request at `position` in its setup is held or killed before the step
+    `seen`.
 
     The texts are digests. The `id` stands for it in the next command, and the others name its groups: the
     tries between the same source `lines`, those at that `place` in the same view, those at that place with
@@ -47,13 +48,14 @@ class Try(NamedTuple):
 
     @property
     def is_likely(self) -> bool:
-        """A hold before a read is not, because a stale value only does lasting harm through a change."""
+        """Whether it is of the kind that finds most races. A hold before a read is not, because a stale value
+        only does lasting harm through a change."""
         return self.seen.changes and self.risk != Risk.UNLIKELY
 
 
 def tries_of(pair: Pair, requests: list[SoloRun]) -> list[Try]:
-    """Takes the one or two requests of the pair. A request without a likely hold, such as a single UPDATE,
-    still overlaps itself, so that each view is really tried."""
+    """Plans all tries of a pair. Takes the one or two requests of the pair. A request without a likely hold,
+    such as a single UPDATE, still overlaps itself, so that each view is really tried."""
     if pair.kind != "itself":
         one, two = requests
         return [*_holds(pair, 0, one, two), *_holds(pair, 1, two, one)]
@@ -72,8 +74,9 @@ def _holds(pair: Pair, position: int, own: SoloRun, other: SoloRun) -> Iterator[
 
 
 def _try_of(pair: Pair, position: int, own: SoloRun, hold: Hold, other: SoloRun) -> Try:
-    """Holds at one statement are of a kind if the same view meanwhile changes the same columns of the tables
-    that the held request uses. A follower is of its own kind, because its test may have reached a limit."""
+    """Describes a hold. Holds at one statement are of a kind if the same view meanwhile changes the same
+    columns of the tables that the held request uses. A follower is of its own kind, because its test may have
+    reached a limit."""
     seen, route = hold.seen, own.operation.route
     used = own.operation.reads | own.operation.changes
     effects = sorted(effect for effect in other.effects if effect[0] in used)
@@ -100,7 +103,7 @@ def _undoes(seen: Seen, own: SoloRun, other: SoloRun) -> bool:
 
 
 def _crashes(own: SoloRun) -> Iterator[Try]:
-    """One before the first change after each commit."""
+    """Plans the crashes of a request. One before the first change after each commit."""
     route, has_committed = own.operation.route, False
     for seen in own.observation.own:
         if not seen.changes:
@@ -121,7 +124,8 @@ class Ranking:
         self._postponed = set(assignment.postponed)
 
     def novelty(self, planned: Try, is_owed: bool) -> Novelty:
-        """A try that `is_owed` is no repetition, because the user needs its answer."""
+        """Says whether a try is new, a repetition or postponed. A try that `is_owed` is no repetition,
+        because the user needs its answer."""
         if planned.place in self._postponed:
             return Novelty.POSTPONED
         return Novelty.NEW if is_owed or self.is_new(planned) else Novelty.REPETITION

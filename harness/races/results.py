@@ -172,7 +172,8 @@ class Report(Struct, frozen=True, tag=True):
 
 
 class Assignment(Struct, frozen=True, tag=True):
-    """`tests` has the file of each test in the files of the `pairs`."""
+    """What a batch is to search, and what earlier tries have shown. `tests` has the file of each test in the
+    files of the `pairs`."""
 
     command: Command
     database: str

@@ -121,7 +121,8 @@ def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None
 
 @contextmanager
 def _noting_failure(result: SuiteResult) -> Iterator[None]:
-    """A project that is read-only still gets its verdict."""
+    """Notes in the result why a file could not be written. A project that is read-only still gets its
+    verdict."""
     try:
         yield
     except (OSError, ArtifactsError) as error:
@@ -207,8 +208,8 @@ def _assignments(
     has_sandbox: bool,
     copies: Set[RequestId] = frozenset(),
 ) -> Iterator[Assignment]:
-    """The first batch gets all pairs for which it already has the `copies`. Once the command fails anyway,
-    it starts no further batch that only has late pairs."""
+    """The batches, the most urgent one first. The first batch gets all pairs for which it already has the
+    `copies`. Once the command fails anyway, it starts no further batch that only has late pairs."""
 
     def urgency(pair: Pair) -> tuple[bool, int]:
         return pair.is_late and recency(pair) != OF_EARLIER_FINDING, recency(pair)

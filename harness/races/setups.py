@@ -117,8 +117,8 @@ class PairSetup(NamedTuple):
 
 
 class Setups:
-    """`code` has the units that each request has run. The methods raise `NotReplayable`, `NotRestorable` and
-    `Stuck`."""
+    """Observes requests by themselves, and finds the rows for each pair. `code` has the units that each
+    request has run. The methods raise `NotReplayable`, `NotRestorable` and `Stuck`."""
 
     def __init__(
         self, site: Site, captures: Mapping[RequestId, Capture], missing: Mapping[RequestId, str]
@@ -172,9 +172,9 @@ class Setups:
         return True
 
     def _rehearse(self, operation: Operation) -> str:
-        """Returns why it cannot be replayed, if so. It is sent twice to one worker. If the second time
-        differs, for example because a mock has run out of answers, it gets a new worker each time from now
-        on."""
+        """Observes a request on the rows of its own test. Returns why it cannot be replayed, if so. It is
+        sent twice to one worker. If the second time differs, for example because a mock has run out of
+        answers, it gets a new worker each time from now on."""
         capture = self._captures[operation.id]
         replay, contents = Replay(capture, capture.request), self._load(_rows_of(capture), capture)
         first = self._run_solo(operation, replay, contents)
@@ -198,8 +198,8 @@ class Setups:
         return ""
 
     def _visit(self, host: SoloRun, guest: SoloRun, request: RecordedRequest) -> PairSetup | None:
-        """The guest only brings its sessions, because mixing more could give rows that the application
-        cannot."""
+        """Sends the guest to the rows of the host, and returns the setup if it works there. The guest only
+        brings its sessions, because mixing more could give rows that the application cannot."""
         ours, theirs = host.execution.replay.capture, guest.execution.replay.capture
         if self._sizes(host).keys() != self._sizes(guest).keys():
             return None
@@ -221,8 +221,9 @@ class Setups:
         return PairSetup(contents, host, visitor) if visitor.works and does_its_work else None
 
     def _before_refusal(self, winner: SoloRun, refused: SoloRun) -> PairSetup | None:
-        """A test may create its second user only after the first one has taken the last seat. They then meet
-        on the later rows, without what the first request has done."""
+        """Makes rows on which a refused request works, too. A test may create its second user only after the
+        first one has taken the last seat. They then meet on the later rows, without what the first request
+        has done."""
         if refused.changes or refused.operation.route != winner.operation.route:
             return None
         earlier, later = (_rows_of(solo.execution.replay.capture) for solo in (winner, refused))
@@ -257,8 +258,8 @@ class Setups:
         return {"db": self.states["db"].read(), "effects": Effects(capture.caches)}
 
     def _catalog_of(self, capture: Capture) -> Catalog | None:
-        """The database must have the capture's schema at the first call, because that may differ from test to
-        test."""
+        """The catalog of the capture's schema. The database must have the capture's schema at the first call,
+        because that may differ from test to test."""
         state = self.states["db"]
         if capture.address not in self._schemas:
             self._schemas[capture.address] = repr(state.columns())
@@ -288,7 +289,8 @@ class Setups:
 def _visits(
     first: SoloRun, second: SoloRun, has_rows: Callable[[SoloRun, SoloRun], bool]
 ) -> Iterator[tuple[SoloRun, SoloRun, RecordedRequest]]:
-    """Each guest goes to its host's objects, first with its own login and then with the host's."""
+    """The ways in which one request can be sent to the rows of the other. Each guest goes to its host's
+    objects, first with its own login and then with the host's."""
     for borrows_login in (False, True):
         for host, guest in ((first, second), (second, first)):
             own, theirs = guest.execution.replay.request, host.execution.replay.request

@@ -30,8 +30,8 @@ from stormcellar.harness.statements.datastores.errors import NotRestorable
 
 
 class BatchSearch:
-    """Each pair waits in the queue with the priority of its best try. `tell` passes a message to the search's
-    loop, and returns whether that asks for a proof."""
+    """The search of all pairs of a batch. Each pair waits in the queue with the priority of its best try.
+    `tell` passes a message to the search's loop, and returns whether that asks for a proof."""
 
     def __init__(self, setups: Setups, assignment: Assignment, tell: Callable[[Message], bool]) -> None:
         self._setups = setups
@@ -90,8 +90,9 @@ class PairSearch:
     # The order ---------------------------------------------------------------------------------------
 
     def priority(self) -> Priority:
-        """Among the new tries, all source lines get one before any get a second. Among the repetitions, all
-        pairs do. Of equal pairs, the one that is nearest to its try comes first."""
+        """The priority of its best try, or of its first step. Among the new tries, all source lines get one
+        before any get a second. Among the repetitions, all pairs do. Of equal pairs, the one that is nearest
+        to its try comes first."""
         if self._tries is not None:
             return *min(map(self._priority_of, self._tries)), 0 if self._runner else 1
         may_have_new = not self.pair.is_late and (self.result.has_new or not self.is_resuming)
@@ -103,7 +104,8 @@ class PairSearch:
         return Novelty(self.priority()[0])
 
     def _priority_of(self, planned: Try) -> Priority:
-        """A late pair may have new tries, but these only lead the repetitions, so that the limit applies."""
+        """Ranks one of its tries. A late pair may have new tries, but these only lead the repetitions, so
+        that the limit applies."""
         is_owed = self._owes_all or planned.id in self.result.again
         novelty = self._ranking.novelty(planned, is_owed)
         if novelty is not Novelty.NEW:
@@ -144,7 +146,8 @@ class PairSearch:
         self.is_resuming = False
 
     def _step_steadily(self) -> None:
-        """A mock may only run out of answers after several replays, and new workers cure that."""
+        """Takes the next step, and begins again with new workers if a request is unsteady. A mock may only
+        run out of answers after several replays, and new workers cure that."""
         while True:
             try:
                 if self._tries is None:
@@ -157,7 +160,8 @@ class PairSearch:
                 self._tries = self._runner = None
 
     def _observe(self) -> None:
-        """A follower that was refused in its test only shows its path on other rows."""
+        """Plans the tries from what each request does in its own test. A follower that was refused in its
+        test only shows its path on other rows."""
         pair = self.pair
         one, two = (self._setups.at_home(operation).host for operation in (pair.first, pair.second))
         is_begun = self.result.done or self.result.again
@@ -207,7 +211,8 @@ class PairSearch:
                 self._ranking.failing.add(symptom.origin)
 
     def _note_code(self, played: Played) -> None:
-        """Some functions, such as a retry, only run in an overlap."""
+        """Adds the functions that have sent the statements of a try to the code of its requests. Some
+        functions, such as a retry, only run in an overlap."""
         for solo, execution in zip(played.requests, played.executions, strict=True):
             lines = {line for step in execution.steps for line in (step.origin, *step.callers) if line}
             units = [unit_of(line.file, line.function) for line in lines if is_own_file(line.file)]
@@ -222,7 +227,7 @@ class PairSearch:
 
 
 def _play(planned: Try, runner: ScheduleRunner) -> Played:
-    """Raises `Unsteady`."""
+    """Holds or kills a request as planned. Raises `Unsteady`."""
     if planned.is_crash:
         played = runner.crash(planned.seen)
     else:

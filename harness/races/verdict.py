@@ -30,8 +30,9 @@ class Blocked(NamedTuple):
 
 @dataclass
 class SuiteResult:
-    """`results` has those of the pairs that were reached, of which `remembered` are from earlier commands.
-    `error` says why the search broke off, and `change` why earlier results no longer count."""
+    """What the search of a suite has shown. `results` has those of the pairs that were reached, of which
+    `remembered` are from earlier commands. `error` says why the search broke off, and `change` why earlier
+    results no longer count."""
 
     options: RaceOptions
     suite: Suite
@@ -67,7 +68,7 @@ class SuiteResult:
 
     @property
     def found(self) -> list[Finding]:
-        """The worst comes first."""
+        """All findings. The worst comes first."""
         everything = [found for result in self.results.values() for found in result.found]
         return sorted(everything, key=lambda found: (found.harm, found.route, found.names))
 
@@ -131,7 +132,8 @@ class SuiteResult:
         return symptom.kind == "race" or self.options.is_strict
 
     def needs_own_proof(self, symptom: Symptom) -> bool:
-        """Otherwise a finding of the same origin stands for it. Only proved names are ever accepted."""
+        """Whether the symptom must be proved even if its cause is known. Otherwise a finding of the same
+        origin stands for it. Only proved names are ever accepted."""
         return self.options.accepts and self.can_fail(symptom)
 
     def forget_unproved(self) -> None:

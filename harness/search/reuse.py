@@ -36,8 +36,9 @@ SOURCE: Final = "this is the failure of an earlier search, which was tried first
 
 
 class Reuse(Phase[Tried | InvalidInput]):
-    """`own` has the test's present settings. `suspect_of` describes a script that has failed, and
-    `search_near` gets the operations of each finding that could not be tried exactly."""
+    """The phase that tries the findings of the ledger again. `own` has the test's present settings.
+    `suspect_of` describes a script that has failed, and `search_near` gets the operations of each finding
+    that could not be tried exactly."""
 
     hands_over = True
 
@@ -124,7 +125,8 @@ class Reuse(Phase[Tried | InvalidInput]):
         return tried
 
     def _updated(self, folder: Path, kept: Plan) -> Plan:
-        """The run accepts what the user accepts today, and the other findings that would hide this one."""
+        """The finding's plan with today's acceptances. The run accepts what the user accepts today, and the
+        other findings that would hide this one."""
         others = {str(entry.cause) for other, entry in self._entries.items() if other != folder}
         hiding = [text for text in (*kept.accept, *self.passed_over) if text in others]
         accept = tuple(dict.fromkeys((*self._own.accept, *hiding)))
@@ -156,8 +158,9 @@ class Reuse(Phase[Tried | InvalidInput]):
 
 
 def _has_passed(trial: Trial) -> bool:
-    """A script whose fault strikes its only request is vacuous by the share of successful operations. That
-    is as intended, as long as the fault took effect and all other checkers are content."""
+    """Whether a run counts as a pass. A script whose fault strikes its only request is vacuous by the share
+    of successful operations. That is as intended, as long as the fault took effect and all other checkers are
+    content."""
     evidence = trial.evidence
     was_struck = bool(evidence.faults) and all(evidence.faults.values())
     return trial.status == "valid" or (trial.status == "vacuous" and was_struck and not evidence.gap)

@@ -67,7 +67,8 @@ CRASHES_MAX: Final = 2
 
 
 class JourneyPlanner(Planner):
-    """Requests are given by their numbers in the journey, which count from 1."""
+    """Plans the tries of a journey. Requests are given by their numbers in the journey, which count from
+    1."""
 
     def __init__(self, workload: JourneyWorkload, allowed: Allowed, is_simulated: bool = True) -> None:
         super().__init__(allowed._replace(faults=[name for name in allowed.faults if name == "kill"]))
@@ -266,7 +267,8 @@ class JourneyPlanner(Planner):
         return is_new
 
     def _rank_of_crash(self, crash: Attempt) -> Rank:
-        """A crash costs ten holds, because of the restart. But it is all that can go wrong with most jobs."""
+        """Ranks a crash behind the holds, unless there are workers. A crash costs ten holds, because of the
+        restart. But it is all that can go wrong with most jobs."""
         if self._survey.has_workers and crash.is_likely:
             return crash.rank
         return Rank.OTHER_STEP if crash.is_likely else Rank.LONG_HOLD
@@ -349,8 +351,8 @@ class JourneyPlanner(Planner):
     # The failures ------------------------------------------------------------------------------------
 
     def is_minimal(self, case: Case) -> bool:
-        """A try can only be shrunk if it sends other requests before those that overlap. Before the stop of a
-        thread, these set its variables."""
+        """Whether shrinking could take nothing away. A try can only be shrunk if it sends other requests
+        before those that overlap. Before the stop of a thread, these set its variables."""
         has_stop = any(turn.turn == "stop" for turn in case.turns)
         return has_stop or sum(op.f == "request" for op in case.operations) <= 2
 
@@ -381,7 +383,8 @@ class JourneyPlanner(Planner):
         return found.family, held, routes_in(failed.history)
 
     def family(self, failed: Tried) -> str:
-        """The name lists columns, and a random choice of the application may spoil one more or one less."""
+        """The beginning that the names of its repetitions share. The name lists columns, and a random choice
+        of the application may spoil one more or one less."""
         found = _finding_of(failed)
         return found.family if found else ""
 
