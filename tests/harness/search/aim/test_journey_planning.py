@@ -6,7 +6,8 @@ from stormcellar import journey
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey
 from stormcellar.harness.definitions.journey.workload import JourneyWorkload, Parts, number_of
-from stormcellar.harness.search.aim.attempts import PARTS, Rank
+from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.search.aim.attempts import PARTS, Attempt, Rank
 from stormcellar.harness.search.aim.journeys import JourneyPlanner
 from stormcellar.harness.search.aim.planner import Allowed
 from stormcellar.harness.search.aim.search import AimedTries
@@ -76,3 +77,15 @@ def test_working_route_needs_a_try():
 
 def test_idle_worker_is_named():
     assert any("mailer" in note for note in planned(request("POST /a", TAKE), workers=("mailer",)).notes())
+
+
+def test_order_within_a_rank():
+    """All lines get a try before any get a second, and what was covered before an edit comes last."""
+    planner = JourneyPlanner(
+        JourneyWorkload(journey(lambda node: None), Parts(), 2, ["app"]), Allowed(PARTS, [], 2)
+    )
+    holds = [Attempt("holds", Rank.PAIR, (at,), Draft(), lines=lines) for at, lines in enumerate("cbba")]
+    planner.outdated = {holds[0].digest}
+    for hold in holds:
+        planner.add(hold)
+    assert [hold.lines for hold in iter(planner.next, None)] == [*"babc"]
