@@ -50,8 +50,11 @@ PAGE_RECORDS: Final = 64
 COUNT_RECORDS: Final = 1_000
 PAUSE_NANOS: Final = 2_000_000
 REPAIR_TIMEOUT_NANOS: Final = 3_000_000_000
-"""The timeout for other nodes. They are asked again after `AGAIN_NANOS`."""
+"""The timeout for other nodes."""
+FIRST_AGAIN_NANOS: Final = 100_000_000
 AGAIN_NANOS: Final = 5_000_000_000
+"""The pause after a failed repair doubles up to this. The first one is short, because a ballot that was too
+low or a lost message is soon overcome, and until then every request needs all other replicas."""
 LINGER_NANOS: Final = 200_000_000
 POLL_NANOS: Final = 20_000_000
 
@@ -136,13 +139,13 @@ class Scrub(Component):
 
     # Repair ------------------------------------------------------------------------------------------
 
-    def _repair_damage(self, storage_key: str) -> None:
+    def _repair_damage(self, storage_key: str, pause: int = FIRST_AGAIN_NANOS) -> None:
         family, key = storage_key[:2], storage_key[2:]
         if not self._is_damaged(storage_key):
             self._repaired(storage_key)  # it was overwritten
         elif family in (DATA, ACCEPTOR):
             repair = self._repair(family, key)
-            self._node.run(repair, REPAIR_TIMEOUT_NANOS, lambda how: self._tried(storage_key, how))
+            self._node.run(repair, REPAIR_TIMEOUT_NANOS, lambda how: self._tried(storage_key, how, pause))
         elif family == "h/":
             self._node.hints.drop(storage_key)
             self._repaired(storage_key)
@@ -167,7 +170,7 @@ class Scrub(Component):
             return True
         return False
 
-    def _tried(self, storage_key: str, how: str) -> None:
+    def _tried(self, storage_key: str, how: str, pause: int) -> None:
         """`how`: the reason of a failure; empty: the record is repaired."""
         if not how:
             self._repaired(storage_key)
@@ -175,7 +178,7 @@ class Scrub(Component):
         if self._damaged[storage_key] != how:
             self._damaged[storage_key] = how
             self._node.happened("record-not-mended", key=storage_key, reason=how)
-        self._node.after(AGAIN_NANOS, lambda: self._repair_damage(storage_key))
+        self._node.after(pause, lambda: self._repair_damage(storage_key, min(2 * pause, AGAIN_NANOS)))
 
     def _repaired(self, storage_key: str) -> None:
         del self._damaged[storage_key]

@@ -85,6 +85,17 @@ def test_read_triggers_repair() -> None:
     assert bench.data("n1")["k1"].value == b"v1"
 
 
+def test_refused_repair_is_repeated_soon() -> None:
+    """The first ballot of a node may be too low, and it cannot serve the key until the second attempt."""
+    bench = written()
+    for node in bench.names:
+        bench.plant(node, "p/late", Acceptor((10**9, "n2"), NO_BALLOT, None))
+    bench.disk("n1").rot(["p/late"])
+    bench.ask("n1", Admin("scrub"), 0.1)
+    bench.run(1)
+    assert bench.status("n1")["scrub"]["mended"] == 1
+
+
 def test_scrub_covers_all_records() -> None:
     bench = RepairBench(core=replace(STILL, scrub_nanos=20 * SECOND))
     for node in bench.names:
