@@ -52,7 +52,7 @@ class Pace(NamedTuple):
     injections: tuple[int, int]
 
 
-USUAL: Final = Pace((1, 20), (100, 600), (2, 12))
+ORDINARY: Final = Pace((1, 20), (100, 600), (2, 12))
 CROWDED: Final = Pace((0.3, 3), (300, 800), (2, 12))
 """Without faults, only operations that overlap can go wrong."""
 STALLING: Final = Pace((1, 5), (200, 800), (10, 50))
@@ -211,7 +211,7 @@ def _pace_for(faults: Collection[str]) -> Pace:
         return CHANGING
     if STALL in faults:
         return STALLING
-    return USUAL if faults else CROWDED
+    return ORDINARY if faults else CROWDED
 
 
 def _rules_of_members() -> list[Rule]:
