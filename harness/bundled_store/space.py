@@ -160,7 +160,8 @@ class StoreSpace(Space):
     def _rules_of_speed(self) -> list[Rule]:
         """Operations run out of time if they are slow and many clients compete for their keys. A slow
         transaction also needs all of the usual timeout. With a very short one, no operation can afford to be
-        slow, to compete, or to lose a message."""
+        slow, to compete, or to lose a message. Rebuilds of a read model always compete, so they cannot afford
+        a slow network either."""
         is_hasty = self.usual.op_timeout_s < SHORT_TIMEOUT_S
 
         def is_slow(plan: Plan) -> bool:
@@ -178,6 +179,11 @@ class StoreSpace(Space):
                 {"concurrency": lambda _: FEW_CLIENTS},
             ),
             without("world", lambda plan, condition: delay_ms(condition) >= SLOW_MS and must_be_fast(plan)),
+            without(
+                "world",
+                lambda plan, condition: delay_ms(condition) >= SLOW_MS and plan.workload == "read-model",
+                "workload",
+            ),
             without("set", lambda plan, setting: setting == TWO_PHASE and must_be_fast(plan)),
             Rule(lambda plan: plan.workload == "read-model" and must_be_fast(plan), {"workload": None}),
             without("world", lambda _, condition: is_hasty and condition.startswith("loss=")),

@@ -64,6 +64,7 @@ def conflicts(plan):
         ({"faults"}, "rot" in faults and plan.replication < 2),
         ({"faults"}, loses_members and plan.replication < 3),
         ({"concurrency"}, is_crowded and is_hasty),
+        ({"world", "workload"}, slow["world"] and slow["workload"]),
         ({"world"}, is_hasty and any(text.startswith("loss") for text in plan.world)),
         *[({name, "concurrency"}, is_slow and is_crowded) for name, is_slow in slow.items()],
         *[({name}, is_slow and is_hasty) for name, is_slow in slow.items()],
@@ -136,6 +137,11 @@ def test_shorter_timeout_only_spares_transactions():
 
     assert has_delays("register")
     assert not has_delays("list-append")
+
+
+def test_read_models_get_no_delays():
+    """Rebuilds that compete on a slow network run out of time, even without a fault."""
+    assert not any(map(conflicts, plans(None, workload="read-model")))
 
 
 def test_short_majority_run_has_fault():
