@@ -80,7 +80,7 @@ class Scrub(Component):
         sometimes("a damaged record was found")
         self._node.happened("record-damaged", key=storage_key)
         self._damaged[storage_key] = "being repaired"
-        self._repair_damage(storage_key)
+        self._repair_damage(storage_key, FIRST_AGAIN_NANOS)
 
     def status(self) -> dict[str, Any]:
         counts = {kind: self.counts[kind] for kind in ("scanned", "damaged", "mended", "doubtful", "lost")}
@@ -139,7 +139,8 @@ class Scrub(Component):
 
     # Repair ------------------------------------------------------------------------------------------
 
-    def _repair_damage(self, storage_key: str, pause: int = FIRST_AGAIN_NANOS) -> None:
+    def _repair_damage(self, storage_key: str, pause: int) -> None:
+        """`pause` is the time until the next attempt, if this one fails."""
         family, key = storage_key[:2], storage_key[2:]
         if not self._is_damaged(storage_key):
             self._repaired(storage_key)  # it was overwritten

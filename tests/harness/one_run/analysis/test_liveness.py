@@ -18,6 +18,7 @@ from stormcellar.harness.one_run.analysis.liveness import judge
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from stormcellar.store.core.repair import scrub
 
 SHORT: dict[str, Any] = {
     "cluster": "sim",
@@ -90,6 +91,8 @@ def test_transactions_go_on_without_minority(tmp_path: Path, seed: int) -> None:
 @pytest.mark.slow
 def test_keys_locked_from_damaged_ones_are_not_owed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("stormcellar.harness.bundled_store.sim.cluster.ROT_ONE_IN", 1)
+    # Slow repairs leave some records damaged when a node goes away for good.
+    monkeypatch.setattr(scrub, "FIRST_AGAIN_NANOS", scrub.AGAIN_NANOS)
     given = {"faults": ("rot", "kill"), "nodes": node_names(4), "fault_interval_s": 0.5, "concurrency": 10}
     summary = ran(tmp_path, workload="list-append", seed=4, **given)
     assert any(op.error == "locked" and op.time > 7e9 for op in summary.history)
