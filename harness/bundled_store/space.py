@@ -32,6 +32,7 @@ levels would get most runs."""
 INTERVAL_MIN_S: Final = 0.05
 ATTEMPTS_PER_FAULT: Final = 5
 """If this many proposals with a fault have not fitted the user's settings, it is the next fault's turn."""
+PROLONGED_RATE_MAX: Final = 100.0
 LEAVE: Final = "membership:leave"
 TWO_PHASE: Final = "commit=two-phase"
 NO_HINTS: Final = "hints=false"
@@ -123,8 +124,12 @@ class StoreSpace(Space):
         return {name: value for name, value in chosen.items() if name not in self.fixed}
 
     def within_budget(self, plan: Plan) -> dict[str, Any]:
-        """The proposal has made the other settings fit each other."""
-        return {"rate": super().within_budget(plan)["rate"], "faults": tuple(sorted(plan.faults))}
+        """The proposal has made the other settings fit each other. But a run continues for seconds beyond its
+        time limit if it ends with a majority, or if the fault `step` has not met its step yet."""
+        rate = super().within_budget(plan)["rate"]
+        if plan.repair != "all" or any(spec.name == "step" for spec in plan.fault_specs):
+            rate = min(rate, PROLONGED_RATE_MAX)
+        return {"rate": rate, "faults": tuple(sorted(plan.faults))}
 
     def varied_settings(self, plan: Plan, seed: int) -> tuple[str, ...]:
         """A sloppy write may exist as a hint only, and hints expire before the grace is over."""

@@ -64,6 +64,12 @@ def test_similar_run_keeps_its_pace():
         assert is_same == (plan.rate == model.rate)
 
 
+def test_prolonged_run_has_low_rate():
+    """At its first rate, this run made 17,000 operations after its time limit."""
+    plan = drawn({"workload": "set", "level": "quorum", "seed": 2001}, 2001)[0]
+    assert (plan.repair, plan.rate) == ("majority", 100)
+
+
 def test_store_needs_no_aimed_tries():
     assert step_tries(space_of({}), Budget()) is None
 
