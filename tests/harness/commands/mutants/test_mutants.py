@@ -222,3 +222,9 @@ def test_missing_test_is_refused(shop: Path) -> None:
     shop.write_text('test = "test_none.py::test_it"' + SHOP.format(old="ajar"))
     with pytest.raises(PlanError, match="FILE::NAME"):
         read_mutants(shop)
+
+
+@pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
+def test_changed_sources_compile(file: Path) -> None:
+    for mutant in read_mutants(file)[1]:
+        assert compile(mutant.source, mutant.file, "exec")
