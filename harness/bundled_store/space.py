@@ -33,6 +33,7 @@ INTERVAL_MIN_S: Final = 0.05
 ATTEMPTS_PER_FAULT: Final = 5
 """If this many proposals with a fault have not fitted the user's settings, it is the next fault's turn."""
 PROLONGED_RATE_MAX: Final = 100.0
+"""The most operations a second in a run that may continue beyond its time limit."""
 LEAVE: Final = "membership:leave"
 TWO_PHASE: Final = "commit=two-phase"
 NO_HINTS: Final = "hints=false"
@@ -98,8 +99,11 @@ class StoreSpace(Space):
 
     def proposal(self, number: int, seed: int, attempt: int = 0) -> dict[str, Any]:
         """A subclass of the store may have other settings, and need not work with a majority."""
-        own = [] if self.usual.system == Plan().system else ["repair", "set"]
-        own += [] if self.takes_settings else ["set"]
+        own: list[str] = []
+        if self.usual.system != Plan().system:
+            own = ["repair", "set"]
+        elif not self.takes_settings:
+            own = ["set"]
         available = [*self.supported, *strikes(self)]
         faults = few_faults(available, self.usual.seed + attempt // ATTEMPTS_PER_FAULT, fork(seed, "faults"))
         chosen = {**super().proposal(number, seed), **self._pace(faults, seed), "faults": faults}

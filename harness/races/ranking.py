@@ -29,9 +29,13 @@ class Try(NamedTuple):
     """A planned hold or crash. The request at `position` in its setup is held or killed before the step
     `seen`.
 
-    The texts are digests. The `id` stands for it in the next command, and the others name its groups: the
-    tries between the same source `lines`, those at that `place` in the same view, those at that place with
-    the same `views`, and those of a `kind`, which would be equal if the rows did not matter."""
+    The remaining fields are digests. `id` identifies the try in a later command. The other four each name a
+    group of tries, which `Ranking` uses to tell a new try from a repetition:
+
+    - `lines`: the tries between the same two source lines;
+    - `place`: the tries at those lines in the same view;
+    - `views`: the tries at that place during which the same other view runs;
+    - `kind`: the tries that would be equal if the rows did not matter."""
 
     position: int
     seen: Seen

@@ -80,6 +80,16 @@ class Finding(Symptom, frozen=True):
     difference: str
     explanation: Explanation
 
+    @property
+    def headline(self) -> str:
+        return self.explanation.headline
+
+    @property
+    def remedy(self) -> str:
+        """Is empty if no known pattern fits the finding."""
+        diagnosis = self.explanation.diagnosis
+        return diagnosis.remedy if diagnosis else ""
+
 
 class Proof(Struct, frozen=True, tag=True):
     """What remains of the symptoms of a try after all serial plays."""
