@@ -11,7 +11,7 @@ pairs       orders the pairs of requests that can overlap, and divides them into
 search      starts the loop for the pairs with tries left (`memory`, `code`), and keeps the ledger
 phase       gives the loop its jobs and suspects from a `batch_process` (`results`), and decides when to stop
 kept_database   keeps the migrated database for the next batch and the next command
-options, verdict, output   what the user has asked for, what the search has found, and its words
+options, verdict, output, coverage   what the user has asked for, what the search has found, and its words
 
 In the sandbox of a batch:
 

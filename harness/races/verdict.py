@@ -55,6 +55,8 @@ class SuiteResult:
     """The units that each operation has run in this command."""
     run_again: set[str] = field(default_factory=set)
     """The tests that a batch has run again."""
+    notes: list[str] = field(default_factory=list)
+    """Sentences about the search's set-up that the last lines must have."""
 
     def add(self, report: Report) -> int:
         """Takes a step of a batch, and returns the number of its tries."""

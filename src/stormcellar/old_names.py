@@ -221,6 +221,9 @@ ATTRIBUTES = {
         "sighting_of": "harness.races.operations:operation_of",
     },
     "harness.races.options": {"Options": "harness.races.options:RaceOptions"},
+    "harness.races.output": dict.fromkeys(
+        ("NEVER_COMPARED", "OTHER_FATES", "RUNNER"), "harness.races.coverage"
+    ),
     "harness.races.phase": {"Overlaps": "harness.races.phase:SuitePhase"},
     "harness.races.replay.replays": {
         "Flight": "harness.races.replay.replays:Execution",

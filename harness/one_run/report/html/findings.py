@@ -9,6 +9,7 @@ from stormcellar.checkers.linear.draw.page import document
 from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.operations import counted
 from stormcellar.escape import for_html
+from stormcellar.harness.one_run.report.books import STATE_WORDS, Books, Write
 from stormcellar.harness.one_run.report.explanation.value import Explanation
 from stormcellar.harness.one_run.report.html.explanation import story
 from stormcellar.harness.one_run.report.html.page import styles
@@ -29,6 +30,7 @@ def findings_page(
     requests: Sequence[str] = (),
     coverage: Sequence[str] = (),
     reason: str = "",
+    books: Books | None = None,
 ) -> str:
     """The worst finding comes first. `requests` are numbered from 1, as the findings refer to them. `reason`
     explains the `status` if there is no finding."""
@@ -48,6 +50,7 @@ def findings_page(
 {notes and f'<section id="covered"><h2>Coverage and notes</h2><ul>{notes}</ul></section>'}
 </div>
 {"".join(_finding(number, finding) for number, finding in enumerate(findings, 1))}
+{_writes(books) if books and books.writes else ""}
 </main>"""
     return document(f"{status}: {title}", status, styles(), body, "")
 
@@ -57,6 +60,24 @@ def _note(line: str) -> str:
     if line.startswith(" "):
         return f'<li class="more"><code>{for_html(line.strip())}</code></li>'
     return f"<li>{for_html(line)}</li>"
+
+
+def _writes(books: Books) -> str:
+    rows = "".join(_write(write, number) for write, number in books.entries())
+    return f"""<section id="writes"><h2>Writes</h2><p>{for_html(books.summary())}</p>
+<table><thead>
+<tr><th>source line</th><th>statement</th><th>sent by</th><th>times</th><th>state</th></tr>
+</thead>
+{rows}</table></section>"""
+
+
+def _write(write: Write, number: int) -> str:
+    state = STATE_WORDS[write.state]
+    if write.reason:
+        state = f"{state}, because {write.reason}. {write.remedy}".rstrip()
+    place, statement = (f"<code>{for_html(text)}</code>" for text in (write.place, write.statement))
+    cells = place, statement, for_html(write.sender), f"{number:,}", for_html(state)
+    return f"<tr>{''.join(f'<td>{cell}</td>' for cell in cells)}</tr>\n"
 
 
 def _entry(number: int, finding: Listed) -> str:

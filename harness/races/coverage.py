@@ -1,0 +1,205 @@
+"""The words for what a search has covered, and for what it has left out."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from stormcellar.checkers.operations import counted
+from stormcellar.escape import one_line
+from stormcellar.harness.races.code import unwatched_libraries
+from stormcellar.harness.races.pairs import COPIES_MAX
+from stormcellar.harness.races.replay.databases.choice import KINDS
+from stormcellar.harness.races.results import Fate
+from stormcellar.harness.races.verdict import SuiteResult
+
+NAMED_MAX: Final = 4
+GAPS_MAX: Final = 3
+COUNTED_MAX: Final = 100_000
+"""Pytest needs an entry in a list for each thing that its last line counts."""
+NEVER_COMPARED: Final = "sessions, caches, files, the text of HTML pages, and the calls of mocks"
+OTHER_FATES: Final[dict[Fate, tuple[str, str]]] = {
+    "needless": (
+        "needs no try, as its statements cannot form a cycle",
+        "need no try, as their statements cannot form a cycle",
+    ),
+    "apart": ("has no rows on which both requests work", "have no rows on which both requests work"),
+    "begun": ("has tries left", "have tries left"),
+    "postponed": (
+        "has tries that wait until these races are fixed or accepted",
+        "have tries that wait until these races are fixed or accepted",
+    ),
+    "blocked": ("could not be searched completely", "could not be searched completely"),
+    "waiting": ("was not reached", "were not reached"),
+}
+"""The words for one pair and for several."""
+RUNNER: Final = "python manage.py test --testrunner stormcellar.django_runner.Races"
+
+
+class Coverage:
+    """The last lines of a command, which the page and JUnit repeat."""
+
+    def __init__(self, result: SuiteResult) -> None:
+        self._result = result
+
+    def lines(self, is_whole: bool = False) -> list[str]:
+        result, suite = self._result, self._result.suite
+        lines = [*self._covered(), *self._left(), *self._not_compared()] if result.tries else []
+        lines += self._single_run(is_whole)
+        gaps = result.gaps
+        routes = list(gaps)
+        shown = routes if is_whole else routes[:GAPS_MAX]
+        lines += [f"Not searched completely: {route}, because {gaps[route]}" for route in shown]
+        if rest := routes[len(shown) :]:
+            lines.append(f"Not searched completely either: {some_of(rest, NAMED_MAX)}")
+        if suite.concurrent:
+            lines.append(f"Left out: {counted(suite.concurrent, 'request')} that began during another one.")
+        if libraries := unwatched_libraries(suite.files - set(suite.tests.values())):
+            uses = [f"{library} ({os.path.relpath(file)})" for library, file in libraries.items()]
+            lines.append(
+                f"Not searched: the data that you reach through {', '.join(uses)}. That needs a journey."
+            )
+        writers = {
+            operation.route for operation in suite.operations if operation.writes and operation.status < 500
+        }
+        reached = writers | {route.partition(" ")[2] for route in writers}
+        if views := sorted(suite.writing_views - reached):
+            named = some_of(views, len(views) if is_whole else 2 * NAMED_MAX)
+            lines.append(f"No test reached a write in {counted(len(views), 'view')}: {named}")
+        lines = list(map(one_line, [*lines, *self._other_database(), *self._other_runner(), *result.notes]))
+        if result.error:
+            lines.append(f"The search could not be completed: {result.error}")
+        elif not result.tries:
+            lines.append(
+                f"Nothing could be tried{self._why_nothing()}, so this run says nothing about races."
+            )
+        elif blocked := result.mostly_blocked:
+            lines.append(
+                f"Too little was searched for this run to pass: it could not handle {blocked.number:,} of "
+                f"the {counted(blocked.reached, blocked.noun)} that it reached. Remove the reasons above, "
+                "or only select the tests that can be searched."
+            )
+        return lines
+
+    def shortfalls(self) -> dict[str, int]:
+        """What the last line of the command must mention, with the words that follow each number."""
+        fates = self._result.fates()
+        counts = [
+            (fates["waiting"], "pair", "not searched"),
+            (fates["begun"] + fates["postponed"], "pair", "not searched completely"),
+            (len(self._result.suite.failures), "test", "not searched completely"),
+            (len(self._result.gaps), "view", "not searched completely"),
+        ]
+        shortfalls = {}
+        for count, noun, how in counts:
+            if count > COUNTED_MAX:
+                shortfalls[f"thousand {noun}s {how}"] = count // 1_000
+            elif count:
+                shortfalls[f"{counted(count, noun).partition(' ')[2]} {how}"] = count
+        return shortfalls
+
+    def _covered(self) -> Iterator[str]:
+        """Accounts for each pair. A pair is only covered once it has had all of its tries."""
+        result, fates = self._result, self._result.fates()
+        writing = sum(pair.kind == "itself" for pair in result.pairs.chosen)
+        text = (
+            f"Covered: {fates['covered']:,} of {counted(result.pairs.total, 'pair')} "
+            f"of {counted(writing, 'writing request')} (of {result.suite.requests:,} sent). "
+            f"The search made {counted(result.tries, 'try', 'tries')} "
+            f"and {counted(result.replays, 'replay')} on {KINDS[result.database.kind].title}."
+        )
+        if result.remembered:
+            text += " That includes earlier commands, because the project is unchanged."
+        yield text
+        if others := [counted(fates[fate], *words) for fate, words in OTHER_FATES.items() if fates[fate]]:
+            yield f"Other pairs: {'; '.join(others)}."
+
+    def _left(self) -> Iterator[str]:
+        result = self._result
+        if result.error or not (result.waiting or result.pairs.left_out):
+            return
+        amounts = []
+        if tries := sum(len(own.left) for own in result.results.values()):
+            amounts.append(f"about {counted(tries, 'try', 'tries')}")
+        if pairs := result.fates()["waiting"]:
+            amounts.append(f"the tries of {counted(pairs, 'pair')} that the search has not reached")
+        if result.was_interrupted:
+            why = "The search was interrupted"
+        elif result.is_out_of_time:
+            why = "The time of --races-time ran out"
+        else:
+            why = "This command has reached its limit for repetitions and unlikely tries"
+        yield f"Left: {' and '.join(amounts)}. {why}. The next command continues there."
+
+    def _single_run(self, is_whole: bool) -> Iterator[str]:
+        """A test that has failed may not have sent all of its requests."""
+        result, failures = self._result, self._result.suite.failures
+        if not (result.options.runs_once and (result.suite.tests or failures)):
+            return
+        database, number = KINDS[result.database.kind].title, counted(len(result.suite.tests), "test")
+        yield (
+            f"Not checked: whether your tests pass. With --races-once, {number} only ran for the search, "
+            f"on a private {database}."
+        )
+        if result.run_again:
+            yield (
+                f"{counted(len(result.run_again), 'test')} had to run again, because a batch only keeps "
+                f"{COPIES_MAX} requests."
+            )
+        tests = list(failures)
+        shown = tests if is_whole else tests[:GAPS_MAX]
+        for test in shown:
+            yield f"Not searched completely: {test or 'a set-up'}, because it failed there: {failures[test]}"
+        if rest := tests[len(shown) :]:
+            yield f"Not searched completely either: {some_of(rest, NAMED_MAX)}"
+
+    def _other_database(self) -> Iterator[str]:
+        """The remedy for tests that only work on their own kind of database."""
+        result = self._result
+        if not any(searched.lacks_replay for searched in result.results.values()):
+            return
+        used = KINDS[result.database.kind]
+        for name, kind in KINDS.items():
+            if kind is not used and kind.name in result.suite.vendors:
+                example = " (it ignores a text's length, and often foreign keys)" if name == "sqlite" else ""
+                yield (
+                    f"Your tests use {kind.title}, which may accept what {used.title} rejects{example}. "
+                    f"To search on {kind.title} instead, add --races-db {name}. "
+                    f"If production uses {used.title}, make these tests pass there."
+                )
+
+    def _other_runner(self) -> Iterator[str]:
+        """Without pytest-django, pytest usually finds no tests in a project of Django."""
+        result = self._result
+        command = result.options.command
+        if not (result.suite.has_run or command.script) and Path(command.cwd, "manage.py").exists():
+            yield f"If Django runs your tests, set up pytest-django, or search with `{RUNNER}`."
+
+    def _not_compared(self) -> Iterator[str]:
+        result = self._result
+        solo = [result.results.get(pair.digest) for pair in result.pairs.chosen if pair.kind == "itself"]
+        lacking = [searched.unknown for searched in solo if searched and searched.tries and not searched.gaps]
+        unknown = set.intersection(*lacking) if lacking else set()
+        ignored = [name for name in result.options.ignored if name not in unknown]
+        yield f"Not compared: {', '.join([*ignored, NEVER_COMPARED])}."
+        if unknown:
+            yield f"--races-ignore had no effect: there is no table or column {' or '.join(sorted(unknown))}."
+
+    def _why_nothing(self) -> str:
+        if not self._result.suite.has_run:
+            return ": no test has run"
+        if not self._result.suite.requests:
+            return ": no test sent a request through the client of Django, Flask, Starlette, WebTest or httpx"
+        if not self._result.pairs.chosen:
+            return (
+                ": no request of a supported test client wrote to a database through Django or SQLAlchemy; "
+                "direct calls of views are not seen"
+            )
+        return ""
+
+
+def some_of(names: Sequence[str], most: int) -> str:
+    more = f" and {len(names) - most} more" if len(names) > most else ""
+    return ", ".join(names[:most]) + more
