@@ -7,11 +7,14 @@ Beside the tests, which run as usual:
 
 plugin      the hooks of pytest; `stormcellar.django_runner` is the same for `manage.py test`
 operations  notes each request with the tables that it uses
+senders     tells the tests' set-up from the other writes outside of requests
 pairs       orders the pairs of requests that can overlap, and divides them into batches
 search      starts the loop for the pairs with tries left (`memory`, `code`), and keeps the ledger
 phase       gives the loop its jobs and suspects from a `batch_process` (`results`), and decides when to stop
 kept_database   keeps the migrated database for the next batch and the next command
-options, verdict, output, coverage   what the user has asked for, what the search has found, and its words
+books       decides what has become of each write
+options, verdict   what the user has asked for, and what the search has found
+output, coverage   the words for the findings, and for what was covered
 
 In the sandbox of a batch:
 

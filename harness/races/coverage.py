@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 from stormcellar.checkers.operations import counted
 from stormcellar.escape import one_line
+from stormcellar.harness.races.books import OUTSIDE_THE_PAIRS, books_of
 from stormcellar.harness.races.code import unwatched_libraries
 from stormcellar.harness.races.pairs import COPIES_MAX
 from stormcellar.harness.races.replay.databases.choice import KINDS
@@ -43,6 +45,7 @@ class Coverage:
 
     def __init__(self, result: SuiteResult) -> None:
         self._result = result
+        self.books = books_of(result)
 
     def lines(self, is_whole: bool = False) -> list[str]:
         result, suite = self._result, self._result.suite
@@ -54,8 +57,7 @@ class Coverage:
         lines += [f"Not searched completely: {route}, because {gaps[route]}" for route in shown]
         if rest := routes[len(shown) :]:
             lines.append(f"Not searched completely either: {some_of(rest, NAMED_MAX)}")
-        if suite.concurrent:
-            lines.append(f"Left out: {counted(suite.concurrent, 'request')} that began during another one.")
+        lines += [*self._apart(is_whole), *self._unsearched()]
         if libraries := unwatched_libraries(suite.files - set(suite.tests.values())):
             uses = [f"{library} ({os.path.relpath(file)})" for library, file in libraries.items()]
             lines.append(
@@ -81,7 +83,25 @@ class Coverage:
                 f"the {counted(blocked.reached, blocked.noun)} that it reached. Remove the reasons above, "
                 "or only select the tests that can be searched."
             )
-        return lines
+        return [*lines, self.books.summary()] if self.books.writes else lines
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether a race may hide in a write or a pair that was not searched."""
+        result = self._result
+        has_left_out = result.gaps or result.suite.failures or result.fates()["apart"] or not result.is_whole
+        return bool(has_left_out or self.books.count("unsearched"))
+
+    def tally(self) -> dict[str, int]:
+        """The books for pytest's last line, which consists of numbers that are each followed by words."""
+        books, total = self.books, self.books.writes.total()
+        needless = counted(books.count("needless"), "needs no try", "need no try")
+        parts = (
+            f"({books.count('searched'):,} searched, {needless}, {books.count('unsearched'):,} not searched)"
+        )
+        if total > COUNTED_MAX:
+            return {f"thousand writes {parts}": total // 1_000}
+        return {f"{'write' if total == 1 else 'writes'} {parts}": total}
 
     def shortfalls(self) -> dict[str, int]:
         """What the last line of the command must mention, with the words that follow each number."""
@@ -115,6 +135,34 @@ class Coverage:
         yield text
         if others := [counted(fates[fate], *words) for fate, words in OTHER_FATES.items() if fates[fate]]:
             yield f"Other pairs: {'; '.join(others)}."
+
+    def _apart(self, is_whole: bool) -> Iterator[str]:
+        """Names the views that use the same tables, but have never met on the same rows."""
+        apart, met = set[tuple[str, ...]](), set[tuple[str, ...]]()
+        for pair in self._result.pairs.chosen:
+            if result := self._result.results.get(pair.digest):
+                routes = tuple(sorted((pair.first.route, pair.second.route)))
+                if result.is_apart and not pair.is_late:
+                    apart.add(routes)
+                elif not result.is_apart:
+                    met.add(routes)
+        if names := sorted(" with ".join(routes) for routes in apart - met):
+            yield (
+                f"Never overlapped: {some_of(names, len(names) if is_whole else GAPS_MAX)}. We found no rows "
+                "on which both work, so add a test that sends both to one object."
+            )
+
+    def _unsearched(self) -> Iterator[str]:
+        """One line for each reason that is not given elsewhere. The page lists each write."""
+        for entry in OUTSIDE_THE_PAIRS:
+            places = Counter[str]()
+            for write, times in self.books.writes.items():
+                if write.reason == entry.reason:
+                    places[write.place or write.sender] += times
+            if places:
+                where = some_of([place for place, _ in places.most_common()], NAMED_MAX)
+                writes = counted(places.total(), "write")
+                yield f"Not searched: {writes} at {where}, because {entry.reason}. {entry.remedy}"
 
     def _left(self) -> Iterator[str]:
         result = self._result

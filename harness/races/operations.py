@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import cache
@@ -19,6 +20,9 @@ from stormcellar.checkers.serial.facts import READS
 from stormcellar.harness.races.code import digest_of, is_own_file
 from stormcellar.harness.races.replay import clients, hook, views
 from stormcellar.harness.races.replay.calls import Call
+from stormcellar.harness.races.replay.messages import Frame
+from stormcellar.harness.races.replay.worker import application_frames
+from stormcellar.harness.races.senders import Sender, present_sender
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
 from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.old_names import keep_attributes
@@ -26,6 +30,7 @@ from stormcellar.old_names import keep_attributes
 keep_attributes(__name__)
 
 _MAKES_TABLES: Final = re.compile(r"CREATE TABLE|create table|alembic_version")
+_CALLS: Final = re.compile(r"(CALL|DO|SELECT)\b", re.IGNORECASE)
 
 
 class RequestId(NamedTuple):
@@ -45,9 +50,34 @@ class Sql(NamedTuple):
     text: str
 
 
+class Sent(NamedTuple):
+    """A statement with the application's frames that have sent it, from the inside out."""
+
+    sql: Sql
+    frames: tuple[Frame, ...]
+
+
+class SentWrite(NamedTuple):
+    """A statement that changes data, which one `sender` has sent several `times` from one `place`. The sender
+    is the route of its `request`, or else the test."""
+
+    place: str
+    statement: str
+    tables: frozenset[str]
+    times: int
+    sender: str
+    request: RequestId | None = None
+    status: int = 0
+    is_in_background: bool = False
+    is_concurrent: bool = False
+    """Whether it may just as well belong to a request that began during its own."""
+    is_procedure: bool = False
+
+
 class Operation(Struct, frozen=True):
     """Requests with the same `signature` have taken the same path through the same view, as far as their
-    writes show. The sets have the tables that it reads, inserts into, and changes in other ways.
+    statements show. That only decides which of them is searched first, because their rows may differ. The
+    sets have the tables that it reads, inserts into, and changes in other ways.
 
     A statement that we do not understand counts as all three, for `EVERYTHING`. A `Suite` adds the name of
     each table that it knows to such an operation, so that comparing the sets is enough."""
@@ -71,6 +101,8 @@ class Suite(Struct):
     tests: dict[str, str] = {}
     """The file of each test, in the order of the suite."""
     operations: list[Operation] = []
+    writes: list[SentWrite] = []
+    """All writes of the tests outside their own set-up, whether they can be searched or not."""
     has_run: bool = False
     """Whether any test was carried out, and not just collected or skipped by a mark."""
     seconds: float = 0.0
@@ -91,6 +123,7 @@ class Suite(Struct):
         """Takes the part that another process has run."""
         self.tests |= other.tests
         self.operations += other.operations
+        self.writes += other.writes
         self.has_run |= other.has_run
         self.seconds += other.seconds
         self.requests += other.requests
@@ -147,14 +180,19 @@ class Observer(Numbering):
         super().__init__()
         self.suite = Suite()
         self._began_s = time.monotonic()
-        self._requests: dict[RequestId, tuple[str, int, set[Sql]]] = {}
+        self._requests: dict[RequestId, tuple[str, int, Counter[Sent]]] = {}
         """The route, the status and the statements of each."""
-        self._texts: set[Sql] = set()
-        """Those of the present request."""
+        self._of_request: Counter[Sent] | None = None
+        """Those of the test's present request, or of its last one, which may have left work for later."""
+        self._concurrent: set[RequestId] = set()
+        """The requests during which another one began."""
+        self._of_tests = defaultdict[tuple[str, Sender], Counter[Sent]](Counter)
         clients.watch(self)
         hook.listen(self.note)
 
     def begin(self, test: str, phase: str) -> None:
+        if test != self.test:
+            self._of_request = None
         super().begin(test, phase)
         self.suite.has_run |= phase == "call"
 
@@ -167,15 +205,24 @@ class Observer(Numbering):
         self.suite.files.update(file for file in files if file and is_own_file(file))
         self.suite.writing_views |= views.writing_views()
         self.suite.operations += filter(None, map(self.operation, self._requests))
+        self.suite.writes += self._writes()
         self.suite.name_everything()
         return self.suite
+
+    def _writes(self) -> Iterator[SentWrite]:
+        for id, (route, status, sent) in self._requests.items():
+            for write in _writes_among(sent, route):
+                yield write._replace(request=id, status=status, is_concurrent=id in self._concurrent)
+        for (test, sender), sent in self._of_tests.items():
+            for write in _writes_among(sent, test):
+                yield write._replace(is_in_background=sender == "background")
 
     def operation(self, id: RequestId) -> Operation | None:
         """Is None for a GET that has only read, and for a request outside of the tests."""
         if id not in self._requests:
             return None
-        route, status, texts = self._requests[id]
-        statements = [hook.Statement(vendor, None, sql) for vendor, sql in texts]
+        route, status, sent = self._requests[id]
+        statements = [hook.Statement(sql.vendor, None, sql.text) for sql, _ in sent]
         operation = operation_of(id, route, status, statements)
         return operation if operation.writes or id.method not in READS else None
 
@@ -186,46 +233,80 @@ class Observer(Numbering):
             self.suite.concurrent += 1
             yield
             return
+        self._of_request = sent = Counter[Sent]()
+        concurrent = self.suite.concurrent
         with self.numbered(call) as id:
             try:
                 yield
             finally:
                 if self.test:
-                    self._requests[id] = call.route, call.status, self._texts
-                self._texts = set()
+                    self._requests[id] = call.route, call.status, sent
+                if self.suite.concurrent > concurrent:
+                    self._concurrent.add(id)
 
     def note(self, statement: hook.Statement) -> AbstractContextManager[None]:
         if not self.suite.makes_tables:
             self.suite.makes_tables = bool(_MAKES_TABLES.search(statement.sql))
-        if self.is_in_request:
-            self.suite.vendors.add(statement.vendor)
-            self.suite.is_async |= hasattr(statement.connection, "run_async")
-            self._texts.add(Sql(statement.vendor, sys.intern(str.__str__(statement.sql))))
+        if (statements := self._statements_of_sender()) is not None:
+            sql = Sql(statement.vendor, sys.intern(str.__str__(statement.sql)))
+            statements[Sent(sql, application_frames())] += 1
+            if statements is self._of_request:
+                self.suite.vendors.add(statement.vendor)
+                self.suite.is_async |= hasattr(statement.connection, "run_async")
         return nullcontext()
+
+    def _statements_of_sender(self) -> Counter[Sent] | None:
+        """Where the present statement belongs, unless it is part of the set-up. Background work counts for
+        the test's last request, so a replay that lacks this work cannot pass for that request."""
+        if self.is_in_request:
+            return self._of_request
+        is_before_test = self._phase == "setup" and self._of_request is None
+        if not self.test or is_before_test:
+            return None
+        sender = present_sender(is_in_fixture=self._phase != "call")
+        if sender == "background" and self._of_request is not None:
+            return self._of_request
+        return None if sender == "set-up" else self._of_tests[self.test, sender]
+
+
+def _writes_among(statements: Counter[Sent], sender: str) -> Iterator[SentWrite]:
+    for (sql, frames), times in list(statements.items()):
+        shape, accesses = _read(sql)
+        if tables := frozenset(access.name for access in accesses if access.changes):
+            is_procedure = EVERYTHING in tables and bool(_CALLS.match(shape))
+            yield SentWrite(_place(frames), shape, tables, times, sender, is_procedure=is_procedure)
+
+
+def _place(frames: tuple[Frame, ...]) -> str:
+    """The innermost line of the project, or else of any other application."""
+    own = [frame for frame in frames if is_own_file(frame[0])]
+    return next((f"{os.path.relpath(file)}:{line}" for file, line, _ in own or frames), "")
 
 
 def operation_of(id: RequestId, route: str, status: int, statements: list[hook.Statement]) -> Operation:
-    reads, inserts, changes, shapes = set[str](), set[str](), set[str](), set[str]()
+    """The signature of a refusal consists of its reads, because a view may have several with one status."""
+    reads, inserts, changes = set[str](), set[str](), set[str]()
+    reading, writing = set[str](), set[str]()
     for statement in statements:
         shape, accesses = _read(Sql(statement.vendor, statement.sql))
         for access in accesses:
+            if access.name == SESSIONS:
+                continue
             if not access.changes or access.name == EVERYTHING:
                 reads.add(access.name)
             if access.use in ("insert", "write"):
                 inserts.add(access.name)
             if access.use in ("update", "delete", "write"):
                 changes.add(access.name)
-            if access.changes:
-                shapes.add(shape)
-    signature = digest_of(route, status, sorted(shapes))
+            (writing if access.changes else reading).add(shape)
+    signature = digest_of(route, status, sorted(writing or reading))
     return Operation(id, route, status, signature, frozenset(reads), frozenset(inserts), frozenset(changes))
 
 
 @cache
 def _read(sql: Sql) -> tuple[str, list[Access]]:
-    """The shape of a statement, and its accesses to anything but Django's sessions."""
+    """The shape of a statement, and its accesses."""
     statement = hook.Statement(sql.vendor, None, sql.text)
     if sql_text.is_chatter(statement.template):
         return statement.shape, []
-    accesses = statement.store.accesses(statement.template)
-    return statement.shape, [access for access in accesses if access.name != SESSIONS]
+    return statement.shape, statement.store.accesses(statement.template)

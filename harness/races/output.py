@@ -36,6 +36,7 @@ class Output:
 
     def __init__(self, result: SuiteResult, program: str, argument_for: Callable[[str], str] = str) -> None:
         self._result, self._program, self._argument_for = result, program, argument_for
+        self._coverage = Coverage(result)
         self.causes = by_cause(result.failing)
 
     def lines(self) -> list[str]:
@@ -78,10 +79,13 @@ class Output:
         return [one_line(worst.explanation.headline), *[f"  {one_line(line)}" for line in lines]]
 
     def coverage(self, is_whole: bool = False) -> list[str]:
-        return Coverage(self._result).lines(is_whole)
+        return self._coverage.lines(is_whole)
+
+    def tally(self) -> dict[str, int]:
+        return self._coverage.tally()
 
     def shortfalls(self) -> dict[str, int]:
-        return Coverage(self._result).shortfalls()
+        return self._coverage.shortfalls()
 
     def _other_views(self, alike: Sequence[Finding]) -> str:
         proved, origins = dict.fromkeys(found.route for found in alike), {found.origin for found in alike}
@@ -124,7 +128,7 @@ class Output:
         elif result.tries and not accepted:
             yield (
                 "No race was found in the part that was searched."
-                if result.gaps or result.suite.failures or not result.is_whole
+                if self._coverage.is_partial
                 else "No race was found."
             )
 
@@ -144,7 +148,7 @@ class Output:
 
     def _page(self) -> Iterator[str]:
         result = self._result
-        if not result.results:
+        if not (result.results or self._coverage.books.writes):
             return
         if result.why_not_kept:
             yield f"The results could not be kept for the next command: {result.why_not_kept}"
@@ -156,7 +160,9 @@ class Output:
         notes += [f"Seen, but not proved separately: {title}" for title in sorted(titles)]
         notes += map(in_words, result.earlier)
         status, path = STATUSES[result.exit_code], result.options.root / FOLDER / "report.html"
-        page = findings_page("The test suite", status, listed, (), notes, "no new race was found")
+        page = findings_page(
+            "The test suite", status, listed, (), notes, "no new race was found", self._coverage.books
+        )
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             write_atomically(path, page.encode(errors="replace"))

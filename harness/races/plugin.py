@@ -160,7 +160,7 @@ class Watching(_Phases):
         self._lines, self._exit_code = output.lines(), result.exit_code
         if terminal:  # so that the last line does not only say "passed"
             races = {"race" if len(output.causes) == 1 else "races": len(output.causes)}
-            for words, count in (races | output.shortfalls()).items():
+            for words, count in (races | output.shortfalls() | output.tally()).items():
                 if count:
                     terminal._add_stats(words, [_report("search", [])] * count)
         if junit := self._config.stash.get(xml_key, None):

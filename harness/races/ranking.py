@@ -51,6 +51,12 @@ class Try(NamedTuple):
         return self.risk == CRASH
 
     @property
+    def held_tables(self) -> set[str]:
+        """The tables that the held statement changes."""
+        accesses = () if self.is_crash else self.seen.footprint.accesses
+        return {access.name for access in accesses if access.changes}
+
+    @property
     def is_likely(self) -> bool:
         """Whether it is of the kind that finds most races. A hold before a read is not, because a stale value
         only does lasting harm through a change."""

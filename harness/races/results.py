@@ -146,6 +146,10 @@ class PairResult(Struct):
     """The ids of the tries that were made, and of those that must be made again for a proof."""
     left: list[str] = []
     """The place of each try that is still to be made."""
+    unheld: set[str] = field(default_factory=set)
+    """The tables before whose writes any of them holds a request."""
+    has_overlapped: bool = False
+    """Whether it has had a try other than a crash."""
     has_new: bool = False
     """Whether any of them was no repetition when we last looked."""
     groups: list[str] = []

@@ -141,6 +141,7 @@ class PairSearch:
             result.gaps[" with ".join(dict.fromkeys([pair.first.route, pair.second.route]))] = str(error)
             self._tries = []
         result.left = [planned.place for planned in self._tries or ()]
+        result.unheld = {table for planned in self._tries or () for table in planned.held_tables}
         result.has_new = any(map(self._ranking.is_new, self._tries or ()))
         result.again &= {planned.id for planned in self._tries or ()}
         self.is_resuming = False
@@ -196,6 +197,7 @@ class PairSearch:
             self._note_symptoms(planned, symptoms)
             self._ranking.note(planned, route, symptoms, result)
             result.tries += 1
+            result.has_overlapped |= not planned.is_crash
         result.done.add(planned.id)
         self._tries = [each for each in self._tries or () if each is not planned]
         if self.pair.kind == "itself" and result.tries == 1:

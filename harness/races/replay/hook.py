@@ -29,6 +29,7 @@ _PLACEHOLDER: Final = re.compile(
     r"""'[^']*'|"[^"]*"|--[^\n]*|/\*.*?\*/|%%|%\((?P<name>[^)]+)\)s|\$(?P<number>\d+)|(?P<next>%s\b|\?)""",
     re.DOTALL,
 )
+_DRIVER_METHODS: Final = ("executescript", "copy", "copy_expert", "copy_from")
 _STORES: Final = {"postgresql": POSTGRES, "mysql": MYSQL, "sqlite": SQLITE}
 
 
@@ -203,6 +204,31 @@ def _hook_django_cursors(module: Any) -> None:
     _hook(
         module.CursorWrapper, "_executemany", lambda wrapper, sql, rows, *_: one(wrapper, sql, _first(rows))
     )
+
+    _hook(
+        module.CursorWrapper, "callproc", lambda wrapper, name, *_, **__: one(wrapper, f"CALL {name}()", None)
+    )
+    _hook_driver_methods(module.CursorWrapper, lambda wrapper, sql: one(wrapper, sql, None))
+
+
+def _hook_driver_methods(wrapper_class: Any, statement_of: Callable[[Any, object], Statement]) -> None:
+    """Django passes the methods that only some drivers have straight on to their cursor."""
+    usual = wrapper_class.__getattr__
+
+    def __getattr__(wrapper: Any, name: str) -> Any:
+        method = usual(wrapper, name)
+        if name not in _DRIVER_METHODS:
+            return method
+
+        def hooked(*arguments: Any, **keywords: Any) -> Any:
+            __tracebackhide__ = True
+            sql = arguments[0] if arguments and isinstance(arguments[0], str) else "COPY"
+            with _listener(statement_of(wrapper, sql)):
+                return method(*arguments, **keywords)
+
+        return hooked
+
+    wrapper_class.__getattr__ = __getattr__
 
 
 def _hook_django_connections(module: Any) -> None:

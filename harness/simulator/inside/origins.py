@@ -48,8 +48,12 @@ def origins(innermost: FrameType | None = None) -> tuple[tuple[str, int, str], .
         if role == "application":
             frames.append(frame)
         frame = frame.f_back
-    frames = frames or _waiting_frames()[::-1][:FRAMES_MAX]
+    frames = frames or waiting_frames()[::-1][:FRAMES_MAX]
     return tuple([(it.f_code.co_filename, it.f_lineno, it.f_code.co_name) for it in frames])
+
+
+def is_application(frame: FrameType) -> bool:
+    return _role(frame) == "application"
 
 
 def _role(frame: FrameType) -> Role:
@@ -70,7 +74,7 @@ def _role_of(frame: FrameType) -> Role:
     return "framework" if is_framework else "application"
 
 
-def _waiting_frames() -> list[FrameType]:
+def waiting_frames() -> list[FrameType]:
     """The frames of the application that await the present task or thread, from the outside in.
 
     Libraries for asyncio often send from a task or a thread of their own, as with `wait_for` or Django's

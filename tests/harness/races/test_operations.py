@@ -24,3 +24,8 @@ def test_unknown_statement_meets_every_table():
     call, update = suite.operations
     assert call.reads >= {"t", "u"} <= call.changes
     assert update.writes == {"t"}
+
+
+def test_refusals_differ_by_their_reads():
+    taken, over_limit = operation("SELECT a FROM books"), operation("SELECT count(*) FROM loans")
+    assert taken.signature != over_limit.signature

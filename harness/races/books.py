@@ -1,0 +1,114 @@
+"""Decides what has become of each write that the tests made.
+
+It starts from the statements of the tests' own run, and not from the pairs, so that no filter of the search
+can make a write disappear. Whatever no rule shows to be searched counts as not searched.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final, NamedTuple
+
+from stormcellar.checkers.serial.excuses import SESSIONS
+from stormcellar.harness.one_run.report.books import Books, Write, WriteState
+from stormcellar.harness.races.operations import RequestId, SentWrite
+from stormcellar.harness.races.results import PairResult
+from stormcellar.harness.races.verdict import SuiteResult
+
+
+class Entry(NamedTuple):
+    """The part of a `Write` that this module decides."""
+
+    state: WriteState
+    reason: str = ""
+    remedy: str = ""
+
+
+SEARCHED: Final = Entry("searched")
+NOT_COMMITTED: Final = Entry("needless", "its request commits nothing")
+DIRECT_CALL: Final = Entry(
+    "unsearched",
+    "the test calls that code directly, and only requests are replayed",
+    "Add a test that reaches it with a request, or write a journey.",
+)
+BACKGROUND: Final = Entry(
+    "unsearched",
+    "that code runs in a thread or task, and not in a request of a supported test client",
+    "A journey searches background work, and any server.",
+)
+SERVER_ERROR: Final = Entry(
+    "unsearched", "the request ended with a server error", "Add a test in which that request succeeds."
+)
+CONCURRENT: Final = Entry(
+    "unsearched",
+    "the test sends several requests at once, whose statements cannot be told apart",
+    "Add a test that sends them one after another.",
+)
+PROCEDURE: Final = Entry(
+    "unsearched",
+    "a request cannot be held inside a stored procedure",
+    "Check by hand that the procedure locks the rows that it reads.",
+)
+SESSION: Final = Entry(
+    "unsearched", "sessions are not compared", "Keep what must not be lost in a table of its own."
+)
+IGNORED: Final = Entry("unsearched", "--races-ignore names its table", "Remove the table from that option.")
+POSTPONED: Final = Entry(
+    "unsearched", "its tries wait behind a race at the same lines", "Fix or accept that race."
+)
+LEFT: Final = Entry(
+    "unsearched", "the search has not reached its try yet", "Run the command again, and it continues there."
+)
+NOT_COMPLETED: Final = Entry(
+    "unsearched", "the search could not be completed", "Remove the reason that the command has printed."
+)
+OUTSIDE_THE_PAIRS: Final = (DIRECT_CALL, BACKGROUND, SERVER_ERROR, CONCURRENT, PROCEDURE)
+"""The reasons that no other line of the output gives."""
+
+
+def books_of(result: SuiteResult) -> Books:
+    return Books(_writes(result))
+
+
+def _writes(result: SuiteResult) -> Iterator[Write]:
+    alone = {
+        pair.first.id: result.results[pair.digest]
+        for pair in result.pairs.chosen
+        if pair.kind == "itself" and pair.digest in result.results
+    }
+    postponed = result.postponed
+    for write in result.suite.writes:
+        entry = _of_statement(write, result.options.ignored) or _of_request(write, alone, postponed)
+        if entry is LEFT and result.error:
+            entry = NOT_COMPLETED
+        yield from [Write(write.place, write.statement, write.sender, *entry)] * write.times
+
+
+def _of_statement(write: SentWrite, ignored: tuple[str, ...]) -> Entry | None:
+    """The reason why no command will ever search this write, if there is one."""
+    if write.request is None:
+        return BACKGROUND if write.is_in_background else DIRECT_CALL
+    if write.status >= 500:
+        return SERVER_ERROR
+    if write.is_concurrent:
+        return CONCURRENT
+    if write.is_procedure:
+        return PROCEDURE
+    if write.tables == {SESSIONS}:
+        return SESSION
+    return IGNORED if write.tables <= set(ignored) else None
+
+
+def _of_request(write: SentWrite, alone: Mapping[RequestId, PairResult], postponed: set[str]) -> Entry:
+    """A write is searched once its own request has overlapped itself, and has been held before each of its
+    writes to that table. The tries of a request that only looks alike do not count."""
+    assert write.request is not None
+    if (own := alone.get(write.request)) is None:
+        return LEFT
+    if own.gaps:
+        return Entry("unsearched", next(iter(own.gaps.values())), "Remove that cause, or write a journey.")
+    if (fate := own.fate(postponed)) == "needless":
+        return NOT_COMMITTED
+    if own.has_overlapped and own.unheld.isdisjoint(write.tables):
+        return SEARCHED
+    return POSTPONED if fate == "postponed" else LEFT

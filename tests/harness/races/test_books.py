@@ -1,0 +1,203 @@
+"""The books of a suite balance against the database's own log of statements."""
+
+import asyncio
+import importlib.util
+import random
+import re
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from sqlalchemy import event
+
+from stormcellar.harness.races import books
+from stormcellar.harness.races.coverage import Coverage
+from stormcellar.harness.races.operations import Observer
+from stormcellar.harness.races.options import RaceOptions
+from stormcellar.harness.races.output import Output
+from stormcellar.harness.races.pairs import pairs_of
+from stormcellar.harness.races.replay import clients, hook
+from stormcellar.harness.races.rerun import Command
+from stormcellar.harness.races.results import PairResult
+from stormcellar.harness.races.verdict import SuiteResult
+from tests.support.seeds import seeds
+
+HEAD = """\
+from flask import Flask
+from sqlalchemy import StaticPool, create_engine, text
+
+app = Flask(__name__)
+engine = create_engine("sqlite://", poolclass=StaticPool, connect_args={"check_same_thread": False})
+"""
+STATEMENTS = [
+    "SELECT n FROM {table}",
+    "SELECT 'DELETE FROM {table}'",
+    "INSERT INTO {table} VALUES ({line})",
+    "insert or replace into {table} select {line}",
+    "UPDATE {table} SET n = n + {line}",
+    "/* a comment */ UPDATE {table} SET n = {line}",
+    "WITH old AS (SELECT {line} AS n) DELETE FROM {table} WHERE n IN (SELECT n FROM old)",
+]
+TABLES = ("stock", "orders", "django_session")
+VIEWS = 5
+OUTCOMES = [
+    {"tries": 1, "has_overlapped": True},
+    {"tries": 1, "has_overlapped": True, "left": ["here"], "unheld": {"stock"}},
+    {"tries": 1, "left": ["here"]},
+    {"gaps": {"view": "its replay got 404"}},
+    {},
+    None,
+]
+
+
+@pytest.fixture
+def observer(monkeypatch):
+    monkeypatch.setattr(hook, "_listener", hook._listener)
+    monkeypatch.setattr(clients, "_watcher", clients._watcher)
+    return Observer()
+
+
+def application(folder, views):
+    """Each of the `views` has its statements, how its transaction ends, and its status. A statement has the
+    number of its own line, so the database's log shows where it came from."""
+    lines = HEAD.splitlines()
+    for number, (statements, ending, status) in enumerate(views):
+        lines += [f"@app.route('/{number}', methods=['GET', 'POST'])", f"def view{number}():"]
+        lines.append("    with engine.connect() as connection:")
+        for statement, table in statements:
+            sql = statement.format(table=table, line=len(lines) + 1)
+            lines.append(f"        connection.execute(text({sql!r}))")
+        lines += [f"        connection.{ending}()", f"    return '', {status}"]
+    (folder / "shop.py").write_text("\n".join(lines))
+    spec = importlib.util.spec_from_file_location("shop", folder / "shop.py")
+    shop = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(shop)
+    shop.log = []
+    event.listen(shop.engine, "connect", lambda driver, _: driver.set_trace_callback(shop.log.append))
+    with shop.engine.begin() as connection:
+        for table in TABLES:
+            connection.exec_driver_sql(f"CREATE TABLE {table} (n int)")
+    return shop
+
+
+def random_views(chance):
+    for _ in range(VIEWS):
+        statements = [(chance.choice(STATEMENTS), chance.choice(TABLES)) for _ in range(chance.randrange(5))]
+        yield statements, chance.choice(["commit", "rollback"]), chance.choice([200, 200, 302, 409, 500])
+
+
+def in_thread(function):
+    thread = threading.Thread(target=function)
+    thread.start()
+    thread.join()
+
+
+async def awaited(function):
+    """The pool's only thread is busy until this task waits, and no frame of the test is on its stack."""
+    loop, is_awaited = asyncio.get_running_loop(), threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(is_awaited.wait)
+        loop.call_soon(is_awaited.set)
+        await loop.run_in_executor(pool, function)
+
+
+def act(shop, chance):
+    number, client = chance.randrange(VIEWS), shop.app.test_client()
+    view = getattr(shop, f"view{number}")
+    actions = [
+        lambda: client.post(f"/{number}"),
+        lambda: client.get(f"/{number}"),
+        view,
+        lambda: in_thread(view),
+        lambda: asyncio.run(awaited(view)),
+    ]
+    chance.choice(actions)()
+
+
+def prepare(shop):
+    with shop.engine.begin() as connection:
+        connection.exec_driver_sql("INSERT INTO stock VALUES (0)")
+
+
+def result_of(folder, suite, outcome_of):
+    result = SuiteResult(RaceOptions(folder, Command([], ".", []), {}, 1), suite, pairs_of(suite))
+    for pair in result.pairs.chosen:
+        if (outcome := outcome_of(pair)) is not None:
+            result.results[pair.digest] = PairResult(pair.digest, **outcome)
+    return result
+
+
+@pytest.mark.parametrize("seed", seeds(20))
+def test_books_balance_against_the_log(tmp_path, observer, seed):
+    chance = random.Random(seed)
+    shop, logged = application(tmp_path, random_views(chance)), []
+    for test in map(str, range(6)):
+        observer.begin(test, "setup")
+        shop.view0()
+        observer.begin(test, "call")
+        for _ in range(chance.randrange(5)):
+            prepare(shop)
+            shop.log.clear()
+            act(shop, chance)
+            logged += shop.log
+        observer.begin(test, "teardown")
+        shop.view1()
+    result = result_of(tmp_path, observer.finish(), lambda pair: chance.choice(OUTCOMES))
+
+    writes = [sql for sql in logged if not sql.startswith(("SELECT", "BEGIN", "COMMIT", "ROLLBACK"))]
+    kept = books.books_of(result)
+    lines = Counter(write.place.rpartition("shop.py:")[2] for write in kept.writes.elements())
+    assert lines == Counter(re.search(r"\d+", sql)[0] for sql in writes)
+    assert sum(map(kept.count, ("searched", "needless", "unsearched"))) == len(writes)
+    assert all(write.reason and write.remedy for write in kept.writes if write.state == "unsearched")
+    if writes:
+        assert Output(result, "pytest").lines()[-1] == kept.summary()
+        page = (tmp_path / "runs/races/report.html").read_text()
+        assert all(f"shop.py:{line}<" in page for line in lines)
+
+
+@pytest.fixture
+def shop(tmp_path, observer):
+    update = "UPDATE {table} SET n = {line}"
+    views = [([(update, "stock"), (update, "orders")], "commit", 200), ([(update, "orders")], "commit", 200)]
+    shop = application(tmp_path, views)
+    observer.begin("test", "call")
+    return shop
+
+
+def states(folder, suite, *outcomes):
+    """The first requests get these outcomes when they overlap themselves."""
+    left = list(outcomes)
+    result = result_of(folder, suite, lambda pair: left.pop(0) if left and pair.kind == "itself" else None)
+    return [write.state for write in books.books_of(result).writes.elements()]
+
+
+def test_look_alike_is_not_searched(tmp_path, observer, shop):
+    for _ in range(2):
+        shop.app.test_client().post("/1")
+    assert states(tmp_path, observer.finish(), OUTCOMES[0]) == ["searched", "unsearched"]
+
+
+def test_write_waits_for_its_hold(tmp_path, observer, shop):
+    shop.app.test_client().post("/0")
+    suite = observer.finish()
+    assert states(tmp_path, suite, OUTCOMES[1]) == ["unsearched", "searched"]
+    assert states(tmp_path, suite, OUTCOMES[2]) == ["unsearched", "unsearched"]
+
+
+def test_later_work_belongs_to_request(observer, shop):
+    shop.app.test_client().post("/1")
+    in_thread(shop.view0)
+    [operation] = observer.finish().operations
+    assert operation.writes == {"stock", "orders"}
+
+
+def test_awaited_call_is_direct(tmp_path, observer, shop):
+    shop.app.test_client().post("/1")
+    asyncio.run(awaited(shop.view0))
+    result = result_of(tmp_path, observer.finish(), lambda pair: OUTCOMES[0])
+    coverage = Coverage(result)
+    assert [write.reason for write in coverage.books.writes] == ["", *[books.DIRECT_CALL.reason] * 2]
+    assert coverage.is_partial
+    assert coverage.tally() == {"writes (1 searched, 0 need no try, 2 not searched)": 3}
