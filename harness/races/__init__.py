@@ -20,6 +20,7 @@ In the sandbox of a batch:
 
 batch       starts the database, and has the batch's tests run again (`rerun`) to capture their requests
 setups      finds rows on which both requests of a pair work
+moves       gives one of them the other's ids, wherever its request has its own (`mentions`)
 ranking     says where to hold and kill them, and how promising each of these tries is
 tries       makes the tries of all pairs in that order
 proofs      asks the judge about each

@@ -1,17 +1,17 @@
 """Finds rows on which both requests of a pair work, and observes each of them there by itself.
 
 Comparing the fixtures of two tests would fail, because factories make random values. So one request, the
-guest, is simply sent to the rows of the other one, its host. If it works there, the two can meet in
-production.
+guest, is sent to the rows of the other one, its host, with that host's ids (`moves.py`). If it works there,
+the two can meet in production.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
-from typing import Any, Final, NamedTuple
+from functools import cached_property, partial
+from itertools import zip_longest
+from typing import Any, NamedTuple
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.serial.changes import Change
@@ -21,6 +21,8 @@ from stormcellar.checkers.serial.model import has_written
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
 from stormcellar.harness.definitions.journey.stage import Contents
 from stormcellar.harness.races.code import is_own_file, unit_of
+from stormcellar.harness.races.mentions import LOGIN
+from stormcellar.harness.races.moves import Query, Usage, moved_requests
 from stormcellar.harness.races.operations import Operation, RequestId
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.databases.base import (
@@ -37,8 +39,6 @@ from stormcellar.harness.statements.footprints import footprint
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
-
-_LOGIN: Final = re.compile(r"cookie|auth|token|csrf|api-?key", re.IGNORECASE)
 
 
 class NotReplayable(Exception):
@@ -135,6 +135,7 @@ class Setups:
         self._schemas: dict[str, str] = {}
         self._catalogs: dict[str, Catalog] = {}
         self._at_home: dict[RequestId, PairSetup] = {}
+        self._usages: dict[RequestId, Usage] = {}
 
     def close(self) -> None:
         self.replays.close()
@@ -157,7 +158,7 @@ class Setups:
             return self._visit(first, second, second.execution.replay.request) or self._before_refusal(
                 first, second
             )
-        for host, guest, request in _visits(first, second, self._has_rows):
+        for host, guest, request in self._visits(first, second):
             if setup := self._visit(host, guest, request):
                 return setup
         return None
@@ -196,6 +197,38 @@ class Setups:
             second = first
         self._at_home[operation.id] = PairSetup(contents, second, second)
         return ""
+
+    def _visits(self, first: SoloRun, second: SoloRun) -> Iterator[tuple[SoloRun, SoloRun, RecordedRequest]]:
+        """The ways in which one request can be sent to the rows of the other. Each form of a guest's request
+        is sent with its own login, and then with the host's."""
+        of_directions = [
+            [(host, guest, request) for request in moved_requests(self._usage(guest), self._usage(host))]
+            for host, guest in ((first, second), (second, first))
+            if self._has_rows(host, guest)
+        ]
+        for equally_likely in zip_longest(*of_directions):
+            visits = list(filter(None, equally_likely))
+            yield from visits
+            for host, guest, request in visits:
+                own, theirs = _login_of(request), _login_of(host.execution.replay.request)
+                if theirs and theirs != own:
+                    rest = [header for header in request.headers if header not in own]
+                    yield host, guest, request._replace(headers=(*rest, *theirs))
+
+    def _usage(self, solo: SoloRun) -> Usage:
+        if solo.operation.id not in self._usages:
+            capture, steps = solo.execution.replay.capture, solo.observation.own
+            catalog = next((seen.step.catalog for seen in steps if seen.step.catalog), Catalog())
+            self._usages[solo.operation.id] = Usage(
+                capture.request,
+                solo.operation.route,
+                [Query(seen.step.text, seen.footprint.accesses) for seen in steps],
+                solo.changes,
+                list(self._sizes(solo)),
+                partial(self._database.rows, _rows_of(capture)),
+                catalog.are_linked,
+            )
+        return self._usages[solo.operation.id]
 
     def _visit(self, host: SoloRun, guest: SoloRun, request: RecordedRequest) -> PairSetup | None:
         """Sends the guest to the rows of the host, and returns the setup if it works there. The guest only
@@ -286,39 +319,8 @@ class Setups:
         return SoloRun(operation, execution, [change for change in changes if change.table != SESSIONS])
 
 
-def _visits(
-    first: SoloRun, second: SoloRun, has_rows: Callable[[SoloRun, SoloRun], bool]
-) -> Iterator[tuple[SoloRun, SoloRun, RecordedRequest]]:
-    """The ways in which one request can be sent to the rows of the other. Each guest goes to its host's
-    objects, first with its own login and then with the host's."""
-    for borrows_login in (False, True):
-        for host, guest in ((first, second), (second, first)):
-            own, theirs = guest.execution.replay.request, host.execution.replay.request
-            request = own._replace(target=moved_path(own.target, theirs.target))
-            if request == own and not has_rows(host, guest):
-                continue
-            if not borrows_login:
-                yield host, guest, request
-            elif (login := _login_of(theirs)) and login != _login_of(own):
-                rest = [header for header in own.headers if header not in _login_of(own)]
-                yield host, guest, request._replace(headers=(*rest, *login))
-
-
-def moved_path(path: str, other: str) -> str:
-    """Gives `/orders/7/pay` the id of `/orders/3/cancel`. Only ids within their common beginning are
-    replaced."""
-    parts = path.split("/")
-    for at, (own, theirs) in enumerate(zip(parts, other.split("/"), strict=False)):
-        if own != theirs and not all(
-            re.search(r"\d", part) and not re.fullmatch(r"v\d+", part) for part in (own, theirs)
-        ):
-            break
-        parts[at] = theirs
-    return "/".join(parts)
-
-
 def _login_of(request: RecordedRequest) -> list[tuple[str, str]]:
-    return [(name, value) for name, value in request.headers if _LOGIN.search(name) and value]
+    return [(name, value) for name, value in request.headers if LOGIN.search(name) and value]
 
 
 def _rows_of(capture: Capture) -> object:

@@ -238,6 +238,7 @@ ATTRIBUTES = {
         "Alone": "harness.races.setups:SoloRun",
         "Meeting": "harness.races.setups:PairSetup",
         "Meetings": "harness.races.setups:Setups",
+        "moved_path": "harness.races.older_functions",
     },
     "harness.search.phase": {"Suspect": "harness.search.suspects:FailedRun"},
     "harness.search.fuzz.draw": {

@@ -47,7 +47,7 @@ class Stuck(Exception):
 
 
 class Replay(NamedTuple):
-    """A captured request, perhaps with another path and login."""
+    """A captured request, perhaps with other ids and another login."""
 
     capture: Capture
     request: RecordedRequest

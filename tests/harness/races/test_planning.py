@@ -30,7 +30,6 @@ from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.races.rerun import Command
 from stormcellar.harness.races.results import CHANGED, Finding, PairResult, Party, Symptom
 from stormcellar.harness.races.search import update_ledger
-from stormcellar.harness.races.setups import moved_path
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.search.fingerprint import Fingerprint
 from stormcellar.harness.search.ledger import Ledger
@@ -103,18 +102,6 @@ def test_large_suite_stays_bounded(seed: int) -> None:
     assert sorted(pair.digest for part in parts for pair in part) == sorted(
         pair.digest for pair in pairs.chosen
     )
-
-
-@pytest.mark.parametrize(
-    ("path", "moved"),
-    [
-        ("/v1/orders/7/pay", "/v1/orders/3/pay"),
-        ("/v1/users/7", "/v1/users/7"),
-        ("/v2/orders/7", "/v2/orders/7"),
-    ],
-)
-def test_guest_gets_hosts_ids(path: str, moved: str) -> None:
-    assert moved_path(path, "/v1/orders/3/cancel") == moved
 
 
 @pytest.mark.parametrize("seed", seeds(20))

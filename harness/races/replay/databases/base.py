@@ -12,6 +12,7 @@ from typing import Any, ClassVar, Final, Generic, Literal, TypeVar
 
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.statements.datastores.base import DataStore, State
+from stormcellar.harness.statements.datastores.pairing import Keyed
 
 REPLAYS: Final = "stormcellar_replays"
 """The one database of all replays."""
@@ -72,6 +73,10 @@ class PrivateDatabase(ABC, Generic[C]):
     @abstractmethod
     def sizes(self, contents: C) -> dict[str, int]:
         """The number of rows of each table."""
+
+    @abstractmethod
+    def rows(self, contents: C, table: str) -> list[Keyed]:
+        """Takes one of the names in `sizes`."""
 
     @abstractmethod
     def mixed(self, contents: C, other: C, mixing: Mixing) -> C:

@@ -26,6 +26,7 @@ from stormcellar.harness.statements.datastores.mysql.client import TIMEOUT_S, My
 from stormcellar.harness.statements.datastores.mysql.schema import IS_OWN, Layout, read_structure
 from stormcellar.harness.statements.datastores.mysql.state import MySQLContents, MySQLState, Stored
 from stormcellar.harness.statements.datastores.mysql.store import MYSQL
+from stormcellar.harness.statements.datastores.pairing import Keyed, key_of
 
 _INSERT: Final = re.compile(r'INSERT (?:IGNORE )?INTO ((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
 _WAITERS: Final = (
@@ -76,6 +77,12 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
 
     def sizes(self, contents: MySQLContents) -> dict[str, int]:
         return {name: len(table.rows) for (_, name), table in contents.tables.items()}
+
+    def rows(self, contents: MySQLContents, table: str) -> list[Keyed]:
+        layout, rows, _ = contents.tables[REPLAYS, table]
+        key = [field.name for field in layout.fields if field.is_key]
+        named = [dict(zip((field.name for field in layout.fields), row, strict=True)) for row in rows]
+        return [(key_of(key, values), values) for values in named]
 
     def mixed(self, contents: MySQLContents, other: MySQLContents, mixing: Mixing) -> MySQLContents:
         tables = dict(contents.tables)

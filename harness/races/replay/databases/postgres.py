@@ -24,6 +24,7 @@ from stormcellar.harness.races.replay.databases.base import (
 from stormcellar.harness.races.replay.databases.postgres_drivers import lenient_options
 from stormcellar.harness.races.replay.databases.server import PrivateServer
 from stormcellar.harness.races.replay.hook import Statement
+from stormcellar.harness.statements.datastores.pairing import Keyed
 from stormcellar.harness.statements.datastores.postgres.client import (
     TIMEOUT_S,
     PostgresClient,
@@ -133,6 +134,10 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
 
     def sizes(self, contents: PostgresContents) -> dict[str, int]:
         return {name.replace('"', ""): len(table.rows) for name, table in contents[REPLAYS].tables.items()}
+
+    def rows(self, contents: PostgresContents, table: str) -> list[Keyed]:
+        [stored] = [own for name, own in contents[REPLAYS].tables.items() if name.replace('"', "") == table]
+        return [Row(stored.relation, record).parsed() for record in stored.rows]
 
     def mixed(self, contents: PostgresContents, other: PostgresContents, mixing: Mixing) -> PostgresContents:
         tables = dict(contents[REPLAYS].tables)

@@ -14,8 +14,14 @@ from stormcellar.harness.races.replay.databases.base import (
     fetch,
 )
 from stormcellar.harness.statements.datastores.errors import NotRestorable
+from stormcellar.harness.statements.datastores.pairing import Keyed
 from stormcellar.harness.statements.datastores.sqlite.schema import columns_of, compared_tables, identifier
-from stormcellar.harness.statements.datastores.sqlite.state import SQLiteContents, SQLiteState, for_memory
+from stormcellar.harness.statements.datastores.sqlite.state import (
+    SQLiteContents,
+    SQLiteState,
+    for_memory,
+    keyed_rows,
+)
 from stormcellar.harness.statements.datastores.sqlite.store import SQLITE
 
 WAITING_S: Final = 0.1
@@ -47,6 +53,10 @@ class PrivateSQLite(PrivateDatabase[SQLiteContents]):
                 name.lower(): db.execute(f"SELECT count(*) FROM {identifier(name)}").fetchone()[0]
                 for name in compared_tables(db)
             }
+
+    def rows(self, contents: SQLiteContents, table: str) -> list[Keyed]:
+        with _opened(contents) as db:
+            return keyed_rows(db, table)
 
     def mixed(self, contents: SQLiteContents, other: SQLiteContents, mixing: Mixing) -> SQLiteContents:
         """The triggers are set aside meanwhile."""

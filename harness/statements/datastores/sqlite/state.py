@@ -128,6 +128,10 @@ def for_memory(image: bytes) -> bytes:
     return image[:18] + b"\1\1" + image[20:]
 
 
+def keyed_rows(db: sqlite3.Connection, table: str) -> list[Keyed]:
+    return list(_only(_table(db, table), Table()))
+
+
 def _opened(image: bytes) -> closing[sqlite3.Connection]:
     db = sqlite3.connect(":memory:", isolation_level=None)
     db.text_factory = lambda data: data.decode(errors="backslashreplace")
