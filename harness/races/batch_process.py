@@ -7,8 +7,9 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import cache
 from multiprocessing.connection import wait
 from pathlib import Path
 from typing import Final
@@ -20,7 +21,7 @@ from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.records.janitor import Janitor
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.races.options import RaceOptions
-from stormcellar.harness.races.replay import sandbox
+from stormcellar.harness.races.replay import sandbox, tracing
 from stormcellar.harness.races.results import (
     Assignment,
     Message,
@@ -29,6 +30,7 @@ from stormcellar.harness.races.results import (
 
 TICK_S: Final = 1.0
 EXIT_S: Final = 10.0
+_CREATE: Final = "import sys; open(sys.argv[1], 'w').close(); open(sys.argv[1]).close()"
 
 
 class BatchProcess:
@@ -96,14 +98,35 @@ def why_no_sandbox(root: Path) -> str:
     """The reason why this machine cannot make a sandbox, or nothing if it can."""
     if sys.platform != "linux":
         return "it needs Linux"
-    with _scratch() as folder:
-        words = [*_sandbox(folder, root), sys.executable, "-I", "-S", "-c", ""]
-        done = subprocess.run(words, capture_output=True, text=True, check=False)
-    return (done.stderr.strip() or f"status {done.returncode}") if done.returncode else ""
+    if (namespaces := _why_not(_with_namespaces, root)) and (tracer := _why_not(_with_tracer, root)):
+        return f"{namespaces}; {tracer}"
+    return ""
 
 
 def _sandbox(folder: Path, root: Path) -> list[str]:
+    """The words before a command. Namespaces come first, because they slow nothing down."""
+    kind = _with_tracer if _why_not(_with_namespaces, root) else _with_namespaces
+    return kind(folder, root)
+
+
+def _with_namespaces(folder: Path, root: Path) -> list[str]:
     return [sys.executable, "-I", "-S", sandbox.__file__, str(folder), str(root.resolve())]
+
+
+def _with_tracer(folder: Path, root: Path) -> list[str]:
+    return [sys.executable, "-P", "-m", tracing.__name__, str(folder)]
+
+
+@cache
+def _why_not(kind: Callable[[Path, Path], list[str]], root: Path) -> str:
+    """Tries one kind of sandbox with a program that creates a file."""
+    with _scratch() as folder, tempfile.TemporaryDirectory(dir=folder.parent) as outside:
+        file = Path(outside, "file")
+        words = [*kind(folder, root), sys.executable, "-I", "-S", "-c", _CREATE, str(file)]
+        done = subprocess.run(words, capture_output=True, text=True, check=False)
+        if done.returncode:
+            return done.stderr.strip().rpartition("\n")[2] or f"status {done.returncode}"
+        return "it let a change through" if file.exists() else ""
 
 
 @contextmanager

@@ -18,4 +18,5 @@ databases/              the private database, and the rows that a request has fo
 replays, alarms         the sending of requests, and the way of their statements through the gate
 messages, side_effects  what both sides share: the protocol, and the mails and caches
 sandbox                 the namespaces around all of this
+tracing/                the same sandbox on a machine that allows no namespaces
 """
