@@ -40,7 +40,8 @@ BEFORE_MAX: Final = 30
 class Tried(NamedTuple):
     """`names` are those of the steps in `recording`, and `missed` has the turns whose steps were never sent.
     `before` lists the last cases that the same cluster has played earlier. `node_steps` counts the messages
-    and syncs that the fault `step` has seen, by their names."""
+    and syncs that the fault `step` has seen, by their names. The steps of the `late` turns came after the
+    script had stopped waiting for them."""
 
     case: Case
     trial: Trial
@@ -50,6 +51,7 @@ class Tried(NamedTuple):
     missed: Sequence[Turn]
     before: Sequence[Case] = ()
     node_steps: Mapping[str, int] = {}
+    late: Sequence[Turn] = ()
 
 
 class Tries:
@@ -125,6 +127,7 @@ class Tries:
         if self._kept is None or not trial.operations:
             self.close()
         tried = Tried(case, trial, recorded.history, recorded.recording, gate.names, gate.missed(), before)
+        tried = tried._replace(late=gate.late())
         if isinstance(pieces.cluster, StepFaults) and trial.operations:
             return tried._replace(node_steps=pieces.cluster.failpoints.seen)
         return tried

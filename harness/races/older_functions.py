@@ -27,3 +27,7 @@ def moved_path(path: str, other: str) -> str:
             break
         parts[at] = theirs
     return "/".join(parts)
+
+
+WAITING_S = 0.1
+"""A statement of SQLite that took this long was taken to wait for a lock."""

@@ -214,6 +214,7 @@ ATTRIBUTES = {
     "harness.statements.datastores.redis": dict.fromkeys(
         ("RedisContents", "RedisState", "TIMEOUT_S", "Value"), "harness.statements.datastores.redis.state"
     ),
+    "harness.races.replay.databases.sqlite": {"WAITING_S": "harness.races.older_functions"},
     "harness.races.code": {"surroundings": "harness.races.older_functions"},
     "harness.races.memory": {"Memory": "harness.races.memory:SuiteMemory"},
     "harness.races.operations": {

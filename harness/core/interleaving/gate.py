@@ -19,8 +19,10 @@ SHOWN_NS: Final = 1_000_000
 LOCK_CHECK_NS: Final = 20_000_000
 """A step that has had no response for this long may be waiting for a lock."""
 
-WaitsForLock = Callable[[float], bool]
-"""Tells whether a statement that has taken this many seconds is waiting for a lock."""
+WaitsForLock = Callable[[Step], bool]
+"""Asks the database whether a statement without a response is waiting for a lock."""
+LockProbe = Callable[[], WaitsForLock]
+"""Is called when a hold begins, so it can see which locks the held operation has."""
 
 
 class Clock(Protocol):
@@ -56,18 +58,20 @@ class Gate:
         """The time at which the turn before the current one was over."""
         self._alarm_ns = -1
         self._occurred: set[Key] = set()
+        self._overdue: list[Turn] = []
         self._held: dict[Key, Held] = {}
         self._sent: list[Step] = []
         """The steps that may be waiting for a lock."""
         self._clock: Clock | None = None
+        self._probe: LockProbe | None = None
         self._waits_for_lock: WaitsForLock | None = None
         self._is_advancing = False
 
-    def begin(self, clock: Clock, waits_for_lock: WaitsForLock | None = None) -> None:
+    def begin(self, clock: Clock, probe: LockProbe | None = None) -> None:
         """A held operation may have a lock that another one needs, so the script skips a turn that is
-        blocked. It takes a turn for blocked when its `wait_ns` are over, or as soon as `waits_for_lock` says
+        blocked. It takes a turn for blocked when its `wait_ns` are over, or as soon as the `probe` says
         so."""
-        self._clock, self._since_ns, self._waits_for_lock = clock, clock.now, waits_for_lock
+        self._clock, self._since_ns, self._probe = clock, clock.now, probe
         self._advance()
 
     def end(self) -> None:
@@ -83,6 +87,11 @@ class Gate:
     def missed(self) -> list[Turn]:
         """The turns of steps that the run never sent."""
         return [turn for turn in self._turns if turn.step and turn.key not in self._occurred]
+
+    def late(self) -> list[Turn]:
+        """The turns of steps that only came after the script had given up on them, although it held nothing.
+        What was meant to happen during their holds has happened before."""
+        return [turn for turn in self._overdue if turn.key in self._occurred]
 
     # Operations --------------------------------------------------------------------------------------
 
@@ -104,7 +113,7 @@ class Gate:
     def holds_request(self, steps: Sequence[Step], release: Callable[[], None]) -> bool:
         """Takes the steps of one write. If it returns True, the write must wait until `release` is called,
         which may happen at once."""
-        if self._waits_for_lock is not None:
+        if self._probe is not None:
             self._sent += steps
         named = [(step, found) for step in steps if (found := self.names.request(step))]
         return self._holds(named, "sent", "request", release)
@@ -129,6 +138,8 @@ class Gate:
         first = min(waiting, key=self._places.__getitem__, default=None)
         self._occurred.update(keys.keys() - {first})
         if first is not None:
+            if self._probe is not None:
+                self._waits_for_lock = self._probe()
             self._held[first] = Held(keys[first], self._clock.now, release)
         self._advance()
         return first is not None
@@ -165,6 +176,8 @@ class Gate:
                 checks_locks = self._held and self._waits_for_lock
                 self._wake_at(clock, min(end_ns, clock.now + LOCK_CHECK_NS) if checks_locks else end_ns)
                 break
+            if turn.step and not (is_over or self._held):
+                self._overdue.append(turn)
             self._place, self._since_ns = self._place + 1, clock.now
             if self.is_over or turn.turn == "start":  # which may start at any time from now on
                 self.on_cue()
@@ -178,8 +191,7 @@ class Gate:
         for step in self._sent:
             operation = None if step.operation is None else self.names.operations.get(step.operation)
             if operation == turn.operation and step.arrived_ns is not None:
-                waited_ns = now_ns - step.arrived_ns
-                return waited_ns >= LOCK_CHECK_NS and self._waits_for_lock(waited_ns / 1e9)
+                return now_ns - step.arrived_ns >= LOCK_CHECK_NS and self._waits_for_lock(step)
         return False
 
     def _wake_at(self, clock: Clock, time_ns: int) -> None:

@@ -260,8 +260,9 @@ class AimedTries(Phase[Tried | None]):
             self._restores = False
 
     def _cover(self, played: Try, attempt: Attempt, tried: Tried) -> None:
-        """If an operation does not even reach the step that it had sent before, the past of the cluster may
-        have misled it, for example because its login has expired."""
+        """A try only counts if its hold has happened. If an operation does not even reach the step that it
+        had sent before, the past of the cluster may have misled it, for example because its login has
+        expired."""
         if attempt.run is not None and tried.trial.status == "vacuous":
             self._unreached += 1
             return
@@ -269,7 +270,7 @@ class AimedTries(Phase[Tried | None]):
             self._unreached += 1
             return
         first = next((turn for turn in attempt.draft.turns if turn.step), None)
-        if first is None or first not in tried.missed:
+        if first is None or first not in (*tried.missed, *tried.late):
             self.planner.covered.add(attempt.digest)
             return
         if attempt.rank == Rank.VARIATION:

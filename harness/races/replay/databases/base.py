@@ -10,6 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, ClassVar, Final, Generic, Literal, TypeVar
 
+from stormcellar.harness.core.interleaving.gate import LockProbe
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.statements.datastores.base import DataStore, State
 from stormcellar.harness.statements.datastores.pairing import Keyed
@@ -66,9 +67,8 @@ class PrivateDatabase(ABC, Generic[C]):
     def state(self) -> State[C]: ...
 
     @abstractmethod
-    def watching_locks(self) -> AbstractContextManager[Callable[[float], bool]]:
-        """Gives a function that tells whether a statement which has taken this many seconds waits for a
-        lock."""
+    def watching_locks(self) -> AbstractContextManager[LockProbe]:
+        """Lets the gate ask whether a statement waits for a lock, or is merely slow."""
 
     @abstractmethod
     def sizes(self, contents: C) -> dict[str, int]:

@@ -5,12 +5,13 @@ from __future__ import annotations
 import pickle
 import re
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from importlib import import_module
 from typing import Any, Final
 
+from stormcellar.harness.core.interleaving.gate import LockProbe
 from stormcellar.harness.definitions.service.mysql import MySQL
 from stormcellar.harness.races.replay import sockets
 from stormcellar.harness.races.replay.databases.base import (
@@ -71,9 +72,9 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
         return MySQLState(self.login)
 
     @contextmanager
-    def watching_locks(self) -> Iterator[Callable[[float], bool]]:
+    def watching_locks(self) -> Iterator[LockProbe]:
         with self._client() as client:
-            yield lambda _: any(int(count) for _, count in client.texts(*_WAITERS))
+            yield lambda: lambda step: any(int(count) for _, count in client.texts(*_WAITERS))
 
     def sizes(self, contents: MySQLContents) -> dict[str, int]:
         return {name: len(table.rows) for (_, name), table in contents.tables.items()}

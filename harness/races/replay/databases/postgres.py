@@ -7,11 +7,12 @@ import os
 import re
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from functools import partial
 from typing import Any, Final
 
+from stormcellar.harness.core.interleaving.gate import LockProbe
 from stormcellar.harness.definitions.service.servers import Postgres
 from stormcellar.harness.races.replay import sockets
 from stormcellar.harness.races.replay.databases import spare_driver
@@ -128,9 +129,9 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
         return PostgresState(self.login)
 
     @contextmanager
-    def watching_locks(self) -> Iterator[Callable[[float], bool]]:
+    def watching_locks(self) -> Iterator[LockProbe]:
         with self._client() as client:
-            yield lambda _: bool(client.texts("SELECT FROM pg_locks WHERE NOT granted"))
+            yield lambda: lambda step: bool(client.texts("SELECT FROM pg_locks WHERE NOT granted"))
 
     def sizes(self, contents: PostgresContents) -> dict[str, int]:
         return {name.replace('"', ""): len(table.rows) for name, table in contents[REPLAYS].tables.items()}

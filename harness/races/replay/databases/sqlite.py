@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
-from typing import Any, Final
+from typing import Any
 
+from stormcellar.harness.core.interleaving.gate import LockProbe
 from stormcellar.harness.races.replay.databases.base import (
     REPLAYS,
     Mixing,
     PrivateDatabase,
     fetch,
 )
+from stormcellar.harness.races.replay.databases.sqlite_locks import HeldLocks
 from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.harness.statements.datastores.pairing import Keyed
 from stormcellar.harness.statements.datastores.sqlite.schema import columns_of, compared_tables, identifier
@@ -23,10 +25,9 @@ from stormcellar.harness.statements.datastores.sqlite.state import (
     keyed_rows,
 )
 from stormcellar.harness.statements.datastores.sqlite.store import SQLITE
+from stormcellar.old_names import keep_attributes
 
-WAITING_S: Final = 0.1
-"""SQLite does not show who waits for its lock, so a statement that takes this long is taken to. That ends a
-hold well before the driver gives up with "database is locked"."""
+keep_attributes(__name__)
 
 
 class PrivateSQLite(PrivateDatabase[SQLiteContents]):
@@ -44,8 +45,8 @@ class PrivateSQLite(PrivateDatabase[SQLiteContents]):
     def state(self) -> SQLiteState:
         return SQLiteState(self._path(REPLAYS))
 
-    def watching_locks(self) -> AbstractContextManager[Callable[[float], bool]]:
-        return nullcontext(lambda seconds: seconds > WAITING_S)
+    def watching_locks(self) -> AbstractContextManager[LockProbe]:
+        return nullcontext(lambda: HeldLocks(self._path(REPLAYS)).block)
 
     def sizes(self, contents: SQLiteContents) -> dict[str, int]:
         with _opened(contents) as db:

@@ -69,6 +69,14 @@ def test_absent_step_is_missed():
     assert gate.missed() == [request(0, number=2)]
 
 
+def test_step_after_its_turn_is_late():
+    hold = Turn("sent", 0, StepName("app", "db", UPDATE), wait_ns=50 * MS)
+    gate, world = started([hold, Turn("end", 1), request(0)], [0, 1])
+    world.run_until(60 * MS)
+    send(gate, [], 0)
+    assert (gate.missed(), gate.late()) == ([request(0)], [hold])
+
+
 def test_start_waits_for_its_pause():
     gate, world = started([Turn("start", 0), Turn("start", 1, pause_ns=SECOND)], [0])
     assert not gate.may_start(1)
@@ -97,7 +105,7 @@ def test_file_names_operations_by_line():
 def behind_a_hold(waits_for_lock):
     """The operation 0 is held until the operation 1 ends, whose statement has had no response."""
     gate, world, passed = Gate([Turn("end", 1), request(0)]), World(0), []
-    gate.begin(world, waits_for_lock)
+    gate.begin(world, lambda: waits_for_lock)
     for operation in (0, 1):
         gate.started(operation, operation)
     send(gate, passed, 0)
@@ -108,15 +116,17 @@ def behind_a_hold(waits_for_lock):
 
 
 def test_lock_ends_a_hold_early():
-    _, world, passed = behind_a_hold(lambda seconds: seconds > 0.1)
+    blocked = []
+    waiting, world, passed = behind_a_hold(blocked.__contains__)
     world.run_until(100 * MS)
     assert passed == []
+    blocked.append(waiting)
     world.run_until(120 * MS)
     assert passed == [0]
 
 
 def test_answered_step_waits_for_no_lock():
-    waiting, world, passed = behind_a_hold(lambda seconds: True)
+    waiting, world, passed = behind_a_hold(lambda step: True)
     waiting.answered_ns = world.now
     world.run_until(SECOND)
     assert passed == []
