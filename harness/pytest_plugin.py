@@ -1,6 +1,6 @@
 """The options `pytest --chaos` and `pytest --races`. See docs/reference/options.md.
 
-Every pytest in the environment loads this module, so it imports nothing of stormcellar. With `--chaos` or
+Every pytest in the environment loads this module, so it only imports the flags. With `--chaos` or
 `--chaos-sim` it loads `harness/api/plugin/`; without them, tests with `chaos_cluster` or `chaos_run` are
 skipped. With `--races` it loads `harness/races/`.
 """
@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
 
 import pytest
+
+from stormcellar.harness.races.flags import add_races_flags
 
 PLUGINS = tuple(
     f"stormcellar.harness.api.plugin.{name}" for name in ("fixtures", "terminal_summary", "plan_files")
@@ -85,29 +87,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add_races_flags(add)
 
 
-def add_races_flags(add: Callable[..., object]) -> None:
-    """Each of them implies `--races`. The runner for Django has them, too."""
-    add("--races-accept", action="store_true", help="add the findings to races-accepted.txt, and pass")
-    add(
-        "--races-again",
-        action="store_true",
-        help="search from the beginning, whatever earlier commands have tried",
-    )
-    add("--races-once", action="store_true", help="run the tests only for the search, and do not report them")
-    add("--races-strict", action="store_true", help="also fail for server errors and half-done changes")
-    add("--races-time", metavar="TIME", help="search for this long after the set-up (default: no limit)")
-    add("--races-db", choices=("postgres", "mysql", "sqlite"), help="the kind of database in production")
-    add("--races-ignore", action="append", metavar="TABLE[.COLUMN],...", help="do not compare these")
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None, None, None]:
+@pytest.hookimpl(hookwrapper=True)  # the newer kind of wrapper would stop a pytest with an old pluggy
+def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None, object, None]:
     flags = vars(early_config.known_args_namespace)
     if any(value for name, value in flags.items() if name.partition("_")[0] == "races"):
         with _plain_imports():
             plugin = import_module("stormcellar.harness.races.plugin").plugin_for(early_config)
         early_config.pluginmanager.register(plugin, "races")
-    return (yield)
+    yield
 
 
 def pytest_configure(config: pytest.Config) -> None:

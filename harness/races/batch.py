@@ -22,6 +22,7 @@ import msgspec
 from stormcellar.errors import Failed
 from stormcellar.harness.races.operations import RequestId, Suite
 from stormcellar.harness.races.pairs import COPIES_MAX, requests_of
+from stormcellar.harness.races.replay import pickles
 from stormcellar.harness.races.replay.databases.choice import KINDS
 from stormcellar.harness.races.replay.messages import Capture, Site
 from stormcellar.harness.races.rerun import BEGUN, WATCHED, Command, Rerun, WatchedRun
@@ -132,8 +133,8 @@ def _run_tests(rerun: Rerun | WatchedRun, log: Path, timeout_s: float | None) ->
     with log.open("w") as output:
         try:
             subprocess.run(
-                [sys.executable, "-P", "-c", RERUN],
-                input=pickle.dumps(rerun),
+                [rerun.command.python, "-P", "-c", RERUN],
+                input=pickles.dumps(rerun),
                 stdout=output,
                 stderr=output,
                 pass_fds=[rerun.site.lifeline],

@@ -20,6 +20,7 @@ from stormcellar.errors import Failed
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.records.janitor import Janitor
 from stormcellar.harness.core.runner.signals import abandonment
+from stormcellar.harness.races.lending import own_python
 from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.replay import sandbox, tracing
 from stormcellar.harness.races.results import (
@@ -45,7 +46,13 @@ class BatchProcess:
             self._errors = stack.enter_context(tempfile.TemporaryFile())
             around = _sandbox(folder, options.root) if assignment.has_sandbox else []
             self._process = subprocess.Popen(
-                [*around, sys.executable, "-P", "-m", "stormcellar.harness.races.batch", str(folder)],
+                [
+                    *around,
+                    *own_python(options.environment),
+                    "-m",
+                    "stormcellar.harness.races.batch",
+                    str(folder),
+                ],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=self._errors,

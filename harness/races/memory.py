@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from stormcellar.harness.core.records.atomic_write import write_atomically
+from stormcellar.harness.races import lending
 from stormcellar.harness.races.code import file_of, units_of
 from stormcellar.harness.races.operations import Suite
 from stormcellar.harness.races.options import ACCEPTED, RaceOptions
@@ -92,11 +93,21 @@ class SuiteMemory:
 
 
 def project_fingerprint(options: RaceOptions, settings: object, modules: Iterable[str]) -> Fingerprint | None:
-    """The fingerprint of the project under test. `modules` are the files that the tests have loaded. With
-    `--races-once`, this process has not, so only they show the code that lies outside of the project."""
+    """The fingerprint of the project under test. `modules` are the files that the tests have loaded, some
+    of which may lie outside of the project."""
     ignored = options.root / "runs", options.root / ACCEPTED
     outside = [path for path in map(Path, modules) if not path.is_relative_to(options.root)]
-    return take_fingerprint(settings, options.environment, [options.root], ignored, options.began_ns, outside)
+    variables = {name: value for name, value in options.environment.items() if name != lending.VARIABLE}
+    command = options.command
+    return take_fingerprint(
+        (settings, command.version),
+        variables,
+        [options.root],
+        ignored,
+        options.began_ns,
+        outside,
+        command.path,
+    )
 
 
 def _change(old: Fingerprint | None, new: Fingerprint | None) -> str:

@@ -9,14 +9,10 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Final, NamedTuple
 
-from msgspec import Struct, field
-from msgspec.structs import replace
-
-from stormcellar.checkers.serial.excuses import SESSIONS
-from stormcellar.checkers.serial.facts import READS
 from stormcellar.harness.races.code import digest_of, is_own_file
 from stormcellar.harness.races.replay import clients, hook, views
 from stormcellar.harness.races.replay.calls import Call
@@ -29,6 +25,8 @@ from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
+READS: Final = ("GET", "HEAD", "OPTIONS")
+SESSIONS: Final = "django_session"
 _MAKES_TABLES: Final = re.compile(r"CREATE TABLE|create table|alembic_version")
 _CALLS: Final = re.compile(r"(CALL|DO|SELECT)\b", re.IGNORECASE)
 
@@ -74,7 +72,8 @@ class SentWrite(NamedTuple):
     is_procedure: bool = False
 
 
-class Operation(Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Operation:
     """Requests with the same `signature` have taken the same path through the same view, as far as their
     statements show. That only decides which of them is searched first, because their rows may differ. The
     sets have the tables that it reads, inserts into, and changes in other ways.
@@ -95,13 +94,14 @@ class Operation(Struct, frozen=True):
         return self.inserts | self.changes
 
 
-class Suite(Struct):
+@dataclass
+class Suite:
     """What the tests have shown. `operations` leaves out the GETs that only read."""
 
-    tests: dict[str, str] = {}
+    tests: dict[str, str] = field(default_factory=dict)
     """The file of each test, in the order of the suite."""
-    operations: list[Operation] = []
-    writes: list[SentWrite] = []
+    operations: list[Operation] = field(default_factory=list)
+    writes: list[SentWrite] = field(default_factory=list)
     """All writes of the tests outside their own set-up, whether they can be searched or not."""
     has_run: bool = False
     """Whether any test was carried out, and not just collected or skipped by a mark."""
@@ -116,7 +116,7 @@ class Suite(Struct):
     writing_views: set[str] = field(default_factory=set)
     files: set[str] = field(default_factory=set)
     """The project's modules that were loaded."""
-    failures: dict[str, str] = {}
+    failures: dict[str, str] = field(default_factory=dict)
     """The error of each test that has failed on the private database, if it has only run there."""
 
     def add(self, other: Suite) -> None:

@@ -3,27 +3,22 @@
 from __future__ import annotations
 
 import os
-import shlex
-import shutil
+import pickle
 import sys
 from collections.abc import Generator
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-import msgspec
 import pytest
 from _pytest.junitxml import LogXML, xml_key
 
 from stormcellar.errors import InvalidInput
-from stormcellar.harness.core.interfaces.progress import Progress, showing
 from stormcellar.harness.races import rerun
+from stormcellar.harness.races.handover import ReportedCase, Summary, hand_over
 from stormcellar.harness.races.operations import Numbering, Observer, Suite
 from stormcellar.harness.races.options import RaceOptions, options_of
-
-if TYPE_CHECKING:  # these take long to import, and only the main process needs them
-    from stormcellar.harness.races.output import Output
-    from stormcellar.harness.races.verdict import SuiteResult
+from stormcellar.harness.races.replay import pickles
 
 ALONE: Final = {
     **dict.fromkeys(("lf", "failedfirst", "stepwise", "usepdb", "trace", "reuse_db", "distload"), False),
@@ -37,6 +32,7 @@ ALONE: Final = {
 """The options of the second run, which takes place in one process, and writes no reports."""
 SELECTING: Final = ("lf", "splits", "group")
 """Those among them that select tests, which is still to be done with `--races-once`."""
+_COLLECTED_AS: Final = pytest.StashKey[str]()
 
 
 def plugin_for(config: pytest.Config) -> object:
@@ -53,52 +49,63 @@ def plugin_for(config: pytest.Config) -> object:
 
 
 def _options(config: pytest.Config) -> RaceOptions:
-    given = config.invocation_params
-    command = rerun.Command(list(map(str, given.args)), str(given.dir), list(sys.path))
+    given, flags = config.invocation_params, config.known_args_namespace
+    is_module = os.path.basename(sys.argv[0]) == "__main__.py"
+    command = rerun.Command(
+        list(map(str, given.args)),
+        str(given.dir),
+        list(sys.path),
+        launcher=("python", "-m", "pytest") if is_module else ("pytest",),
+        selection=tuple(flags.file_or_dir or ()),
+    )
     try:
-        return options_of(vars(config.known_args_namespace), config.rootpath, command)
+        return options_of(vars(flags), config.rootpath, command)
     except InvalidInput as error:
         raise pytest.UsageError(str(error)) from None
 
 
 def _search_once(config: pytest.Config) -> int:
     """Returns the exit code. Pytest has no terminal and no JUnit report yet."""
-    from stormcellar.harness.races.search import search_once
-
     flags, options = config.known_args_namespace, _options(config)
     junit = LogXML(flags.xmlpath, flags.junitprefix) if getattr(flags, "xmlpath", None) else None
     if junit:
         junit.pytest_sessionstart()
-    write = partial(print, end="", flush=True)
     try:
-        with showing(Progress(write, sys.stdout.isatty(), shutil.get_terminal_size().columns)):
-            result = search_once(options)
+        summary = hand_over(options, None, partial(print, end="", flush=True))
     except KeyboardInterrupt:
         print("The tests were interrupted, so nothing was searched.")
         return pytest.ExitCode.INTERRUPTED
-    output = _output(config, result)
-    print("", *output.lines(), sep="\n")
+    print("", *summary.lines, sep="\n")
     if junit:
-        _add_test_cases(junit, output, result)
+        _add_test_cases(junit, summary)
         junit.pytest_sessionfinish()
-    return pytest.ExitCode.INTERRUPTED if result.was_interrupted else result.exit_code
+    return pytest.ExitCode.INTERRUPTED if summary.was_interrupted else summary.exit_code
+
+
+def _id_of(node: Any) -> str:
+    """The id with which a test was collected. Xdist later adds the test's group to it, but that id is neither
+    found in the second run, nor on a command line."""
+    return str(node.stash.get(_COLLECTED_AS, node.nodeid))
 
 
 class _Phases:
     def __init__(self, numbering: Numbering) -> None:
         self._numbering = numbering
 
+    def pytest_itemcollected(self, item: pytest.Item) -> None:
+        item.stash[_COLLECTED_AS] = item.nodeid
+
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
-        self._numbering.begin(item.nodeid, "setup")
+        self._numbering.begin(_id_of(item), "setup")
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_call(self, item: pytest.Item) -> None:
-        self._numbering.begin(item.nodeid, "call")
+        self._numbering.begin(_id_of(item), "call")
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_teardown(self, item: pytest.Item) -> None:
-        self._numbering.begin(item.nodeid, "teardown")
+        self._numbering.begin(_id_of(item), "teardown")
 
 
 class Watching(_Phases):
@@ -113,12 +120,12 @@ class Watching(_Phases):
         super().__init__(self._observer)
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
-        self._observer.suite.tests = {item.nodeid: str(item.path) for item in session.items}
+        self._observer.suite.tests = {_id_of(item): str(item.path) for item in session.items}
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: Any) -> None:
         if part := getattr(node, "workeroutput", {}).get("races"):
-            self._observer.suite.add(msgspec.json.decode(part, type=Suite))
+            self._observer.suite.add(pickle.loads(part))
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
@@ -126,7 +133,7 @@ class Watching(_Phases):
         done = yield
         suite = self._observer.finish()
         if hasattr(self._config, "workeroutput"):
-            self._config.workeroutput["races"] = msgspec.json.encode(suite)
+            self._config.workeroutput["races"] = pickles.dumps(suite)
         elif not self._config.option.collectonly:
             self._search(suite)
         return done
@@ -146,67 +153,34 @@ class Watching(_Phases):
             terminalreporter.line(line)
 
     def _search(self, suite: Suite) -> None:
-        from stormcellar.harness.races.search import search_suite
-
         terminal: Any = self._config.pluginmanager.get_plugin("terminalreporter")
 
         def write(text: str) -> None:
             if terminal:
                 terminal.write(text, flush=True)
 
-        with showing(Progress(write, sys.stdout.isatty(), shutil.get_terminal_size().columns)):
-            result = search_suite(suite, self._options)
-        output = _output(self._config, result)
-        self._lines, self._exit_code = output.lines(), result.exit_code
+        summary = hand_over(self._options, suite, write)
+        self._lines, self._exit_code = summary.lines, summary.exit_code
         if terminal:  # so that the last line does not only say "passed"
-            races = {"race" if len(output.causes) == 1 else "races": len(output.causes)}
-            for words, count in (races | output.shortfalls() | output.tally()).items():
+            for words, count in summary.counts.items():
                 if count:
-                    terminal._add_stats(words, [_report("search", [])] * count)
+                    terminal._add_stats(words, [_report(ReportedCase("search", "passed", ""))] * count)
         if junit := self._config.stash.get(xml_key, None):
-            _add_test_cases(junit, output, result)
-        if result.was_interrupted:
+            _add_test_cases(junit, summary)
+        if summary.was_interrupted:
             raise KeyboardInterrupt
 
 
-def _output(config: pytest.Config, result: SuiteResult) -> Output:
-    from stormcellar.harness.races.output import Output
-
-    def argument_for(test: str) -> str:
-        """An id is relative to pytest's root folder, whereas an argument is relative to the user's."""
-        path = os.path.relpath(result.suite.tests[test], config.invocation_params.dir)
-        _, separator, names = test.partition("::")
-        return path + separator + names
-
-    return Output(result, _program(config), argument_for)
-
-
-def _program(config: pytest.Config) -> str:
-    """The user's command with the options that choose the settings, but without its tests."""
-    is_module = os.path.basename(sys.argv[0]) == "__main__.py"
-    words = ["python", "-m", "pytest"] if is_module else ["pytest"]
-    for flag, name in {"-c": "inifilename", "--ds": "ds", "--dc": "dc"}.items():
-        if value := getattr(config.known_args_namespace, name, None):
-            words += [flag, value]
-    return shlex.join(words)
-
-
-def _add_test_cases(junit: LogXML, output: Output, result: SuiteResult) -> None:
-    """A failed one for each cause, and one for the search as a whole."""
-    reports = [_report(alike[0].title, output.block(alike)) for alike in output.causes]
-    coverage = output.coverage()
-    whole = _report("search", coverage if result.error or result.is_vacuous else [])
-    if whole.passed and output.shortfalls():
-        whole.outcome, whole.longrepr = "skipped", ("races", 0, "\n".join(coverage))
-    for report in (*reports, whole):
+def _add_test_cases(junit: LogXML, summary: Summary) -> None:
+    for report in map(_report, summary.cases):
         junit.pytest_runtest_logreport(report)
         junit.finalize(report)
 
 
-def _report(name: str, failure: list[str]) -> pytest.TestReport:
-    location, text = ("races", None, name), "\n".join(failure)
+def _report(case: ReportedCase) -> pytest.TestReport:
+    details = ("races", 0, case.text) if case.outcome == "skipped" else case.text or None
     return pytest.TestReport(
-        f"races::{name}", location, {}, "failed" if text else "passed", text or None, "call"
+        f"races::{case.name}", ("races", None, case.name), {}, case.outcome, details, "call"
     )
 
 
@@ -229,12 +203,12 @@ class Rerunning(_Phases):
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
-        wanted = [item for item in items if item.nodeid in self._places]
-        items[:] = sorted(wanted, key=lambda item: self._places[item.nodeid])
+        wanted = [item for item in items if _id_of(item) in self._places]
+        items[:] = sorted(wanted, key=lambda item: self._places[_id_of(item)])
 
     def pytest_exception_interact(self, node: Any, call: pytest.CallInfo[Any]) -> None:
         if call.excinfo is not None:
-            test = node.nodeid if isinstance(node, pytest.Item) else ""
+            test = _id_of(node) if isinstance(node, pytest.Item) else ""
             self._capturer.note_failure(test, _error_line(node, call.excinfo))
 
 
@@ -252,7 +226,7 @@ class RunningOnce(_Phases):
         return (yield)
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
-        self._capturer.observer.suite.tests = {item.nodeid: str(item.path) for item in session.items}
+        self._capturer.observer.suite.tests = {_id_of(item): str(item.path) for item in session.items}
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtestloop(self) -> Generator[None, object, object]:
@@ -262,7 +236,7 @@ class RunningOnce(_Phases):
 
     def pytest_exception_interact(self, node: Any, call: pytest.CallInfo[Any]) -> None:
         if call.excinfo is not None:
-            self._capturer.note_failure(node.nodeid, _error_line(node, call.excinfo))
+            self._capturer.note_failure(_id_of(node), _error_line(node, call.excinfo))
 
 
 def _error_line(node: Any, error: pytest.ExceptionInfo[BaseException]) -> str:

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from stormcellar.harness.races.operations import Numbering, Observer, RequestId
-from stormcellar.harness.races.replay import clients, for_django, hook
+from stormcellar.harness.races.replay import clients, for_django, hook, pickles
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.copies import leave_copy
 from stormcellar.harness.races.replay.for_sqlalchemy import Redirection
@@ -33,12 +33,18 @@ WATCHED: Final = ...
 
 
 class Command(NamedTuple):
-    """How the tests were started: by pytest, or else by a `script`. `path` is `sys.path`."""
+    """How the tests were started: by pytest, or else by a `script`. They run with this `python`, whose
+    `version` may differ from ours, and `path` is its `sys.path`. The user has typed the `launcher` before the
+    arguments, of which those in the `selection` belong to no option."""
 
     arguments: list[str]
     cwd: str
     path: list[str]
     script: str = ""
+    launcher: tuple[str, ...] = ("pytest",)
+    selection: tuple[str, ...] = ()
+    python: str = sys.executable
+    version: str = sys.version
 
 
 class Rerun(NamedTuple):
@@ -134,7 +140,7 @@ class Capturer(Numbering):
         return nullcontext()
 
     def _append(self, key: object, value: object) -> None:
-        pickle.dump((key, value), self._journal)
+        self._journal.write(pickles.dumps((key, value)))
         self._journal.flush()
 
 

@@ -68,16 +68,17 @@ def take_fingerprint(
     ignored: Collection[Path],
     since_ns: int,
     programs: Iterable[Path] = (),
+    import_path: Iterable[str] = (),
 ) -> Fingerprint | None:
     """Describes the files below the `roots` apart from the `ignored` paths, the `programs`, and the libraries
-    that these and this process can import. The command began at `since_ns`. Returns None if there are too
-    many files."""
+    that these, this process and one with the `import_path` can import. The command began at `since_ns`.
+    Returns None if there are too many files."""
     skipped = {str(path.resolve()) for path in ignored}
     programs = list(programs)
     found = chain(
         map(str, programs),
         *[_of_project(root.resolve(), skipped) for root in roots],
-        *[_of_library(folder, skipped) for folder in _libraries(programs)],
+        *[_of_library(folder, skipped) for folder in _libraries(programs, import_path)],
     )
     if len(names := list(islice(found, FILES_MAX))) == FILES_MAX:
         return None
@@ -114,15 +115,16 @@ def _of_project(root: Path, skipped: Collection[str]) -> Iterator[str]:
         yield from (os.path.join(folder, name) for name in names if not name.endswith(OUTPUT))
 
 
-def _libraries(programs: Iterable[Path]) -> set[Path]:
+def _libraries(programs: Iterable[Path], import_path: Iterable[str]) -> set[Path]:
     """The standard library is described by Python's version."""
-    folders = {Path(entry).resolve() for entry in sys.path}
+    folders = {Path(entry).resolve() for entry in (*sys.path, *import_path)}
     for program in programs:
         if program.suffix == ".py":
             folders.add(program.parent)
         folders.update(program.parent.parent.glob("lib/python*/site-packages"))
-    standard = Path(os.__file__).resolve().parent
-    return folders - {standard, standard / "lib-dynload"}
+    standard = {folder.parent for folder in folders if folder.name == "lib-dynload"}
+    standard.add(Path(os.__file__).resolve().parent)
+    return folders - standard - {folder / "lib-dynload" for folder in standard}
 
 
 def _of_library(root: Path, skipped: Collection[str]) -> Iterator[str]:

@@ -6,33 +6,38 @@ python manage.py test --testrunner stormcellar.django_runner.Races
 from __future__ import annotations
 
 import os
-import shlex
-import shutil
 import sys
 import traceback
 import unittest
 from argparse import ArgumentParser
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
+from django.conf import settings
 from django.core.management import CommandError
 from django.test.runner import DiscoverRunner
+from django.utils.module_loading import import_string
 
 from stormcellar.errors import InvalidInput
-from stormcellar.harness.core.interfaces.progress import Progress, showing
-from stormcellar.harness.pytest_plugin import add_races_flags
 from stormcellar.harness.races import rerun
+from stormcellar.harness.races.flags import add_races_flags
+from stormcellar.harness.races.handover import hand_over
 from stormcellar.harness.races.operations import Observer
 from stormcellar.harness.races.options import options_of
-from stormcellar.harness.races.output import Output
-from stormcellar.harness.races.search import search_once, search_suite
+
+NAME: Final = f"{__name__}.Races"
 
 
 class Races(DiscoverRunner):  # type: ignore[misc]
-    """Runs the tests as usual, and then lets their requests overlap. If you have a runner of your own, derive
-    a class from both."""
+    """Runs the tests with the project's own runner, and then lets their requests overlap.
+
+    That runner may be what keeps the tests away from real mail and payments. So an instance of this class
+    also derives from it, whereas your own subclass has just the bases that you give it."""
+
+    def __new__(cls, *arguments: Any, **flags: Any) -> Any:
+        return object.__new__(_with_own_runner() if cls is Races else cls)
 
     def __init__(self, **flags: Any) -> None:
         super().__init__(**flags)
@@ -47,8 +52,11 @@ class Races(DiscoverRunner):  # type: ignore[misc]
 
     @classmethod
     def add_arguments(cls, parser: ArgumentParser) -> None:
-        super().add_arguments(parser)
-        add_races_flags(parser.add_argument)
+        if cls is Races:
+            _with_own_runner().add_arguments(parser)
+        else:
+            super().add_arguments(parser)
+            add_races_flags(parser.add_argument)
 
     def build_suite(self, *arguments: Any, **keywords: Any) -> Any:
         suite = super().build_suite(*arguments, **keywords)
@@ -63,66 +71,78 @@ class Races(DiscoverRunner):  # type: ignore[misc]
         }
         return suite
 
-    def get_resultclass(self) -> type:
-        usual: Any = super().get_resultclass() or unittest.TextTestResult
+    def run_suite(self, suite: Any, **keywords: Any) -> Any:
+        """Watches the result instead of choosing its class, because many runners need their own."""
+        usual = suite.run
+
+        def run(result: Any, *arguments: Any, **keywords: Any) -> Any:
+            self._watch(result)
+            return usual(result, *arguments, **keywords)
+
+        suite.run = run
+        return super().run_suite(suite, **keywords)
+
+    def _watch(self, result: Any) -> None:
         watcher = self._watcher
 
-        def note_failure(error: Any) -> None:
-            if rerun.capturer and error:
+        def note_failure(*arguments: Any) -> None:
+            if rerun.capturer and (error := arguments[-1]):
                 line = traceback.format_exception_only(error[1])[0].partition("\n")[0]
                 rerun.capturer.note_failure(watcher.test, line)
 
-        class Result(usual):  # type: ignore[misc]
-            def startTest(self, test: Any) -> None:
-                watcher.begin(test.id(), "call")
-                super().startTest(test)
+        _call_before(result, "startTest", lambda test: watcher.begin(test.id(), "call"))
+        _call_before(result, "stopTest", lambda test: watcher.begin("", ""))
+        for method in ("addError", "addFailure", "addSubTest"):
+            _call_before(result, method, note_failure)
 
-            def stopTest(self, test: Any) -> None:
-                super().stopTest(test)
-                watcher.begin("", "")
-
-            def addError(self, test: Any, error: Any) -> None:
-                note_failure(error)
-                super().addError(test, error)
-
-            def addFailure(self, test: Any, error: Any) -> None:
-                note_failure(error)
-                super().addFailure(test, error)
-
-            def addSubTest(self, test: Any, subtest: Any, error: Any) -> None:
-                note_failure(error)
-                super().addSubTest(test, subtest, error)
-
-        return Result
-
-    def run_tests(self, *arguments: Any, **keywords: Any) -> int:
+    def run_tests(self, test_labels: Any = (), *arguments: Any, **keywords: Any) -> int:
         """Returns the number of failed tests, and one more unless the search has passed."""
+        run_usually = partial(super().run_tests, test_labels, *arguments, **keywords)
         if isinstance(self._watcher, rerun.Capturer):
-            failures = int(super().run_tests(*arguments, **keywords))
+            failures = int(run_usually() or 0)
             if isinstance(self._watcher, rerun.WatchingCapturer):
                 self._watcher.finish()
             return failures
-        command = rerun.Command(sys.argv[1:], os.getcwd(), list(sys.path), sys.argv[0])
+        script, labels = sys.argv[0], tuple(test_labels or ())
+        command = rerun.Command(sys.argv[1:], os.getcwd(), list(sys.path), script, ("python", script), labels)
         try:
             options = options_of(self._flags, Path.cwd(), command)
         except InvalidInput as error:
             raise CommandError(str(error)) from None
-        failures = 0 if options.runs_once else int(super().run_tests(*arguments, **keywords))
+        failures = 0 if options.runs_once else int(run_usually() or 0)
         if failures and self.failfast:
             return failures
-        write = partial(print, end="", flush=True)
-        with showing(Progress(write, sys.stdout.isatty(), shutil.get_terminal_size().columns)):
-            result = (
-                search_once(options) if options.runs_once else search_suite(self._watcher.finish(), options)
-            )
-        words = ["python", sys.argv[0], "test"]
-        words += [
-            f"--{name}={self._flags[name]}" for name in ("testrunner", "settings") if self._flags.get(name)
-        ]
-        print(*Output(result, shlex.join(words)).lines(), sep="\n")
-        if result.was_interrupted:
+        suite = None if options.runs_once else self._watcher.finish()
+        summary = hand_over(options, suite, partial(print, end="", flush=True))
+        print(*summary.lines, sep="\n")
+        if summary.was_interrupted:
             raise KeyboardInterrupt
-        return failures + 1 if result.exit_code else failures
+        return failures + 1 if summary.exit_code else failures
+
+
+def _with_own_runner() -> Any:
+    """A class with `Races` and the runner that Django would use without us. Raises CommandError."""
+    parser = ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--testrunner", action="append")
+    names = [settings.TEST_RUNNER, *(parser.parse_known_args(sys.argv[2:])[0].testrunner or ())]
+    name = next((name for name in reversed(names) if name != NAME), "django.test.runner.DiscoverRunner")
+    own = import_string(name)
+    if not (isinstance(own, type) and issubclass(own, DiscoverRunner)):
+        raise CommandError(
+            f"the search for races must keep your test runner {name}, and can only do so if that derives "
+            "from Django's DiscoverRunner. If it starts pytest, search with `harness races pytest`"
+        )
+    return type("Races", (own,) if issubclass(own, Races) else (Races, own), {})
+
+
+def _call_before(owner: Any, method: str, note: Callable[..., object]) -> None:
+    usual = getattr(owner, method)
+
+    def noted(*arguments: Any) -> Any:
+        note(*arguments)
+        return usual(*arguments)
+
+    setattr(owner, method, noted)
 
 
 def _test_cases(suite: unittest.TestSuite) -> Iterator[unittest.TestCase]:

@@ -22,6 +22,7 @@ from typing import NoReturn
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.guard import guard
 from stormcellar.harness.races.replay.messages import Site
+from stormcellar.harness.races.replay.pickles import Channel
 from stormcellar.harness.races.replay.worker import Worker
 
 
@@ -46,7 +47,7 @@ def _serve(listener: socket, call: Call, site: Site) -> NoReturn:
         while site.lifeline not in wait([listener.fileno(), site.lifeline]):
             channel, _ = listener._accept()  # type: ignore[attr-defined]
             if os.fork() == 0:
-                _work(Connection(channel), call, site)
+                _work(Channel(channel), call, site)
             os.close(channel)
             with suppress(ChildProcessError):
                 while os.waitpid(-1, os.WNOHANG)[0]:

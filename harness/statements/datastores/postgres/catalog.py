@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
+import json
 from typing import Final
 
-import msgspec
-
-from stormcellar.harness.statements.datastores.catalog import Facts
+from stormcellar.harness.statements.datastores.catalog import Code, Facts, Reference
 from stormcellar.harness.statements.datastores.postgres.client import PostgresClient
 from stormcellar.harness.statements.datastores.postgres.schema import FIRST_OID, OWN
 
@@ -51,4 +50,11 @@ SELECT json_build_array(
 
 def read_facts(client: PostgresClient) -> Facts:
     [[facts]] = client.texts(_FACTS)
-    return msgspec.json.decode(facts, type=Facts)
+    tables, code, references, parts, sequences = json.loads(facts)
+    return Facts(
+        tables,
+        [Code(*fields) for fields in code],
+        [Reference(parent, frozenset(columns), *rest) for parent, columns, *rest in references],
+        [(part, whole) for part, whole in parts],
+        [(table, sequence) for table, sequence in sequences],
+    )

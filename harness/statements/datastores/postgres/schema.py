@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
-from typing import Final, Literal, NamedTuple
-
-import msgspec
+from dataclasses import dataclass
+from typing import Any, Final, Literal, NamedTuple
 
 from stormcellar.harness.statements.datastores.postgres.client import PostgresClient, identifier
 from stormcellar.harness.statements.datastores.postgres.values import FIRST_USER_TYPE
@@ -17,7 +17,8 @@ VERSION: Final = "coalesce(sum(hashtextextended(xmin::text || ctid::text, 0)), 0
 """Changes with any of the selected rows, because each version of a row has its own transaction and place."""
 
 
-class Relation(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Relation:
     """Something that holds rows. Its names are as in SQL."""
 
     name: str
@@ -278,7 +279,15 @@ def read_schema(client: PostgresClient) -> Schema:
 def schema_of(relations: str, sequences: str, definitions: str) -> Schema:
     """Takes the values of the `QUERIES`."""
     return Schema(
-        (*msgspec.json.decode(relations or "[]", type=list[Relation]), LARGE_OBJECTS),
-        msgspec.json.decode(sequences or "{}", type=dict[str, tuple[Bounds, tuple[str, ...]]]),
-        tuple(msgspec.json.decode(definitions or "[]", type=list[Definition])),
+        (*map(_relation_of, json.loads(relations or "[]")), LARGE_OBJECTS),
+        {
+            name: (Bounds(*bounds), tuple(feeds))
+            for name, (bounds, feeds) in json.loads(sequences or "{}").items()
+        },
+        tuple(Definition(*fields) for fields in json.loads(definitions or "[]")),
     )
+
+
+def _relation_of(fields: dict[str, Any]) -> Relation:
+    tuples = {name: tuple(value) for name, value in fields.items() if isinstance(value, list)}
+    return Relation(**fields | tuples)

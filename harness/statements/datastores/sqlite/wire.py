@@ -7,11 +7,11 @@ second empty line is its response, and both can be held as if a server executed 
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
-
-import msgspec
 
 from stormcellar.harness.statements import passwords
 from stormcellar.harness.statements.sql.statement import CHANGES, Outcome, Statement
@@ -28,29 +28,33 @@ _STATES: Final = {"UNIQUE constraint failed": "23505", "database is locked": _LO
 """The SQLSTATEs for the beginnings of SQLite's messages."""
 
 
-class _Before(msgspec.Struct):
-    sql: str = msgspec.field(name="sqlite")
-    literals: list[str] | dict[str, str] = []
+@dataclass
+class _Before:
+    """`sqlite` is the statement."""
+
+    sqlite: str
+    literals: Sequence[str] | Mapping[str, str] = ()
     place: tuple[str, int, str] | None = None
 
 
-class _After(msgspec.Struct):
+@dataclass
+class _After:
     """`count` is the number of rows that were returned or changed, and `rows` has the first of them."""
 
     is_in_transaction: bool
     error: str = ""
     count: int = -1
     new_id: int = 0
-    columns: list[str] = []
-    rows: list[list[str]] = []
+    columns: Sequence[str] = ()
+    rows: Sequence[Sequence[str]] = ()
 
 
 class _Reported(Statement):
     chatter = re.compile(r"PRAGMA [^;]*$|SELECT (?:QUOTE|JSON|sqlite_\w+)\((?!.*\bFROM\b)", re.IGNORECASE)
 
     def __init__(self, report: _Before) -> None:
-        super().__init__(*standard(report.sql, report.literals))
-        self._place = report.place
+        super().__init__(*standard(report.sqlite, report.literals))
+        self._place = (*report.place,) if report.place else None
 
     @property
     def place(self) -> tuple[str, int, str] | None:
@@ -73,9 +77,9 @@ class SQLiteWire(Wire):
             return []
         line, self._unread = self._unread, b""
         if self._statement is not None:
-            self._report = msgspec.json.decode(line, type=_After)
+            self._report = _After(**json.loads(line))
             return []
-        self._statement = _Reported(msgspec.json.decode(line, type=_Before))
+        self._statement = _Reported(_Before(**json.loads(line)))
         return [self._statement]
 
     def response(self, data: bytes) -> list[Content]:
