@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
 from typing import Literal
-
-import msgspec
 
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
 
-class Change(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Change:
     """A row that is new, changed or gone. `key` names it, as in `id = 3`. `values` has the text of each
     column, or None for NULL, and is empty for a row that is gone. `before` is empty for a new row."""
 
@@ -19,7 +19,7 @@ class Change(msgspec.Struct, frozen=True):
     kind: Literal["new", "changed", "gone"]
     key: str
     values: dict[str, str | None]
-    before: dict[str, str | None] = {}
+    before: dict[str, str | None] = field(default_factory=dict)
 
     @property
     def is_expiring_key(self) -> bool:

@@ -224,7 +224,7 @@ class References:
         def rest(row: dict[str, str | None]) -> dict[str, str | None]:
             return {name: row[name] for name in row if f"{change.table}.{name}" not in self._ignored}
 
-        return replace(change, values=rest(change.values), before=rest(change.before))
+        return Change(change.table, change.kind, change.key, rest(change.values), rest(change.before))
 
     def _counts(self, change: Change) -> bool:
         if change.table in self._ignored or (change.kind == "changed" and change.values == change.before):

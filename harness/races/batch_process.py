@@ -46,13 +46,7 @@ class BatchProcess:
             self._errors = stack.enter_context(tempfile.TemporaryFile())
             around = _sandbox(folder, options.root) if assignment.has_sandbox else []
             self._process = subprocess.Popen(
-                [
-                    *around,
-                    *own_python(options.environment),
-                    "-m",
-                    "stormcellar.harness.races.batch",
-                    str(folder),
-                ],
+                [*around, *own_python(os.environ), "-m", "stormcellar.harness.races.batch", str(folder)],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=self._errors,
@@ -121,7 +115,7 @@ def _with_namespaces(folder: Path, root: Path) -> list[str]:
 
 
 def _with_tracer(folder: Path, root: Path) -> list[str]:
-    return [sys.executable, "-P", "-m", tracing.__name__, str(folder)]
+    return [*own_python(os.environ), "-m", tracing.__name__, str(folder)]
 
 
 @cache

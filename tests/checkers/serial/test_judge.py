@@ -1,5 +1,6 @@
 """Each thing that the judge allows, beside a bug of the same shape that it must still find."""
 
+import dataclasses
 import json
 from hashlib import sha256
 from itertools import count
@@ -293,7 +294,7 @@ def test_restart_keeps_acknowledged_rows():
     def clean_up(db):
         db.delete("accounts", 2)
 
-    opened = replace(new("accounts", "savings", "100"), key="id = 2")
+    opened = dataclasses.replace(new("accounts", "savings", "100"), key="id = 2")
     assert lesser(service(lose_update).crash(1, clean_up)) == ["start: missing row in accounts"]
     assert failures(service(lose_update).crash(1, clean_up, (opened,))) == [
         "restart: missing row in accounts"
