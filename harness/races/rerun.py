@@ -23,6 +23,7 @@ from stormcellar.harness.races.replay import clients, for_django, hook, pickles
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.copies import leave_copy
 from stormcellar.harness.races.replay.for_sqlalchemy import Redirection
+from stormcellar.harness.races.replay.guard import guard_tests
 from stormcellar.harness.races.replay.messages import Capture, Site
 from stormcellar.harness.races.replay.migrations import reuse_migrations
 
@@ -212,6 +213,8 @@ capturer: Capturer | None = None
 def main() -> None:
     global capturer
     run = pickle.load(sys.stdin.buffer)
+    if not run.site.has_sandbox:
+        guard_tests(run.site)
     capturer = WatchingCapturer(run) if isinstance(run, WatchedRun) else Capturer(run)
     command = run.command
     os.chdir(command.cwd)

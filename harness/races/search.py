@@ -69,7 +69,7 @@ def search_once(options: RaceOptions) -> SuiteResult:
     try:
         nothing.database = choose(options.database, vendors=(), is_async=False)
         advice = "" if options.database else " If production uses another database, name it with --races-db."
-        progress.conclude(f"The tests only run in the search's sandbox, on {nothing.database.words}.{advice}")
+        progress.conclude(f"The tests only run for the search, on {nothing.database.words}.{advice}")
         has_sandbox, kept, *_ = _set_up(nothing)
         watch = Watch(options.command, nothing.database.kind, has_sandbox, kept.dump)
         with closing(BatchProcess(watch, options)) as watcher:
@@ -77,7 +77,9 @@ def search_once(options: RaceOptions) -> SuiteResult:
             watched = watcher.ask(CONTINUE)
             assert isinstance(watched, Watched)
             kept.keep(watched.migrated, watched.suite.files)
-            return search_suite(watched.suite, options, SetUp(has_sandbox, kept, watcher, watched.copies))
+            result = search_suite(watched.suite, options, SetUp(has_sandbox, kept, watcher, watched.copies))
+            result.notes += nothing.notes
+            return result
     except (Failed, InvalidInput, OSError) as error:
         nothing.error = str(error)
         return nothing
@@ -184,12 +186,14 @@ def _search(result: SuiteResult, recency: Callable[[Pair], int], set_up: SetUp |
 def _set_up(result: SuiteResult) -> SetUp:
     options = result.options
     if lack := why_no_sandbox(options.root):
-        how = "The tests run" if options.runs_once else "Some tests run a second time"
-        progress.conclude(
-            f"There is no sandbox here ({lack}). {how}, as they are. A replay "
-            "cannot write files, start programs or use the network through Python, but NOTHING PROTECTS your "
-            "files and servers from libraries in C, such as a database driver that is used without the ORM."
+        warning = (
+            f"There is no sandbox here ({lack}). Python's sockets and the usual database drivers only "
+            "reach the private servers, and replays change no files through Python. But NOTHING PROTECTS "
+            "your files and servers from other libraries in C, and the search's run of your tests can "
+            "change files and start programs."
         )
+        progress.conclude(warning)
+        result.notes.append(warning)
     return SetUp(not lack, KeptDatabase(options, (result.database.kind, _other_arguments(result))))
 
 

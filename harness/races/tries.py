@@ -140,6 +140,8 @@ class PairSearch:
             self._setups.replays.retire()
             result.gaps[" with ".join(dict.fromkeys([pair.first.route, pair.second.route]))] = str(error)
             self._tries = []
+        for route in {pair.first.route, pair.second.route} & self._setups.replays.refusals.keys():
+            result.gaps[route] = self._setups.replays.refusals[route]
         result.left = [planned.place for planned in self._tries or ()]
         result.unheld = {table for planned in self._tries or () for table in planned.held_tables}
         result.has_new = any(map(self._ranking.is_new, self._tries or ()))

@@ -9,7 +9,7 @@ hook                    sees and holds each statement of Django or SQLAlchemy
 for_django, for_sqlalchemy   what leads each ORM to the private server, and out of the test's transaction
 migrations              loads a dump of Django's test database instead of migrating it again
 copies, worker          a fork that stops at a request, and its forks that replay it
-guard                   what protects the machine if there is no sandbox
+guard, guarded_drivers  what protects the machine if there is no sandbox
 sockets                 our own connections, in a suite that forbids sockets
 
 In the process of the search:

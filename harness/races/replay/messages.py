@@ -74,9 +74,10 @@ class Answered(NamedTuple):
 
 class Ended(NamedTuple):
     """`error` describes an exception of the application. `code` has the file and the name of each function
-    that has run."""
+    that has run. `refusal` says what `guard.py` has kept the worker from doing."""
 
     response: Response
     mails: list[Mail]
     error: str
     code: set[tuple[str, str]]
+    refusal: str = ""

@@ -99,6 +99,8 @@ class Replays:
     def __init__(self, site: Site, is_own_file: Callable[[str], bool]) -> None:
         self.effects = SideEffects(site.caches)
         self.always_fresh: set[str] = set()
+        self.refusals: dict[str, str] = {}
+        """For the route of each request that the guard has hindered, what it has refused."""
         self.count = 0
         """The number of requests that have been sent."""
         self._is_own_file = is_own_file
@@ -253,6 +255,8 @@ class Replays:
         """A request that leaves a transaction open would keep its locks in an idle worker."""
         execution.ended, execution.ended_ns = ended, time.monotonic_ns()
         self.effects.mails += ended.mails
+        if ended.refusal:
+            self.refusals.setdefault(execution.replay.capture.route, ended.refusal)
         self._running.remove(execution)
         execution.on_end(ended.response)
         self._gate.ended(execution.operation)

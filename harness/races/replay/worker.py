@@ -14,7 +14,7 @@ from types import CodeType, FrameType
 from typing import Final
 
 from stormcellar.harness.definitions.journey.messages import Response
-from stormcellar.harness.races.replay import clients, for_django, hook
+from stormcellar.harness.races.replay import clients, for_django, guard, hook
 from stormcellar.harness.races.replay.calls import Call, event_loop
 from stormcellar.harness.races.replay.for_sqlalchemy import Replaying
 from stormcellar.harness.races.replay.messages import Answered, Ended, Frame, Order, Sent, Site
@@ -79,7 +79,7 @@ class Worker:
                 self._sqlalchemy.end_request(commits=False)
         code = {(code.co_filename, code.co_qualname) for code in list(self._code.values())}
         error_text = _in_words(self._errors[0]) if self._errors else ""
-        return Ended(_plain(response), for_django.take_mails(), error_text, code)
+        return Ended(_plain(response), for_django.take_mails(), error_text, code, guard.first_refusal())
 
     @contextmanager
     def _listing_code(self) -> Iterator[None]:

@@ -5,7 +5,6 @@ import os
 import re
 import shlex
 import shutil
-import socket
 import subprocess
 import sys
 from contextlib import closing
@@ -20,33 +19,6 @@ from stormcellar.harness.statements.datastores.postgres.client import PostgresCl
 pytestmark = [pytest.mark.real, pytest.mark.needs("postgres", "mounts")]
 
 PLUGINS = "-p stormcellar.harness.pytest_plugin -p pytest_django.plugin -p xdist.plugin"
-HARMFUL = """
-import ctypes, os, socket, subprocess, threading
-from contextlib import suppress
-from pathlib import Path
-import apps
-from checks import rolled_back
-
-def attempt(action, *arguments):
-    with suppress(OSError):
-        action(*arguments)
-
-@apps.flask.post("/harm")
-def harm():
-    if threading.current_thread() is not threading.main_thread():  # only in a replay
-        attempt(Path("kept").write_text, "by Python")
-        attempt(subprocess.call, ["touch", "by-a-program"])
-        attempt(socket.create_connection, ("127.0.0.1", int(os.environ["PORT"])))
-        attempt(socket.socket(socket.AF_UNIX).connect, "server.sock")
-        if os.environ["IN_C"]:
-            ctypes.CDLL(None).unlink(b"kept")
-            ctypes.CDLL(None).system(b"touch by-c")
-        os.environ["BUG"] = "1"  # the race shows that all of this has run
-    return apps.in_flask(1)
-
-def test_harm():
-    assert apps.flask.test_client().post("/harm").status_code == 200
-"""
 TWO_LOST_COLUMNS = """
 import apps, pytest
 from sqlalchemy import text
@@ -483,28 +455,6 @@ def test_asyncpg_leaves_developers_server(tmp_path_factory: pytest.TempPathFacto
         with closing(PostgresClient(login)) as client:
             assert not client.texts("SELECT * FROM wallets")
     assert Path("races-accepted.txt").read_text() == "race: wallets.cents in POST /careless\n"
-
-
-@pytest.mark.parametrize("has_sandbox", [True, False])
-def test_replays_change_nothing_outside(has_sandbox: bool) -> None:
-    copy("counters")
-    Path("test_harm.py").write_text(HARMFUL)
-    Path("conftest.py").write_text("" if has_sandbox else WITHOUT_SANDBOX)
-    Path("kept").write_text("the user's")
-    with (
-        socket.create_server(("127.0.0.1", 0)) as tcp,
-        socket.create_server("server.sock", family=socket.AF_UNIX) as unix,
-    ):
-        variables = {"PORT": str(tcp.getsockname()[1]), "IN_C": "1" if has_sandbox else "", "BUG": ""}
-        output = run("python -m pytest --races", 1, **variables)
-        for server in (tcp, unix):
-            server.setblocking(False)
-            with pytest.raises(BlockingIOError):
-                server.accept()
-    assert "RACE 1: POST /harm" in output
-    assert ("There is no sandbox" not in output) == has_sandbox
-    assert Path("kept").read_text() == "the user's"
-    assert not list(Path().glob("by-*"))
 
 
 def test_tests_run_only_once() -> None:

@@ -45,7 +45,8 @@ def listing(name):
     return sorted((entry.name, entry.is_symlink(), entry.is_dir()) for entry in os.scandir(name))
 
 ACTIONS = [
-    append, append, within, rename, listing, listing, os.mkdir, os.rmdir, os.unlink, os.readlink, shutil.rmtree,
+    append, append, within, rename, listing, listing, os.mkdir, os.rmdir, os.unlink, os.readlink,
+    shutil.rmtree,
     lambda name: Path(name).read_text(),
     lambda name: Path(name).write_text("written"),
     lambda name: open(name, "x").close(),
@@ -64,7 +65,7 @@ for top in sorted(map(str, Path.cwd().iterdir())):
             print(action.__name__, name, errno.errorcode.get(error.errno))
 """
 CONNECTIONS = """
-import os, socket, subprocess, sys
+import socket, sys
 
 def attempt(family, address, kind=socket.SOCK_STREAM):
     return socket.socket(family, kind).connect_ex(address)
@@ -115,7 +116,8 @@ for change in (lambda: os.fchmod(descriptor, 0o700), lambda: os.utime(descriptor
         change()
 os.chmod(f"/proc/self/fd/{descriptor}", 0o700)
 os.link("kept", "linked")
-script = "echo changed >linked; echo cat kept >new; chmod +x new; ./new >/dev/null; ./new; mv folder moved; ls moved"
+script = "echo changed >linked; echo cat kept >new; chmod +x new; ./new >/dev/null; ./new"
+script += "; mv folder moved; ls moved"
 assert subprocess.check_output(script, shell=True, env={}) == b"changed\\nfile\\n"
 """
 
