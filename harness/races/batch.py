@@ -10,22 +10,26 @@ from __future__ import annotations
 
 import os
 import pickle
+import re
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from stormcellar.errors import Failed
+from stormcellar.harness.races.likeness import Likeness
 from stormcellar.harness.races.operations import RequestId, Suite
 from stormcellar.harness.races.pairs import COPIES_MAX, requests_of
 from stormcellar.harness.races.replay import pickles
 from stormcellar.harness.races.replay.databases.choice import KINDS
 from stormcellar.harness.races.replay.messages import Capture, Site
-from stormcellar.harness.races.rerun import BEGUN, WATCHED, Command, Rerun, WatchedRun
+from stormcellar.harness.races.replay.schemas import SchemaReport
+from stormcellar.harness.races.rerun import BEGUN, SCHEMA, WATCHED, Command, Rerun, WatchedRun, in_one_line
 from stormcellar.harness.races.results import CONTINUE, PROVE, Assignment, Captured, Message, Watch, Watched
 from stormcellar.harness.races.setups import Setups
 from stormcellar.harness.races.tries import BatchSearch
@@ -43,27 +47,38 @@ class Captures:
         self.missing: dict[RequestId, str] = {}
         self.tests: set[str] = set()
         """Those that have run again."""
-        self._assignment, self._site = assignment, site
+        self.likeness = Likeness(assignment, site.database)
+        self.site, self._assignment = site, assignment
         self._operations = requests_of(assignment.pairs)
         self._reruns = 0
+        self._unguarded: set[RequestId] = set()
 
     def collect(self, kept: Mapping[RequestId, Capture] = {}) -> None:
         """Only the tests with wanted requests run, unless an earlier run has `kept` their copies. If that is
-        not enough, a test may need the earlier ones of its file. If nothing works at all, Django's migrations
-        may only be fit for another database."""
+        not enough, a test may need the earlier ones of its file, or a schema that is made in the second
+        way."""
         for id in kept.keys() & self._operations.keys():
-            self._take(id, kept[id], error="")
+            self._take(id, kept[id], error="", report=SchemaReport())
         if not (wanted := self._operations.keys() - kept.keys()):
             return
         if kept:
-            self._site.database.clear()
-        self._rerun(wanted, {id.test for id in wanted}, migrates=True)
-        migrates = bool(self.found)
-        if missing := wanted & self.missing.keys():
+            self.site.database.clear()
+        report = self._rerun(wanted, {id.test for id in wanted})
+        for takes_second_way in (False, True):
+            missing = wanted & self.missing.keys()
             tests = self._with_earlier({id.test for id in missing})
-            if not migrates or not tests <= self.tests:
-                self._site.database.clear()
-                self._rerun(missing, tests, migrates)
+            if missing and (report.has_second_way if takes_second_way else not tests <= self.tests):
+                self.site.database.clear()
+                self._rerun(missing, tests, takes_second_way)
+
+    @property
+    def obstacle(self) -> str:
+        """Why this kind of database does not suit the tests, if it lacks one of their guards, or if they
+        cannot send half of their requests there."""
+        unguarded = [self.missing[id] for id in sorted(self._unguarded & self.missing.keys())]
+        if unguarded or len(self.missing) >= len(self.found):
+            return next(iter([*unguarded, *self.missing.values()]), "")
+        return ""
 
     def _with_earlier(self, tests: set[str]) -> set[str]:
         files, found = set(), set()
@@ -73,28 +88,35 @@ class Captures:
                 found.add(test)
         return found
 
-    def _rerun(self, wanted: set[RequestId], tests: set[str], migrates: bool) -> None:
-        assignment, site = self._assignment, self._site
+    def _rerun(self, wanted: set[RequestId], tests: set[str], takes_second_way: bool = False) -> SchemaReport:
+        assignment, site = self._assignment, self.site
         self._reruns += 1
         self.tests |= tests
         journal, log = site.folder / f"run{self._reruns}", site.folder / "tests.log"
         files = {test: file for test, file in assignment.tests.items() if test in tests}
-        rerun = Rerun(assignment.command, site, files, wanted, journal, not assignment.makes_tables, migrates)
+        for_schemas = assignment.originals, assignment.makes_tables, takes_second_way
+        rerun = Rerun(assignment.command, site, files, wanted, journal, *for_schemas)
         has_ended = _run_tests(rerun, log, assignment.rerun_s)
         written = list(_entries(journal))
         last_test = dict(written).get(BEGUN, "")
-        entries = {key: value for key, value in reversed(written) if key is not BEGUN}
-        last_words = log.read_text(errors="replace").strip().rpartition("\n")[2]
-        for id in wanted:
-            error = entries.get(id.test) or entries.get("") or ("" if entries else last_words)
+        report: SchemaReport = dict(written).get(SCHEMA, SchemaReport())
+        entries = {key: value for key, value in reversed(written) if key not in (BEGUN, SCHEMA)}
+        for id in sorted(wanted):
+            error = entries.get(id.test) or entries.get("") or ("" if entries else _last_error(log))
             if not has_ended and id not in entries and id.test not in entries:
                 self.missing.setdefault(id, self._why_stopped(last_test))
             else:
-                self._take(id, entries.get(id), error)
+                self._take(id, entries.get(id), error, report)
+        if self._reruns == 1 or wanted & self.found.keys():
+            self.likeness.add(report)
+        return report
 
-    def _take(self, id: RequestId, capture: Capture | None, error: str) -> None:
+    def _take(self, id: RequestId, capture: Capture | None, error: str, report: SchemaReport) -> None:
         if reason := self._flaw(id, capture, error):
             self.missing.setdefault(id, reason)
+        elif reason := self.likeness.lost_guard(self._operations[id], report):
+            self.missing[id] = reason
+            self._unguarded.add(id)
         elif capture is not None:
             self.found[id] = capture
             self.missing.pop(id, None)
@@ -102,7 +124,7 @@ class Captures:
     def _why_stopped(self, test: str) -> str:
         reason = (
             f"the tests were stopped after {self._assignment.rerun_s:,.0f} s on the private "
-            f"{self._site.database.title}, without a network"
+            f"{self.site.database.title}, without a network"
         )
         if test:
             reason += f"; {test} was still running, so leave it out if it waits for a server"
@@ -113,11 +135,19 @@ class Captures:
         if capture is not None and (capture.route, capture.status) == (operation.route, operation.status):
             return "" if len(capture.rows) == 1 else f"it uses {len(capture.rows)} databases instead of one"
         if error:
-            return f"{id.test} fails on the private {self._site.database.title}, without a network: {error}"
-        return f"{id.test} did not send it with the same result on the private {self._site.database.title}"
+            return f"{id.test} fails on the private {self.site.database.title}, without a network: {error}"
+        return f"{id.test} did not send it with the same result on the private {self.site.database.title}"
 
 
-def _watch(command: Command, site: Site) -> tuple[Suite, dict[RequestId, Capture]]:
+def _last_error(log: Path) -> str:
+    """What has stopped the tests before they began: Python's last exception, or else pytest's."""
+    text = log.read_text(errors="replace").strip()
+    if traceback := list(re.finditer(r"(?m)^Traceback .*\n(?:[ \t].*\n)+", text)):
+        return in_one_line(text[traceback[-1].end() :])
+    return in_one_line(text if "\nE " in text else "\n".join(text.splitlines()[-LOG_LINES:]))
+
+
+def _watch(command: Command, site: Site) -> tuple[Suite, dict[RequestId, Capture], SchemaReport]:
     """Runs all tests, for as long as they take. Raises `Failed`."""
     journal, log = site.folder / "run0", site.folder / "tests.log"
     _run_tests(WatchedRun(command, site, journal, COPIES_MAX), log, None)
@@ -125,7 +155,8 @@ def _watch(command: Command, site: Site) -> tuple[Suite, dict[RequestId, Capture
     if WATCHED not in entries:
         last_lines = "\n".join(log.read_text(errors="replace").strip().splitlines()[-LOG_LINES:])
         raise Failed(f"the tests broke off on the private {site.database.title}:\n{last_lines}")
-    return entries[WATCHED], {id: capture for id, capture in entries.items() if isinstance(id, RequestId)}
+    captures = {id: capture for id, capture in entries.items() if isinstance(id, RequestId)}
+    return entries[WATCHED], captures, entries.get(SCHEMA, SchemaReport())
 
 
 def _run_tests(rerun: Rerun | WatchedRun, log: Path, timeout_s: float | None) -> bool:
@@ -154,27 +185,59 @@ def _entries(journal: Path) -> Iterator[tuple[Any, Any]]:
 
 def search(order: Watch | Assignment, folder: Path) -> None:
     """Starts the database, captures the requests, and makes the tries. Raises `Failed`."""
-    lifeline, _ = os.pipe()
-    database = KINDS[order.database](folder)
-    with database.running():
-        site = Site(folder, database, lifeline, order.has_sandbox)
-        site.migrated.write_bytes(order.migrated)
+    with ExitStack() as stack:
+        site = stack.enter_context(_site(order, folder))
         kept: dict[RequestId, Capture] = {}
+        report = SchemaReport()
         if isinstance(order, Watch):
-            suite, kept = _watch(order.command, site)
+            suite, kept, report = _watch(order.command, site)
             if not (line := _answer_to(Watched(suite, set(kept), site.migrated.read_bytes()))):
                 return
             assignment = msgspec.json.decode(line, type=Assignment)
         else:
             assignment = order
         captures = Captures(assignment, site)
+        captures.likeness.add(report)
         captures.collect(kept)
-        _tell(Captured(captures.tests, site.migrated.read_bytes()))
+        migrated, why_sqlite = site.migrated.read_bytes(), ""
+        if assignment.may_fall_back and (obstacle := captures.obstacle):
+            with ExitStack() as of_sqlite:
+                others = _on_sqlite(assignment, folder, of_sqlite)
+                if len(others.found) > len(captures.found):
+                    stack.close()
+                    stack.enter_context(of_sqlite.pop_all())
+                    captures, site, why_sqlite = others, others.site, obstacle
+        _tell(Captured(captures.tests, migrated, captures.likeness.notes(), why_sqlite))
         databases = [name for capture in captures.found.values() for name in capture.rows]
-        database.clear(source=databases[-1] if databases else "")
+        site.database.clear(source=databases[-1] if databases else "")
         with closing(Setups(site, captures.found, captures.missing)) as setups:
-            for report in BatchSearch(setups, assignment, _tell).steps():
-                _tell(report)
+            for step in BatchSearch(setups, assignment, _tell).steps():
+                _tell(step)
+
+
+def _on_sqlite(assignment: Assignment, folder: Path, stack: ExitStack) -> Captures:
+    """Captures the requests once more, on the tests' own kind of database. Only that shows whether PostgreSQL
+    is to blame, and not the lack of a network, for example."""
+    own = replace(assignment, database="sqlite", basis="fallback", migrated=b"")
+    (folder / "own").mkdir()
+    captures = Captures(own, stack.enter_context(_site(own, folder / "own")))
+    captures.collect()
+    return captures
+
+
+@contextmanager
+def _site(order: Watch | Assignment, folder: Path) -> Iterator[Site]:
+    """Its database stops at the end, and its copies exit."""
+    kind = KINDS[order.database]
+    if isinstance(order, Assignment) and order.originals:
+        database = kind(folder, order.originals.settings_of(kind.name), stands_in=order.basis == "fallback")
+    else:
+        database = kind(folder)
+    lifeline, other_end = os.pipe()
+    with open(other_end, "wb"), database.running():
+        site = Site(folder, database, lifeline, order.has_sandbox)
+        site.migrated.write_bytes(order.migrated)
+        yield site
 
 
 def _tell(message: Message) -> bool:

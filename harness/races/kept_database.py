@@ -1,7 +1,8 @@
 """Keeps the dump of the migrated database between the batches of a command, and between commands.
 
 A migration is code that may read any file or variable, so the dump only counts while the fingerprint of the
-whole project is unchanged. `replay/migrations.py` makes and loads it, and checks the settings and models.
+whole project is unchanged. `replay/schemas.py` makes and loads it, and `replay/migrations.py` checks the
+settings and models. It only serves tests whose own database is of another kind than the private one.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from stormcellar.harness.races.memory import project_fingerprint
 from stormcellar.harness.races.options import FOLDER, RaceOptions
 from stormcellar.harness.search.fingerprint import Fingerprint
 
-FORMAT: Final = 1
+FORMAT: Final = 2
 BYTES_MAX: Final = 64_000_000
 ABANDONED_S: Final = 3_600
 """A temporary file of this age belongs to a command that was killed while it wrote."""

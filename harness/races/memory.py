@@ -15,13 +15,14 @@ from stormcellar.harness.races.code import file_of, units_of
 from stormcellar.harness.races.operations import Suite
 from stormcellar.harness.races.options import ACCEPTED, RaceOptions
 from stormcellar.harness.races.pairs import Pair, key_of
+from stormcellar.harness.races.replay.databases.choice import Choice
 from stormcellar.harness.races.results import CHANGED, PairResult
 from stormcellar.harness.search.fingerprint import Fingerprint, take_fingerprint
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
-FORMAT: Final = 5
+FORMAT: Final = 6
 
 
 class _Stored(msgspec.Struct):
@@ -35,6 +36,8 @@ class _Stored(msgspec.Struct):
     units: dict[str, str] = {}
     code: dict[str, list[int]] = {}
     searched_in: dict[str, int] = {}
+    database: Choice | None = None
+    """The one on which the results were found."""
 
 
 class SuiteMemory:
@@ -47,7 +50,7 @@ class SuiteMemory:
         old = _read(path)
         self.change = _change(old.fingerprint, fingerprint) if old.results else ""
         self.results = {} if self.change else old.results
-        self.searched_in = old.searched_in
+        self.searched_in, self.database = old.searched_in, old.database
         self._units = units_of({*suite.files, *map(file_of, old.units)})
         names = list(old.units)
         self._code = {key: {names[number] for number in own} for key, own in old.code.items()}
@@ -73,6 +76,7 @@ class SuiteMemory:
         results: Mapping[str, PairResult],
         searched: Collection[str],
         code: Mapping[str, Iterable[str]],
+        database: Choice | None = None,
     ) -> None:
         """Writes the file for the next command. This command has `searched` the pairs with these digests, and
         seen its operations run this `code`. Raises OSError and `ArtifactsError`."""
@@ -87,7 +91,9 @@ class SuiteMemory:
             key: sorted(numbers[unit] for unit in units if unit in numbers)
             for key, units in {**self._code, **code}.items()
         }
-        stored = _Stored(FORMAT, self._fingerprint, {**others, **results}, self._units, packed, searched_in)
+        stored = _Stored(
+            FORMAT, self._fingerprint, {**others, **results}, self._units, packed, searched_in, database
+        )
         self._path.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(self._path, msgspec.json.encode(stored))
 
@@ -116,7 +122,11 @@ def _change(old: Fingerprint | None, new: Fingerprint | None) -> str:
     if files := new.changed_files(old):
         first = Path(files[0]).name
         return f"{first} has changed" if len(files) == 1 else f"{first} and other files have changed"
-    return "the options or the environment have changed" if new.settings != old.settings else ""
+    return (
+        "the options, the environment or the database's schema have changed"
+        if new.settings != old.settings
+        else ""
+    )
 
 
 def _read(path: Path) -> _Stored:

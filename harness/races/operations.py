@@ -16,6 +16,8 @@ from typing import Final, NamedTuple
 from stormcellar.harness.races.code import digest_of, is_own_file
 from stormcellar.harness.races.replay import clients, hook, views
 from stormcellar.harness.races.replay.calls import Call
+from stormcellar.harness.races.replay.databases.originals import Originals
+from stormcellar.harness.races.replay.first_run import Copier
 from stormcellar.harness.races.replay.messages import Frame
 from stormcellar.harness.races.replay.worker import application_frames
 from stormcellar.harness.races.senders import Sender, present_sender
@@ -113,6 +115,7 @@ class Suite:
     is_async: bool = False
     """Whether it uses an asynchronous engine of SQLAlchemy."""
     makes_tables: bool = False
+    originals: Originals = field(default_factory=Originals)
     writing_views: set[str] = field(default_factory=set)
     files: set[str] = field(default_factory=set)
     """The project's modules that were loaded."""
@@ -131,6 +134,7 @@ class Suite:
         self.vendors |= other.vendors
         self.is_async |= other.is_async
         self.makes_tables |= other.makes_tables
+        self.originals.add(other.originals)
         self.writing_views |= other.writing_views
         self.files |= other.files
         self.name_everything()
@@ -176,9 +180,10 @@ class Observer(Numbering):
     """Watches this process from its creation until `finish`. The statements are only parsed then, so that the
     parser cannot disturb a test."""
 
-    def __init__(self) -> None:
+    def __init__(self, copies_databases: bool = True) -> None:
         super().__init__()
         self.suite = Suite()
+        self._copier = Copier(self.suite.originals) if copies_databases else None
         self._began_s = time.monotonic()
         self._requests: dict[RequestId, tuple[str, int, Counter[Sent]]] = {}
         """The route, the status and the statements of each."""
@@ -195,6 +200,8 @@ class Observer(Numbering):
             self._of_request = None
         super().begin(test, phase)
         self.suite.has_run |= phase == "call"
+        if self._copier:
+            self._copier.has_begun = True
 
     def finish(self) -> Suite:
         clients.watch(clients.Watcher())
@@ -247,6 +254,8 @@ class Observer(Numbering):
     def note(self, statement: hook.Statement) -> AbstractContextManager[None]:
         if not self.suite.makes_tables:
             self.suite.makes_tables = bool(_MAKES_TABLES.search(statement.sql))
+        if self._copier:
+            self._copier.note(statement, self.is_in_request)
         if (statements := self._statements_of_sender()) is not None:
             sql = Sql(statement.vendor, sys.intern(str.__str__(statement.sql)))
             statements[Sent(sql, application_frames())] += 1

@@ -13,6 +13,7 @@ from stormcellar.escape import one_line
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.races.batch_process import BatchProcess
 from stormcellar.harness.races.kept_database import KeptDatabase
+from stormcellar.harness.races.replay.databases.choice import fallback
 from stormcellar.harness.races.results import (
     CONTINUE,
     PROVE,
@@ -84,6 +85,7 @@ class SuitePhase(Phase[Message]):
     def observe(self, result: Message) -> Suspect | None:
         if isinstance(result, Captured):
             self._result.run_again |= result.tests
+            self._note_database(result)
             if self._kept:
                 self._kept.keep(result.migrated, self._result.suite.files)
             self._is_capturing, self._observed_s = False, self._clock()
@@ -130,6 +132,14 @@ class SuitePhase(Phase[Message]):
             return watcher
         migrated = self._kept.dump if self._kept else b""
         return BatchProcess(replace(assignment, migrated=migrated), self._result.options)
+
+    def _note_database(self, captured: Captured) -> None:
+        if captured.why_sqlite:
+            self._result.database = fallback(captured.why_sqlite)
+            progress.conclude(
+                "The tests cannot be searched on PostgreSQL, so the search continues on SQLite."
+            )
+        self._result.database = self._result.database.with_notes(captured.notes)
 
     def _note_step(self, report: Report) -> None:
         """Adds a step to the result, and decides whether the batch takes another. The clock only runs between

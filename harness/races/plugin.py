@@ -19,6 +19,7 @@ from stormcellar.harness.races.handover import ReportedCase, Summary, hand_over
 from stormcellar.harness.races.operations import Numbering, Observer, Suite
 from stormcellar.harness.races.options import RaceOptions, options_of
 from stormcellar.harness.races.replay import pickles
+from stormcellar.harness.races.replay.versions import check_versions
 
 ALONE: Final = {
     **dict.fromkeys(("lf", "failedfirst", "stepwise", "usepdb", "trace", "reuse_db", "distload"), False),
@@ -88,6 +89,16 @@ def _id_of(node: Any) -> str:
     return str(node.stash.get(_COLLECTED_AS, node.nodeid))
 
 
+def _refuse_old_versions(session: pytest.Session) -> None:
+    """A worker of xdist must not exit, so it asks the main process to stop."""
+    try:
+        check_versions()
+    except InvalidInput as error:
+        if not hasattr(session.config, "workeroutput"):
+            pytest.exit(str(error), pytest.ExitCode.INTERNAL_ERROR)
+        session.shouldstop = str(error)
+
+
 class _Phases:
     def __init__(self, numbering: Numbering) -> None:
         self._numbering = numbering
@@ -97,6 +108,7 @@ class _Phases:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        _refuse_old_versions(item.session)
         self._numbering.begin(_id_of(item), "setup")
 
     @pytest.hookimpl(tryfirst=True)
@@ -209,7 +221,7 @@ class Rerunning(_Phases):
     def pytest_exception_interact(self, node: Any, call: pytest.CallInfo[Any]) -> None:
         if call.excinfo is not None:
             test = _id_of(node) if isinstance(node, pytest.Item) else ""
-            self._capturer.note_failure(test, _error_line(node, call.excinfo))
+            self._capturer.note_failure(test, call.excinfo.exconly())
 
 
 class RunningOnce(_Phases):
@@ -236,10 +248,4 @@ class RunningOnce(_Phases):
 
     def pytest_exception_interact(self, node: Any, call: pytest.CallInfo[Any]) -> None:
         if call.excinfo is not None:
-            self._capturer.note_failure(_id_of(node), _error_line(node, call.excinfo))
-
-
-def _error_line(node: Any, error: pytest.ExceptionInfo[BaseException]) -> str:
-    """An error of the collection ends with its reason."""
-    lines = error.exconly().strip().splitlines()
-    return lines[0] if isinstance(node, pytest.Item) else lines[-1].removeprefix("E   ")
+            self._capturer.note_failure(_id_of(node), call.excinfo.exconly())

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import os
 import pickle
+import re
 import runpy
 import signal
 import sys
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from functools import partial
 from importlib import import_module
 from itertools import count
 from pathlib import Path
@@ -22,15 +24,20 @@ from stormcellar.harness.races.operations import Numbering, Observer, RequestId
 from stormcellar.harness.races.replay import clients, for_django, hook, pickles
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.copies import leave_copy
+from stormcellar.harness.races.replay.databases.originals import Originals
 from stormcellar.harness.races.replay.for_sqlalchemy import Redirection
 from stormcellar.harness.races.replay.guard import guard_tests
 from stormcellar.harness.races.replay.messages import Capture, Site
-from stormcellar.harness.races.replay.migrations import reuse_migrations
+from stormcellar.harness.races.replay.migrations import fill_existing, reuse_migrations
+from stormcellar.harness.races.replay.schemas import Schemas
 
 BEGUN: Final = None
 """The key of the journal's entries that name a test as it begins."""
 WATCHED: Final = ...
 """The key of the journal's entry with the `Suite` of a `WatchedRun`."""
+SCHEMA: Final = 0
+"""The key of the journal's entries with the `SchemaReport` so far."""
+ERROR_LENGTH_MAX: Final = 800
 
 
 class Command(NamedTuple):
@@ -50,15 +57,17 @@ class Command(NamedTuple):
 
 class Rerun(NamedTuple):
     """`tests` has the file of each test that is to run. A `Capture` for each `wanted` request, and the error
-    of each test that fails, are appended to the `journal` as pickled pairs."""
+    of each test that fails, are appended to the `journal` as pickled pairs. The last three fields are for
+    `Schemas`."""
 
     command: Command
     site: Site
     tests: dict[str, str]
     wanted: set[RequestId]
     journal: Path
-    makes_tables: bool
-    migrates: bool
+    originals: Originals | None = None
+    makes_tables: bool = False
+    takes_second_way: bool = False
 
 
 class WatchedRun(NamedTuple):
@@ -81,18 +90,28 @@ class Capturer(Numbering):
         """The process of each."""
         self._numbers = count(1)
         rerun.site.database.provide_driver()
-        for_django.use_database(rerun.site.database, rerun.migrates)
-        reuse_migrations(rerun.site)
-        self._redirection = Redirection(rerun.site.database, rerun.makes_tables)
+        self._schemas = Schemas(
+            rerun.site,
+            rerun.originals,
+            rerun.makes_tables,
+            rerun.takes_second_way,
+            partial(self._append, SCHEMA),
+        )
+        for_django.use_database(rerun.site.database)
+        reuse_migrations(self._schemas)
+        fill_existing(self._schemas)
+        self._redirection = Redirection(rerun.site.database, self._schemas)
         clients.watch(self)
-        hook.listen(self._prepare)
+        hook.listen(self._listen)
 
     def begin(self, test: str, phase: str) -> None:
         super().begin(test, phase)
         self._append(BEGUN, test)
 
     def note_failure(self, test: str, error: str) -> None:
-        self._append(test, error)
+        if self.rerun.site.database.has_ended_sessions and re.search("closed|terminat", error):
+            error += " (the search had ended a session whose open transaction blocked a change of the schema)"
+        self._append(test, in_one_line(error))
 
     def needs_body(self, call: Call) -> bool:
         return not self.is_in_request and self._is_wanted(self.next_id(call))
@@ -126,9 +145,18 @@ class Capturer(Numbering):
     def _keep(self, id: RequestId, capture: Capture) -> None:
         self._append(id, capture)
 
+    def _listen(self, statement: hook.Statement) -> AbstractContextManager[None]:
+        return nullcontext() if self._redirection.is_making_tables else self._prepare(statement)
+
+    def _makes_tables(self) -> bool:
+        return self.rerun.makes_tables
+
     def _prepare(self, statement: hook.Statement) -> AbstractContextManager[None]:
         """The rows are read as late as possible, because `SET TRANSACTION` must come before any query."""
         connection, private = statement.connection, self.rerun.site.database
+        self._schemas.note(statement)
+        if not self._makes_tables():
+            self._redirection.make_tables_for(statement)
         if (
             self._rows is not None
             and id(connection) not in self._connections
@@ -137,6 +165,7 @@ class Capturer(Numbering):
             self._connections.add(id(connection))
             if (database := private.name_of(connection)) not in self._rows:
                 self._rows[database] = private.seen_by(connection)
+                self._schemas.inspect(statement)
         private.act_like_sqlite(statement)
         return nullcontext()
 
@@ -150,8 +179,10 @@ class WatchingCapturer(Capturer):
     gets a copy, and most copies are killed again at once."""
 
     def __init__(self, run: WatchedRun) -> None:
-        self.observer = Observer()  # first, because the hooks only call whoever is the last to listen
-        super().__init__(Rerun(run.command, run.site, {}, set(), run.journal, False, True))
+        self.observer = Observer(
+            copies_databases=False
+        )  # first, because the hooks only call whoever is the last to listen
+        super().__init__(Rerun(run.command, run.site, {}, set(), run.journal))
         self._copies_max = run.copies_max
         self._kept: dict[RequestId, Capture] = {}
         self._signatures = Counter[str]()
@@ -163,7 +194,7 @@ class WatchingCapturer(Capturer):
         self.observer.begin(test, phase)
 
     def note_failure(self, test: str, error: str) -> None:
-        self.observer.suite.failures.setdefault(test, error.strip())
+        self.observer.suite.failures.setdefault(test, in_one_line(error))
 
     def finish(self) -> None:
         """The test runner calls this once all tests have run."""
@@ -199,11 +230,21 @@ class WatchingCapturer(Capturer):
             os.kill(copy, signal.SIGKILL)
             os.waitpid(copy, 0)
 
+    def _makes_tables(self) -> bool:
+        return self.observer.suite.makes_tables
+
     def _prepare(self, statement: hook.Statement) -> AbstractContextManager[None]:
         self.observer.note(statement)
-        if not self.observer.suite.makes_tables:
-            self._redirection.make_tables_for(statement)
         return super()._prepare(statement)
+
+
+def in_one_line(error: str) -> str:
+    """The whole of an error, whose later lines often have its reason or its statement. If it is pytest's
+    report, only the lines of the last exception count."""
+    reported = re.findall(r"(?m)(?:^E(?: .*)?\n?)+", error)
+    lines = [line[1:] for line in reported[-1].splitlines()] if reported else error.splitlines()
+    text = " ".join(" ".join(line for line in lines if "(Background on this error" not in line).split())
+    return text if len(text) <= ERROR_LENGTH_MAX else f"{text[:ERROR_LENGTH_MAX]}..."
 
 
 capturer: Capturer | None = None

@@ -11,6 +11,8 @@ from stormcellar.checkers.serial.findings import Harm
 from stormcellar.harness.one_run.report.explanation.value import Explanation
 from stormcellar.harness.races.operations import RequestId, Suite
 from stormcellar.harness.races.pairs import Pair
+from stormcellar.harness.races.replay.databases.choice import Basis
+from stormcellar.harness.races.replay.databases.originals import Originals
 from stormcellar.harness.races.rerun import Command
 from stormcellar.old_names import keep_attributes
 
@@ -99,10 +101,13 @@ class Proof(Struct, frozen=True, tag=True):
 
 class Captured(Struct, frozen=True, tag=True):
     """These `tests` of a batch have run again, so its pairs come next. `migrated` is the dump of the migrated
-    database, if there is one."""
+    database, if there is one. `notes` describe the private database, and `why_sqlite` is set if the batch has
+    fallen back on SQLite."""
 
     tests: set[str] = field(default_factory=set)
     migrated: bytes = b""
+    notes: list[str] = []
+    why_sqlite: str = ""
 
 
 class Watch(Struct, frozen=True, tag=True):
@@ -211,6 +216,12 @@ class Assignment(Struct, frozen=True, tag=True):
     postponed: set[str] = field(default_factory=set)
     """The places of the races that fail the command."""
     migrated: bytes = b""
+    originals: Originals | None = None
+    """Is None if the tests have had no ordinary run."""
+    vendors: set[str] = field(default_factory=set)
+    """The kinds of database that the tests use."""
+    basis: Basis = "asked"
+    may_fall_back: bool = False
 
 
 Message = Watched | Captured | Symptom | Proof | Report

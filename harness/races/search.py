@@ -35,8 +35,8 @@ from stormcellar.harness.races.pairs import (
     requests_of,
 )
 from stormcellar.harness.races.phase import CHECKER, SuitePhase
-from stormcellar.harness.races.replay import for_django
 from stormcellar.harness.races.replay.databases.choice import choose
+from stormcellar.harness.races.replay.versions import check_versions
 from stormcellar.harness.races.results import CONTINUE, OF_EARLIER_FINDING, Assignment, Watch, Watched
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.search.accepted_names import append_names
@@ -92,7 +92,7 @@ def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None
     if not result.pairs.chosen:
         return result
     try:
-        for_django.check_version()
+        check_versions()
         result.database = choose(options.database, suite.vendors, suite.is_async)
     except InvalidInput as error:
         result.error = str(error)
@@ -111,13 +111,16 @@ def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None
         finally:
             if result.tries:
                 with _noting_failure(result):
-                    memory.keep(result.pairs.chosen, result.results, result.searched, result.code)
+                    memory.keep(
+                        result.pairs.chosen, result.results, result.searched, result.code, result.database
+                    )
         if options.accepts and not result.was_interrupted:
             _accept(result)
         with _noting_failure(result):
             update_ledger(ledger, result)
     except (Failed, InvalidInput, OSError) as error:
         result.error = str(error)
+    result.notes += result.database.notes
     return result
 
 
@@ -134,7 +137,7 @@ def _noting_failure(result: SuiteResult) -> Iterator[None]:
 def _fingerprint(result: SuiteResult) -> Fingerprint | None:
     options = result.options
     settings = result.database.kind, options.ignored, options.is_strict, _other_arguments(result)
-    return project_fingerprint(options, settings, result.suite.files)
+    return project_fingerprint(options, (settings, result.suite.originals.digest), result.suite.files)
 
 
 def _other_arguments(result: SuiteResult) -> list[str]:
@@ -173,6 +176,8 @@ def _plan(result: SuiteResult, memory: SuiteMemory, recency: Callable[[Pair], in
     if len(requests_of(chosen)) <= COPIES_MAX or not result.waiting:
         use([*begun, *sorted([pair for pair in further if pair.digest not in known], key=recency)[:most]])
     result.remembered, result.change = len(result.results), memory.change
+    if known and memory.database:
+        result.database = memory.database
 
 
 def _search(result: SuiteResult, recency: Callable[[Pair], int], set_up: SetUp | None) -> None:
@@ -249,6 +254,10 @@ def _assignment(
         begun={digest: result.results[digest] for digest in recency if digest in result.results},
         tried=dict(Counter(group for own in result.results.values() for group in own.groups)),
         postponed=result.postponed,
+        originals=None if options.runs_once else suite.originals,
+        vendors=suite.vendors,
+        basis=result.database.basis,
+        may_fall_back=result.database.basis == "assumed" and suite.vendors == {"sqlite"} and not result.tries,
     )
 
 

@@ -26,6 +26,7 @@ from stormcellar.harness.races.flags import add_races_flags
 from stormcellar.harness.races.handover import hand_over
 from stormcellar.harness.races.operations import Observer
 from stormcellar.harness.races.options import options_of
+from stormcellar.harness.races.replay.versions import check_versions
 
 NAME: Final = f"{__name__}.Races"
 
@@ -87,8 +88,7 @@ class Races(DiscoverRunner):  # type: ignore[misc]
 
         def note_failure(*arguments: Any) -> None:
             if rerun.capturer and (error := arguments[-1]):
-                line = traceback.format_exception_only(error[1])[0].partition("\n")[0]
-                rerun.capturer.note_failure(watcher.test, line)
+                rerun.capturer.note_failure(watcher.test, "".join(traceback.format_exception_only(error[1])))
 
         _call_before(result, "startTest", lambda test: watcher.begin(test.id(), "call"))
         _call_before(result, "stopTest", lambda test: watcher.begin("", ""))
@@ -106,6 +106,7 @@ class Races(DiscoverRunner):  # type: ignore[misc]
         script, labels = sys.argv[0], tuple(test_labels or ())
         command = rerun.Command(sys.argv[1:], os.getcwd(), list(sys.path), script, ("python", script), labels)
         try:
+            check_versions()
             options = options_of(self._flags, Path.cwd(), command)
         except InvalidInput as error:
             raise CommandError(str(error)) from None

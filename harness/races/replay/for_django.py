@@ -43,7 +43,7 @@ _ENGINES: Final = {
 """The words by which we recognize the backends of each kind of database."""
 
 
-def use_database(private: PrivateDatabase[Any], migrates: bool) -> None:
+def use_database(private: PrivateDatabase[Any]) -> None:
     """Must be called before Django reads its databases. Caches move into memory, because the sandbox has no
     Redis or Memcached."""
 
@@ -53,7 +53,7 @@ def use_database(private: PrivateDatabase[Any], migrates: bool) -> None:
         def configure_settings(handler: Any, given: Any) -> Any:
             databases = usual(handler, given)
             for alias, database in databases.items():
-                _redirect(database, private, f"django_{alias}", migrates)
+                _redirect(database, private, f"django_{alias}")
             return databases
 
         module.ConnectionHandler.configure_settings = configure_settings
@@ -76,7 +76,7 @@ def use_database(private: PrivateDatabase[Any], migrates: bool) -> None:
     after_import("django.core.cache", move_caches)
 
 
-def _redirect(database: dict[str, Any], private: PrivateDatabase[Any], name: str, migrates: bool) -> None:
+def _redirect(database: dict[str, Any], private: PrivateDatabase[Any], name: str) -> None:
     """On SQLite, the tests keep a database of that kind, and only the replays are led elsewhere."""
     database.update({"ENGINE": "", "PASSWORD": "", "OPTIONS": {}, "TEST": {}} | database)  # for Django 3.2
     settings = private.django_settings(name)
@@ -89,7 +89,6 @@ def _redirect(database: dict[str, Any], private: PrivateDatabase[Any], name: str
         options = {name: value for name, value in database["OPTIONS"].items() if name in _KEPT_OPTIONS}
     database.update(settings, OPTIONS=options)
     database["TEST"].update(NAME=None, TEMPLATE=None, CHARSET=None, COLLATION=None)
-    database["TEST"]["MIGRATE"] = migrates and database["TEST"].get("MIGRATE", True)
     private.create(name)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import sys
 from functools import wraps
 from importlib import import_module
@@ -17,7 +16,10 @@ from stormcellar.harness.races.replay.databases.base import (
     REPLAYS,
     PrivateDatabase,
 )
+from stormcellar.harness.races.replay.databases.copying import file_of, key_of
+from stormcellar.harness.races.replay.databases.translation import model_tables
 from stormcellar.harness.races.replay.hook import Statement, vendor_of
+from stormcellar.harness.races.replay.schemas import Schemas
 from stormcellar.harness.statements.drivers.imports import after_import
 
 _engines = WeakSet[Any]()
@@ -25,35 +27,37 @@ _connections = WeakSet[Any]()
 
 
 class Redirection:
-    """Must be made before SQLAlchemy is imported. If the suite expects its tables to exist already,
-    `makes_tables` creates them from the models."""
+    """Must be made before SQLAlchemy is imported. Each database gets its contents from `schemas` when the
+    tests first connect to it."""
 
-    def __init__(self, database: PrivateDatabase[Any], makes_tables: bool) -> None:
-        self._private = database
-        self._makes_tables = makes_tables
+    def __init__(self, database: PrivateDatabase[Any], schemas: Schemas) -> None:
+        self.is_making_tables = False
+        self._private, self._schemas = database, schemas
         self._numbers = count(1)
         self._files: dict[str, Path] = {}
         """The file of SQLite for which the name in an engine's URL stands."""
         self._databases: dict[Path, str] = {}
         self._existing: set[str] = set()
         self._without_tables: list[tuple[Any, bool]] = []
-        """The URL of each database in which we have made no tables, and whether it is asynchronous."""
+        """The URL of each database whose original we do not know, and whether it is asynchronous."""
         after_import("sqlalchemy.engine.create", self._hook_creation)
         after_import("sqlalchemy.engine.base", _track_connections)
 
     def make_tables_for(self, statement: Statement) -> None:
-        """Creates the tables of the models if the statement needs one. This is for a suite that has not
-        created any so far, and of which we do not know whether it ever will."""
-        if not self._without_tables or "sqlalchemy.orm" not in sys.modules:
+        """Creates the tables of the models if the statement needs one. This is the last resort, for a suite
+        that makes no tables, and whose own database we could not copy."""
+        if not self._without_tables:
             return
-        registries = import_module("sqlalchemy.orm.mapper")._all_registries()
-        tables = {
-            table.name.lower() for registry in registries for table in registry.metadata.tables.values()
-        }
+        tables = model_tables()
         if any(access.name.lower() in tables for access in statement.store.accesses(statement.template)):
             databases, self._without_tables = self._without_tables, []
-            for url, is_async in databases:
-                _make_tables(url, is_async)
+            self._schemas.note_source("models")
+            self.is_making_tables = True
+            try:
+                for url, is_async in databases:
+                    _make_tables(url, is_async)
+            finally:
+                self.is_making_tables = False
 
     def _hook_creation(self, module: Any) -> None:
         usual = module.create_engine
@@ -67,6 +71,7 @@ class Redirection:
             if is_swapped:
                 url = self._swapped(url, options)
             engine = usual(url, **options)
+            file = None if is_swapped else file_of(url)
             if is_swapped and engine.driver == "psycopg":
                 # SQLite compares a number with a text, and so does PostgreSQL without casts.
                 engine.dialect._bind_typing_render_casts = False
@@ -74,10 +79,12 @@ class Redirection:
             listen(
                 engine,
                 "do_connect",
-                lambda dialect, _, __, given: self._connect(dialect, url, given, is_swapped),
+                lambda dialect, _, __, given: self._connect(dialect, url, file, given, is_swapped),
             )
             if is_swapped and engine.dialect.is_async and engine.driver != "psycopg":
                 listen(engine, "checkout", _stay_in_loop)
+            if self._private.stands_in:
+                listen(engine, "before_execute", _lock_for_update)
             _engines.add(engine)
             return engine
 
@@ -90,16 +97,18 @@ class Redirection:
             if name in (None, "", ":memory:"):
                 name = f"memory_{next(self._numbers)}"
                 options.setdefault("poolclass", import_module("sqlalchemy.pool").StaticPool)
-            elif not name.startswith("file:"):
+            elif file := file_of(url):
                 name = f"file_{next(self._numbers)}"
-                self._files[name] = Path(os.path.abspath(url.database))
+                self._files[name] = file
         options.pop("connect_args", None)
         driver = self._private.driver(is_async).lower().replace("sqlite3", "pysqlite")
         if self._private.name == "sqlite":
             name = str(self._private.folder / f"{name}.sqlite3")
         return url.create(f"{self._private.name}+{driver}", database=name)
 
-    def _connect(self, dialect: Any, url: Any, given: dict[str, Any], is_swapped: bool) -> Any:
+    def _connect(
+        self, dialect: Any, url: Any, file: Path | None, given: dict[str, Any], is_swapped: bool
+    ) -> Any:
         """On SQLite, the tests connect as usual, and only the replays are led elsewhere."""
         if Replaying.has_begun:
             return self._private.connect(dialect, REPLAYS, given, is_swapped)
@@ -109,6 +118,8 @@ class Redirection:
             )
         if is_swapped:
             self._database_for(url, dialect.is_async)
+        elif file:
+            self._schemas.restore_file(file)
         return None
 
     def _database_for(self, url: Any, is_async: bool) -> str:
@@ -116,17 +127,27 @@ class Redirection:
         name: str = url.database or "postgres"
         if file := self._files.get(name):
             if not file.exists():
-                file.touch()
                 self._databases.pop(file, None)
             name = self._databases.setdefault(file, f"file_{next(self._numbers)}")
         if name not in self._existing:
             self._existing.add(name)
             self._private.create(name)
-            if self._makes_tables:
-                _make_tables(url.set(database=name), is_async)
-            else:
+            is_known = (
+                self._schemas.fill_from_file(name, file) if file else self._schemas.fill(name, key_of(name))
+            )
+            if not is_known:
                 self._without_tables.append((url.set(database=name), is_async))
+        if file and not file.exists():
+            file.touch()
         return name
+
+
+def _lock_for_update(connection: Any, clause: Any, *_: Any) -> None:
+    """SQLAlchemy leaves FOR UPDATE out for SQLite. Where that stands in for a server, a replay takes the lock
+    of the whole database instead, so that correct code gets no finding."""
+    is_locking = Replaying.has_begun and getattr(clause, "_for_update_arg", None) is not None
+    if is_locking and not connection.connection.driver_connection.in_transaction:
+        connection.exec_driver_sql("BEGIN IMMEDIATE")
 
 
 def _stay_in_loop(connection: Any, record: Any, proxy: Any) -> None:

@@ -1,30 +1,30 @@
-"""Lets Django load a dump of its test database instead of running the same migrations again.
+"""Lets Django load a copy of its test database instead of running the same migrations again.
 
-Whoever provides the dump vouches for the project's files and environment (`races/kept_database.py`). This
-module adds what only the process of the tests knows, because options and test modules can change the settings
-and the models.
+The copy is that of the tests' ordinary run if its database is of the same kind. Otherwise it is from an
+earlier run on the private database, and whoever provides it vouches for the project's files and environment
+(`races/kept_database.py`). This module adds what only the process of the tests knows, because options and
+test modules can change the settings and the models.
 """
 
 from __future__ import annotations
 
 import re
 import tempfile
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Mapping
 from functools import partial, wraps
 from hashlib import sha256
 from importlib import import_module
 from pathlib import PurePath
 from typing import Any
 
-from stormcellar.harness.races.replay.databases.base import fetch
-from stormcellar.harness.races.replay.messages import Site
+from stormcellar.harness.races.replay.databases.base import REPLAYS, fetch
+from stormcellar.harness.races.replay.databases.copying import key_of_alias
+from stormcellar.harness.races.replay.schemas import Schemas
 from stormcellar.harness.statements.drivers.imports import after_import
 
 
-def reuse_migrations(site: Site) -> None:
-    """Must be called before Django creates its test database. The file `site.migrated` has a key on its first
-    line, and then the dump. It is replaced if the migrations have to run."""
+def reuse_migrations(schemas: Schemas) -> None:
+    """Must be called before Django creates its test database."""
 
     def adapt(module: Any) -> None:
         usual = module.BaseDatabaseCreation.create_test_db
@@ -37,8 +37,8 @@ def reuse_migrations(site: Site) -> None:
             def intercept(name: str, *words: Any, **options: Any) -> None:
                 management.call_command = call_command
                 command = partial(call_command, name, *words, **options)
-                if name == "migrate" and _has_one_database():
-                    _migrate(site, creation.connection, command)
+                if name == "migrate":
+                    schemas.migrate(creation.connection, command, partial(_key, creation.connection))
                 else:
                     command()
 
@@ -53,31 +53,35 @@ def reuse_migrations(site: Site) -> None:
     after_import("django.db.backends.base.creation", adapt)
 
 
+def fill_existing(schemas: Schemas) -> None:
+    """Serves the tests that create no test database, because they expect an existing one."""
+
+    def adapt(module: Any) -> None:
+        usual, filled = module.BaseDatabaseWrapper.connect, set()
+
+        @wraps(usual)
+        def connect(wrapper: Any) -> None:
+            if (place := (wrapper.alias, wrapper.settings_dict["NAME"])) not in filled:
+                filled.add(place)
+                if not str(place[1]).startswith(REPLAYS):
+                    schemas.fill(place[1], key_of_alias(wrapper.alias))
+            usual(wrapper)
+
+        module.BaseDatabaseWrapper.connect = connect
+
+    after_import("django.db.backends.base.base", adapt)
+
+
 def _has_one_database() -> bool:
-    """The migrations of one database may write to another, which its dump would lack."""
+    """The migrations of one database may write to another, which its copy would lack."""
     databases = import_module("django.db").connections.settings.values()
     return len([database for database in databases if not database["TEST"].get("MIRROR")]) == 1
 
 
-def _migrate(site: Site, database: Any, run_migrations: Callable[[], None]) -> None:
-    """A dump only saves time, so whatever goes wrong with one must not fail the tests."""
-    key = b""
-    with suppress(Exception):
-        database.ensure_connection()
-        key = _key(database)
-        known_key, _, dump = site.migrated.read_bytes().partition(b"\n")
-        if known_key == key:
-            site.database.load(database.connection, dump)
-            return
-    database.close()
-    run_migrations()
-    with suppress(Exception):
-        database.ensure_connection()
-        if key and (dump := site.database.dump(database.connection)):
-            site.migrated.write_bytes(key + b"\n" + dump)
-
-
 def _key(database: Any) -> bytes:
+    if not _has_one_database():
+        return b""
+    database.ensure_connection()
     settings, apps = import_module("django.conf").settings._wrapped, import_module("django.apps").apps
     values = {name: getattr(settings, name, None) for name in dir(settings) if name.isupper()}
     values["DATABASES"] = [database.alias, *map(database.settings_dict.get, ("ENGINE", "OPTIONS"))]

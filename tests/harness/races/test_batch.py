@@ -36,7 +36,7 @@ def reasons_after_timeout(monkeypatch, folder, *tests):
 
 
 class Database:
-    title = "PostgreSQL"
+    name, title = "postgresql", "PostgreSQL"
 
     def clear(self):
         pass

@@ -234,7 +234,10 @@ def test_missing_postgres_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(servers, "POSTGRES_FOLDERS", ())
     monkeypatch.setattr("shutil.which", lambda *arguments, **keywords: None)
     with pytest.raises(InvalidInput, match="apt install postgresql"):
-        choose("", {"sqlite"}, is_async=False)
+        choose("postgres", {"sqlite"}, is_async=False)
+    own = choose("", {"sqlite"}, is_async=False)
+    assert own.kind == "sqlite"
+    assert "apt install postgresql" in own.notes[0]
 
 
 def test_missing_driver_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -243,7 +246,8 @@ def test_missing_driver_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(KINDS["postgres"], "async_drivers", ())
     assert choose("", {"sqlite"}, is_async=False).kind == "postgres"
     with pytest.raises(InvalidInput, match="pip install asyncpg"):
-        choose("", {"sqlite"}, is_async=True)
+        choose("postgres", {"sqlite"}, is_async=True)
+    assert choose("", {"sqlite"}, is_async=True).kind == "sqlite"
 
 
 def result_of_views(root: Path, *outcomes: dict[str, Any] | None) -> SuiteResult:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, ClassVar, Final, Generic, Literal, TypeVar
 
 from stormcellar.harness.core.interleaving.gate import LockProbe
+from stormcellar.harness.races.replay.databases.originals import Settings
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.statements.datastores.base import DataStore, State
 from stormcellar.harness.statements.datastores.pairing import Keyed
@@ -38,9 +39,15 @@ class PrivateDatabase(ABC, Generic[C]):
     """The modules that can reach it, the best first."""
     driver_advice: ClassVar[str]
     address: tuple[str, int] | None = None
+    has_ended_sessions = False
+    """Whether `act_like_sqlite` has ended a session of the tests."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, folder: Path, settings: Settings | None = None, stands_in: bool = False) -> None:
+        """It gets the `settings` of the tests' own database, if that is of its kind. It `stands_in` for an
+        unknown kind if the tests could not run on a server."""
+        self.folder, self.settings, self.stands_in = folder, settings, stands_in
+        self.remarks: list[str] = []
+        """What the user should know about its settings, once it is running."""
 
     @classmethod
     def driver(cls, is_async: bool) -> str:
@@ -104,14 +111,6 @@ class PrivateDatabase(ABC, Generic[C]):
         Many tests rely on that, and it gives equal fixtures equal ids, so that requests of different tests
         can meet."""
         return
-
-    @abstractmethod
-    def dump(self, connection: Any) -> bytes:
-        """All that the connection's database holds. It is empty if `load` could not bring all of it back."""
-
-    @abstractmethod
-    def load(self, connection: Any, dump: bytes) -> None:
-        """Fills an empty database, which stays empty if this raises."""
 
     @abstractmethod
     def name_of(self, connection: Any) -> str: ...

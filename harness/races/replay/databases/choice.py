@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from typing import Any, Final, NamedTuple
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Final, Literal, NamedTuple
 
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.races.replay.databases.base import (
@@ -21,11 +21,22 @@ KINDS: Final[Mapping[str, type[PrivateDatabase[Any]]]] = {
 """By the values of `--races-db`."""
 
 
+Basis = Literal["asked", "own", "assumed", "fallback"]
+"""Why a kind was chosen: the user has named it, the tests use it, production probably does, or nothing else
+works."""
+
+
 class Choice(NamedTuple):
-    """`kind` is a key of `KINDS`. `words` continue "The search takes place on"."""
+    """`kind` is a key of `KINDS`. `words` continue "The search takes place on". `notes` are sentences about
+    its schema and its settings, for the end of the output."""
 
     kind: str
     words: str
+    basis: Basis = "own"
+    notes: tuple[str, ...] = ()
+
+    def with_notes(self, notes: Iterable[str]) -> Choice:
+        return self._replace(notes=tuple(dict.fromkeys([*self.notes, *notes])))
 
 
 def choose(asked: str, vendors: Collection[str], is_async: bool) -> Choice:
@@ -36,9 +47,26 @@ def choose(asked: str, vendors: Collection[str], is_async: bool) -> Choice:
     kind = KINDS[name]
     titles = {kind.name: kind.title for kind in KINDS.values()}
     others = " and ".join(titles.get(vendor, vendor) for vendor in sorted(vendors) if vendor != kind.name)
-    if others and not kind.driver(is_async):
-        raise InvalidInput(f"the search for races needs a driver for {kind.title}: {kind.driver_advice}")
-    kind.check_programs()
+    try:
+        if others and not kind.driver(is_async):
+            raise InvalidInput(f"the search for races needs a driver for {kind.title}: {kind.driver_advice}")
+        kind.check_programs()
+    except InvalidInput as error:
+        if asked or set(vendors) != {"sqlite"}:
+            raise
+        return fallback(str(error))
     instead = f" instead of {others}" if others else ""
     advice = ". If production uses another database, name it with --races-db" if others and not asked else ""
-    return Choice(name, f"a private {kind.title}{instead}{advice}")
+    basis: Basis = "asked" if asked else "own" if name in used else "assumed"
+    return Choice(name, f"a private {kind.title}{instead}{advice}", basis)
+
+
+def fallback(reason: str) -> Choice:
+    """The choice for tests on SQLite that cannot be searched on PostgreSQL."""
+    notes = (
+        f"The search fell back on the tests' own SQLite, as PostgreSQL did not work: {reason.rstrip('.')}.",
+        "SQLite lets only one transaction write at a time, so it hides some races that a server would have, "
+        "and code that locks rows with FOR UPDATE counts as protected. If production uses SQLite, which has "
+        "no such locks, say so with --races-db sqlite.",
+    )
+    return Choice("sqlite", "a private SQLite, because PostgreSQL cannot be used", "fallback", notes)

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import pickle
 import re
 import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from importlib import import_module
@@ -20,10 +19,20 @@ from stormcellar.harness.races.replay.databases.base import (
     fetch,
     mixed_rows,
 )
+from stormcellar.harness.races.replay.databases.copying import asking
+from stormcellar.harness.races.replay.databases.mysql_copy import read_views_and_routines
+from stormcellar.harness.races.replay.databases.originals import Part
 from stormcellar.harness.races.replay.databases.server import PrivateServer
 from stormcellar.harness.races.replay.hook import Statement
-from stormcellar.harness.statements.datastores.errors import NotRestorable
-from stormcellar.harness.statements.datastores.mysql.client import TIMEOUT_S, MySQLClient, Row, identifier
+from stormcellar.harness.statements.datastores.base import Login
+from stormcellar.harness.statements.datastores.mysql.client import (
+    TIMEOUT_S,
+    MySQLClient,
+    MySQLError,
+    Row,
+    identifier,
+    quoted,
+)
 from stormcellar.harness.statements.datastores.mysql.schema import IS_OWN, Layout, read_structure
 from stormcellar.harness.statements.datastores.mysql.state import MySQLContents, MySQLState, Stored
 from stormcellar.harness.statements.datastores.mysql.store import MYSQL
@@ -34,12 +43,28 @@ _WAITERS: Final = (
     "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'",
     "SELECT 'others', COUNT(*) FROM information_schema.processlist WHERE state RLIKE '^(User|Wait).* lock'",
 )
-_BEYOND_TABLES: Final = (
-    f"SELECT 1 FROM information_schema.views WHERE table_schema {IS_OWN}",
-    f"SELECT 1 FROM information_schema.routines WHERE routine_schema {IS_OWN}",
-    f"SELECT 1 FROM information_schema.events WHERE event_schema {IS_OWN}",
-)
-"""Finds what the contents of a `MySQLState` lack."""
+_LOADING: Final = "SET foreign_key_checks = 0, sql_mode = 'NO_AUTO_VALUE_ON_ZERO', time_zone = '+00:00'"
+_OWN_COLLATION: Final = re.compile(r"\butf8mb4_(?:\w+_)?(?:0900|uca1400)_\w+")
+"""Finds the collations that only MySQL or only a new MariaDB has."""
+
+
+class _StateWithViews(MySQLState):
+    """Also brings back the views and routines, which a journey never loses because its database stays."""
+
+    def __init__(self, login: Login, load: Callable[[str, tuple[Part, ...]], dict[str, str]]) -> None:
+        super().__init__(login)
+        self._load = load
+        self._programs: dict[str, tuple[Part, ...]] = {}
+
+    def read(self) -> MySQLContents:
+        return super().read()._replace(programs=dict(self._programs))
+
+    def restore(self, contents: MySQLContents, *, shift_ids: bool | Collection[str] = False) -> None:
+        super().restore(contents, shift_ids=shift_ids)
+        for database, parts in contents.programs.items():
+            if parts != self._programs.get(database, ()):
+                self._load(database, parts)
+                self._programs[database] = parts
 
 
 class PrivateMySQL(PrivateServer[MySQLContents]):
@@ -50,14 +75,65 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
     stop_signal = signal.SIGKILL
 
     @classmethod
-    def server(cls) -> MySQL:
+    def server(cls, program: str | None = None) -> MySQL:
         return MySQL(
+            program=program,
             innodb_flush_log_at_trx_commit=0,
             innodb_lock_wait_timeout=20,
             lock_wait_timeout=20,
             max_connections=300,
             default_time_zone="+00:00",
         )
+
+    def _like_original(self) -> MySQL:
+        """If both products are installed, `mysqld` is Oracle's."""
+        if self.settings and self.settings.product == "MySQL":
+            with suppress(ValueError):
+                return self.server(program="mysqld")
+        return self.server()
+
+    def _configure(self) -> None:
+        with self._client() as client:
+            self._collations = {name for name, *_ in client.texts("SHOW COLLATION")}
+            if client.is_mariadb and not (self.settings and self.settings.product == "MariaDB"):
+                self.remarks.append(
+                    "MariaDB stands in for MySQL, with innodb_snapshot_isolation off, so that it locks as "
+                    "MySQL does."
+                )
+            for name, value in self._wanted_variables(client).items():
+                try:
+                    client.run(f"SET GLOBAL {name} = {quoted(value)}")
+                except MySQLError as error:
+                    self.remarks.append(f"Their setting {name} could not be applied: {error}.")
+
+    def _wanted_variables(self, client: MySQLClient) -> dict[str, str]:
+        """MariaDB's ONLY_FULL_GROUP_BY would refuse queries that MySQL's accepts."""
+        if self.settings is None:
+            return {}
+        is_modern = client.texts("SHOW VARIABLES LIKE 'transaction_isolation'")
+        variables = {
+            "transaction_isolation" if is_modern else "tx_isolation": self.settings.isolation.replace(
+                " ", "-"
+            ),
+            "collation_server": self._with_known_collations(self.settings.collation),
+            **{name: value for name, value in self.settings.others if value != "SYSTEM"},
+        }
+        if client.is_mariadb != (self.settings.product == "MariaDB"):
+            foreign = "ONLY_FULL_GROUP_BY" if client.is_mariadb else "NO_AUTO_CREATE_USER"
+            variables["sql_mode"] = ",".join(
+                mode for mode in variables["sql_mode"].split(",") if mode != foreign
+            )
+        return variables
+
+    def _with_known_collations(self, text: str) -> str:
+        """Replaces each collation that this server lacks by one that takes about the same texts as equal."""
+
+        def known(found: re.Match[str]) -> str:
+            if found[0] in self._collations:
+                return found[0]
+            return "utf8mb4_unicode_520_ci" if found[0].endswith("_ci") else "utf8mb4_bin"
+
+        return _OWN_COLLATION.sub(known, text)
 
     def clear(self, source: str = "") -> None:
         with self._client() as client:
@@ -69,7 +145,7 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
             )
 
     def state(self) -> MySQLState:
-        return MySQLState(self.login)
+        return _StateWithViews(self.login, self.load)
 
     @contextmanager
     def watching_locks(self) -> Iterator[LockProbe]:
@@ -117,26 +193,19 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
             next_id = _next_id(statement.connection, insert[1].replace('"', "`"))
             fetch(statement.connection, f"SET insert_id = {next_id or 0}")
 
-    def dump(self, connection: Any) -> bytes:
-        own = self.name_of(connection)
-        if any(fetch(connection, query) for query in _BEYOND_TABLES):
-            return b""
-        with closing(self._state_of(own)) as state:
-            return pickle.dumps(
-                {name: table for name, table in state.read().tables.items() if name[0] == own}
-            )
+    def has_tables(self, name: str) -> bool:
+        with self._client() as client:
+            return bool(client.texts(f"SHOW TABLES FROM {identifier(name)}"))
 
-    def load(self, connection: Any, dump: bytes) -> None:
-        with closing(self._state_of(self.name_of(connection))) as state:
-            empty = state.read()
-            try:
-                state.restore(empty._replace(tables={**empty.tables, **pickle.loads(dump)}))
-            except NotRestorable:
-                state.restore(empty)
-                raise
+    @contextmanager
+    def _loading(self, name: str) -> Iterator[Callable[[str], object]]:
+        def run(statement: str) -> None:
+            is_data = statement.startswith("INSERT")
+            client.run(_LOADING, statement if is_data else self._with_known_collations(statement))
 
-    def _state_of(self, name: str) -> MySQLState:
-        return MySQLState(self.login._replace(database=name))
+        with self._client() as client:
+            client.run(f"USE {identifier(name)}")
+            yield run
 
     def name_of(self, connection: Any) -> str:
         return str(fetch(connection, "SELECT DATABASE()")[0][0])
@@ -144,6 +213,7 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
     def seen_by(self, connection: Any) -> MySQLContents:
         """Tables are always committed, so any connection can read their definitions."""
         with self._client() as client:
+            client.run("SET sql_mode = ''")
             layouts = read_structure(client).layouts
         own, tables = self.name_of(connection), {}
         for (database, name), layout in layouts.items():
@@ -155,7 +225,8 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
             elif database == own:
                 [[next_id]] = fetch(connection, f"SELECT next_not_cached_value FROM {table}")
                 tables[REPLAYS, name] = Stored(layout, (), next_id)
-        return MySQLContents({REPLAYS: f"CREATE DATABASE {REPLAYS}"}, tables)
+        programs = tuple(read_views_and_routines(asking(connection)))
+        return MySQLContents({REPLAYS: f"CREATE DATABASE {REPLAYS}"}, tables, {REPLAYS: programs})
 
     def _client(self) -> closing[MySQLClient]:
         return closing(MySQLClient(self.login, connected=sockets.connect(self.login, TIMEOUT_S)))

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import signal
-import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
 from typing import Any, Final
@@ -22,6 +20,7 @@ from stormcellar.harness.races.replay.databases.base import (
     fetch,
     mixed_rows,
 )
+from stormcellar.harness.races.replay.databases.postgres_copy import ICU
 from stormcellar.harness.races.replay.databases.postgres_drivers import lenient_options
 from stormcellar.harness.races.replay.databases.server import PrivateServer
 from stormcellar.harness.races.replay.hook import Statement
@@ -29,14 +28,13 @@ from stormcellar.harness.statements.datastores.pairing import Keyed
 from stormcellar.harness.statements.datastores.postgres.client import (
     TIMEOUT_S,
     PostgresClient,
+    ServerError,
     identifier,
     quoted,
 )
-from stormcellar.harness.statements.datastores.postgres.row_security import ADMIN
 from stormcellar.harness.statements.datastores.postgres.rows import DatabaseContents, Row, Table
 from stormcellar.harness.statements.datastores.postgres.schema import (
     FINGERPRINT,
-    FIRST_OID,
     QUERIES,
     Relation,
     Schema,
@@ -48,6 +46,8 @@ from stormcellar.harness.statements.datastores.postgres.tracking import FORMATS
 from stormcellar.harness.statements.datastores.sequences import SequenceState
 
 TEMPLATE: Final = "template1"
+TESTS_USER: Final = "stormcellar_tests"
+"""The application has a role of its own, so that its settings do not apply to our sessions."""
 FUNCTIONS: Final = f"""
 CREATE FUNCTION information_schema.stormcellar_value(query text, OUT value text) LANGUAGE plpgsql
     {" ".join(FORMATS)} SET search_path = public AS 'BEGIN EXECUTE query INTO value; END';
@@ -66,15 +66,15 @@ BEGIN
 END $$"""
 """Every database inherits these from the template."""
 _INSERT: Final = re.compile(r'INSERT INTO ((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
-_DROP: Final = re.compile(r"DROP TABLE\b", re.IGNORECASE)
+_DROP: Final = re.compile(r'(?:DROP|ALTER) TABLE (?:IF EXISTS )?((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
 _END_READERS: Final = """
 SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
-WHERE datname = current_database() AND state LIKE 'idle in transaction%' AND pid != pg_backend_pid()"""
-_BEYOND_DUMP: Final = f"""
-SELECT 1 FROM pg_db_role_setting
-UNION ALL SELECT 1 FROM pg_roles WHERE oid >= {FIRST_OID} AND rolname != {quoted(ADMIN)}
-UNION ALL SELECT 1 FROM pg_matviews WHERE ispopulated"""
-"""Finds what `pg_dump` leaves out. It would compute the rows of a materialized view again."""
+WHERE datname = current_database() AND state LIKE 'idle in transaction%' AND pid != pg_backend_pid()
+    AND pid IN (SELECT pid FROM pg_locks WHERE relation = {table} {or_parents})"""
+_OR_PARENTS: Final = "OR relation IN (SELECT confrelid FROM pg_constraint WHERE conrelid = {table})"
+_LOADING: Final = (
+    "SET session_replication_role = replica; SET check_function_bodies = off; SET client_min_messages = error"
+)
 
 _schemas: dict[tuple[str, str], Schema] = {}
 
@@ -89,8 +89,9 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
     stop_signal = signal.SIGQUIT
 
     @classmethod
-    def server(cls) -> Postgres:
+    def server(cls, locale: str | None = None) -> Postgres:
         return Postgres(
+            locale=locale,
             fsync=False,
             full_page_writes=False,
             log_connections=False,
@@ -105,12 +106,33 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
     def driver(cls, is_async: bool) -> str:
         return super().driver(is_async) or ("" if is_async else spare_driver.NAME)
 
-    @contextmanager
-    def running(self) -> Iterator[None]:
-        with super().running():
-            with self._client() as client:
-                client.run(FUNCTIONS)
-            yield
+    def _like_original(self) -> Postgres:
+        """By default, the server sorts as in American English."""
+        collation = self.settings.collation if self.settings else ""
+        if collation and not collation.startswith(("en_US", "en-US")):
+            try:
+                return self.server(locale=collation)
+            except ValueError:
+                why = "cannot be set up" if collation.endswith(ICU) else "is not installed here"
+                self.remarks.append(f"Their collation {collation} {why}.")
+        return self.server()
+
+    def _configure(self) -> None:
+        self.tests_login = self.login._replace(user=TESTS_USER)
+        settings = dict(self.settings.others) if self.settings else {}
+        if self.settings:
+            settings["default_transaction_isolation"] = self.settings.isolation
+        with self._client() as client:
+            client.run(FUNCTIONS)
+            client.run(f"CREATE ROLE {TESTS_USER} SUPERUSER LOGIN PASSWORD {quoted(self.login.password)}")
+            for name, value in settings.items():
+                try:
+                    client.run(
+                        f"SELECT set_config({quoted(name)}, {quoted(value)}, true); "
+                        f"ALTER ROLE {TESTS_USER} SET {identifier(name)} FROM CURRENT"
+                    )
+                except ServerError as error:
+                    self.remarks.append(f"Their setting {name} could not be applied: {error}.")
 
     def clear(self, source: str = "") -> None:
         """Django connects to `postgres` to create its database, so that is there until the replays begin."""
@@ -167,35 +189,27 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
         return dialect.connect(**options)
 
     def act_like_sqlite(self, statement: Statement) -> None:
-        """A forgotten reader does not keep SQLite from dropping a table either."""
+        """A forgotten reader does not keep SQLite from dropping a table either. Only a session that would
+        block the statement is ended, because the test may still use any other."""
         shape = statement.shape
         if insert := _INSERT.match(shape):
             table = f"to_regclass({quoted(insert[1])})"
             _value(statement.connection, f"SELECT information_schema.stormcellar_next_ids({table})")
-        elif _DROP.match(shape):
-            _value(statement.connection, _END_READERS)
+        elif drop := _DROP.match(shape):
+            table = f"to_regclass({quoted(drop[1])})"
+            or_parents = _OR_PARENTS.format(table=table) if shape.upper().startswith("DROP") else ""
+            ended = _value(statement.connection, _END_READERS.format(table=table, or_parents=or_parents))
+            self.has_ended_sessions |= bool(ended)
 
-    def dump(self, connection: Any) -> bytes:
-        if fetch(connection, _BEYOND_DUMP):
-            return b""
-        return self._run("pg_dump", connection, "--format=custom", "--compress=1")
+    def has_tables(self, name: str) -> bool:
+        with self._client(name) as client:
+            return bool(client.texts("SELECT 1 FROM pg_stat_user_tables LIMIT 1"))
 
-    def load(self, connection: Any, dump: bytes) -> None:
-        self._run("pg_restore", connection, "--single-transaction", given=dump)
-
-    def _run(self, program: str, connection: Any, *options: str, given: bytes = b"") -> bytes:
-        """The user's own variables for PostgreSQL must not lead the program elsewhere."""
-        host, port, user, password, _ = self.login
-        variables = {name: value for name, value in os.environ.items() if not name.startswith("PG")}
-        login = (
-            f"--host={host}",
-            f"--port={port}",
-            f"--username={user}",
-            f"--dbname={self.name_of(connection)}",
-        )
-        words = [str(self.server().programs / program), *login, *options]
-        environment = variables | {"PGPASSWORD": password}
-        return subprocess.run(words, input=given, env=environment, capture_output=True, check=True).stdout
+    @contextmanager
+    def _loading(self, name: str) -> Iterator[Callable[[str], object]]:
+        with self._client(name) as client:
+            client.run("; ".join([_LOADING, *FORMATS]))
+            yield client.run
 
     def name_of(self, connection: Any) -> str:
         return _value(connection, "SELECT current_database()")
@@ -203,8 +217,8 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
     def seen_by(self, connection: Any) -> PostgresContents:
         return {REPLAYS: _rows_seen_by(connection, self.name_of(connection))}
 
-    def _client(self) -> closing[PostgresClient]:
-        login = self.login._replace(database=TEMPLATE)
+    def _client(self, database: str = TEMPLATE) -> closing[PostgresClient]:
+        login = self.login._replace(database=database)
         return closing(PostgresClient(login, sockets.connect(login, TIMEOUT_S)))
 
 

@@ -49,19 +49,19 @@ class PrivateSQLite(PrivateDatabase[SQLiteContents]):
         return nullcontext(lambda: HeldLocks(self._path(REPLAYS)).block)
 
     def sizes(self, contents: SQLiteContents) -> dict[str, int]:
-        with _opened(contents) as db:
+        with opened(contents.image) as db:
             return {
                 name.lower(): db.execute(f"SELECT count(*) FROM {identifier(name)}").fetchone()[0]
                 for name in compared_tables(db)
             }
 
     def rows(self, contents: SQLiteContents, table: str) -> list[Keyed]:
-        with _opened(contents) as db:
+        with opened(contents.image) as db:
             return keyed_rows(db, table)
 
     def mixed(self, contents: SQLiteContents, other: SQLiteContents, mixing: Mixing) -> SQLiteContents:
         """The triggers are set aside meanwhile."""
-        with _opened(contents) as db:
+        with opened(contents.image) as db:
             db.execute("ATTACH ':memory:' AS other")
             db.deserialize(other.image, name="other")
             triggers = db.execute("SELECT name, sql FROM sqlite_master WHERE type = 'trigger'").fetchall()
@@ -87,14 +87,6 @@ class PrivateSQLite(PrivateDatabase[SQLiteContents]):
     def connect(self, dialect: Any, name: str, options: dict[str, Any], is_swapped: bool) -> Any:
         return dialect.connect(self._path(name), **options | {"check_same_thread": False})
 
-    def dump(self, connection: Any) -> bytes:
-        return for_memory(connection.serialize())
-
-    def load(self, connection: Any, dump: bytes) -> None:
-        with _opened(SQLiteContents(dump, {})) as source:
-            source.execute("SELECT count(*) FROM sqlite_master")  # it fails unless this is a database
-            source.backup(connection)
-
     def name_of(self, connection: Any) -> str:
         """A database in memory has no name, so its tables stand for one."""
         return str(
@@ -115,11 +107,12 @@ class PrivateSQLite(PrivateDatabase[SQLiteContents]):
 
 
 @contextmanager
-def _opened(contents: SQLiteContents) -> Iterator[sqlite3.Connection]:
+def opened(image: bytes) -> Iterator[sqlite3.Connection]:
+    """A database in memory with these pages. Raises `NotRestorable`."""
     try:
         with closing(sqlite3.connect(":memory:", isolation_level=None)) as db:
-            if contents.image:
-                db.deserialize(contents.image)
+            if image:
+                db.deserialize(for_memory(image))
             yield db
     except sqlite3.Error as error:
         raise NotRestorable(f"SQLite: {error}") from None

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.harness.statements.datastores.base import Login
@@ -62,6 +62,8 @@ class Stored(NamedTuple):
 class MySQLContents(NamedTuple):
     databases: Mapping[str, str]
     tables: Mapping[Name, Stored]
+    programs: Mapping[str, Any] = {}
+    """The views and routines of each database. Only the state of `pytest --races` reads and restores them."""
 
 
 class MySQLState:

@@ -1,0 +1,165 @@
+"""Copies the databases of the tests during their ordinary run, so that the search gets the real schema.
+
+Each database is copied as the tests first find it, because their second run then does to it whatever the
+first one did. Django's test databases are copied once they are migrated. A server is read through a separate
+connection in a read-only transaction, and no error of ours ever reaches a test.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from functools import partial, wraps
+from typing import Any, Final
+from weakref import WeakSet
+
+from stormcellar.harness.races.replay.databases import copying
+from stormcellar.harness.races.replay.databases.guards import read_guards
+from stormcellar.harness.races.replay.databases.originals import Guard, Original, Originals
+from stormcellar.harness.races.replay.hook import Statement, vendor_of
+from stormcellar.harness.statements.drivers.imports import after_import
+
+DATABASES_MAX: Final = 12
+"""A suite with more has one for each test, whose name will be another one in the second run."""
+_DEFINES: Final = re.compile(r"\s*(CREATE|ALTER|DROP)\b", re.IGNORECASE)
+
+
+class GuardReader:
+    """Reads the guards that the requests meet, but only if the schema may have changed since the last
+    time."""
+
+    def __init__(self, guards: set[Guard]) -> None:
+        self._guards = guards
+        self._known: set[int] = set()
+        """The connections whose schema has been read."""
+
+    def note(self, statement: Statement) -> None:
+        if self._known and _DEFINES.match(statement.sql):
+            self._known.clear()
+
+    def read(self, statement: Statement) -> bool:
+        """Returns whether it had to."""
+        if statement.cursor is None or id(statement.connection) in self._known:
+            return False
+        self._known.add(id(statement.connection))
+        self._guards |= read_guards(statement.vendor, copying.asking(statement.connection))
+        return True
+
+
+class Copier:
+    """Fills `originals`. It must be made before the tests connect, and they must set `has_begun`."""
+
+    def __init__(self, originals: Originals) -> None:
+        self.has_begun = False
+        self._originals = originals
+        self._guards = GuardReader(originals.guards)
+        self._migrated: list[Any] = []
+        self._is_migrating = False
+        after_import("django.db.backends.base.creation", self._hook_migrations)
+        after_import("django.db.backends.base.base", self._hook_django_connections)
+        after_import("sqlalchemy.engine.base", self._hook_engines)
+
+    def note(self, statement: Statement, is_of_request: bool) -> None:
+        """The tests of SQLite often make their tables in memory, where only their own connection sees
+        them."""
+        self._guards.note(statement)
+        if is_of_request and statement.vendor == "sqlite":
+            with self._noting_error("the constraints of SQLite"):
+                self._guards.read(statement)
+
+    def _hook_migrations(self, module: Any) -> None:
+        """The migrations of one database may write to another, so all are copied again."""
+        usual = module.BaseDatabaseCreation.create_test_db
+
+        @wraps(usual)
+        def create_test_db(creation: Any, *arguments: Any, **keywords: Any) -> Any:
+            self._is_migrating = True
+            try:
+                name = usual(creation, *arguments, **keywords)
+            finally:
+                self._is_migrating = False
+            self._migrated.append(creation.connection)
+            for wrapper in self._migrated:
+                self._copy_django(wrapper, is_migrated=True)
+            return name
+
+        module.BaseDatabaseCreation.create_test_db = create_test_db
+
+    def _hook_django_connections(self, module: Any) -> None:
+        """This is for tests that use an existing database. Before they begin, Django still connects to the
+        developer's own."""
+        usual = module.BaseDatabaseWrapper.connect
+
+        @wraps(usual)
+        def connect(wrapper: Any) -> None:
+            usual(wrapper)
+            is_own = wrapper.alias != "__no_db__" and not wrapper.settings_dict.get("TEST", {}).get("MIRROR")
+            is_existing = self.has_begun and not self._is_migrating and wrapper.vendor != "sqlite"
+            if is_own and is_existing and self._is_new(copying.key_of_alias(wrapper.alias)):
+                self._copy_django(wrapper, is_migrated=False)
+
+        module.BaseDatabaseWrapper.connect = connect
+
+    def _copy_django(self, wrapper: Any, is_migrated: bool) -> None:
+        if wrapper.vendor not in copying.VENDORS:
+            return
+        key = copying.key_of_alias(wrapper.alias)
+        with self._noting_error(key):
+            if wrapper.vendor == "sqlite":
+                wrapper.ensure_connection()
+                original = copying.copy_of_sqlite(wrapper.connection)
+            else:
+                original = self._copy_server(wrapper.vendor, partial(copying.connect_again, wrapper))
+            self._originals.databases[key] = original._replace(is_migrated=is_migrated)
+
+    def _hook_engines(self, module: Any) -> None:
+        usual, hooked = module.Engine.raw_connection, WeakSet[Any]()
+
+        @wraps(usual)
+        def raw_connection(engine: Any, /, *arguments: Any, **keywords: Any) -> Any:
+            if engine.dialect not in hooked:
+                hooked.add(engine.dialect)
+                self._hook_dialect(engine.dialect, engine.url)
+            return usual(engine, *arguments, **keywords)
+
+        module.Engine.raw_connection = raw_connection
+
+    def _hook_dialect(self, dialect: Any, url: Any) -> None:
+        """A server is only read once the tests have connected, because they may first have to create it."""
+        vendor, usual = vendor_of(dialect.name), dialect.connect
+        file = copying.file_of(url)
+        key = copying.key_of(file or url.database or "postgres")
+
+        def connect(*arguments: Any, **keywords: Any) -> Any:
+            connection = usual(*arguments, **keywords)
+            if self._is_new(key):
+                with self._noting_error(key):
+                    copy = self._copy_server(vendor, lambda: closing(usual(*arguments, **keywords)))
+                    self._originals.databases[key] = copy
+            return connection
+
+        if file and self._is_new(key):
+            with self._noting_error(key):
+                self._originals.databases[key] = copying.copy_of_file(file)
+        elif vendor in ("postgresql", "mysql"):
+            dialect.connect = connect
+
+    def _copy_server(self, vendor: str, connect: Callable[[], closing[Any]]) -> Original:
+        with connect() as connection:
+            original = copying.copy_of_server(vendor, connection)
+            if original.parts:
+                self._originals.guards |= read_guards(vendor, copying.asking(connection))
+        return original
+
+    def _is_new(self, key: str) -> bool:
+        known = self._originals.databases.keys() | self._originals.unread.keys()
+        return key not in known and len(known) < DATABASES_MAX
+
+    @contextmanager
+    def _noting_error(self, key: str) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            self._originals.databases.pop(key, None)
+            self._originals.unread[key] = f"{type(error).__name__}: {error}"
