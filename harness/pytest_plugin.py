@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import contextmanager
 from importlib import import_module
+from inspect import iscoroutinefunction
 from pathlib import Path
 
 import pytest
@@ -118,6 +119,32 @@ def _plain_imports() -> Iterator[None]:
     finally:
         added = [each for each in sys.meta_path if each not in finders]
         sys.meta_path[:] = added + finders
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    if fixtures := metafunc._arg2fixturedefs.get("anyio_backend"):
+        _leave_out_our_trio(metafunc.config, fixtures)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """This is where anyio multiplies the tests that were only marked after their collection."""
+    for item in session.items:
+        if item.get_closest_marker("anyio") and _is_async_without_backend(item):
+            _leave_out_our_trio(session.config)
+            return
+
+
+def _is_async_without_backend(item: pytest.Item) -> bool:
+    is_async = isinstance(item, pytest.Function) and iscoroutinefunction(item.function)
+    return is_async and "anyio_backend" not in getattr(item, "fixturenames", ())
+
+
+def _leave_out_our_trio(config: pytest.Config, fixtures: Iterable[object] = ()) -> None:
+    with _plain_imports():
+        module = import_module("stormcellar.harness.anyio_backends")
+    module.leave_out_our_trio(config, fixtures)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
