@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from stormcellar.harness.core.interfaces.way_out import WAY_OUT
 from stormcellar.harness.definitions.database.node import Node
+from stormcellar.harness.definitions.service import time_zones
 from stormcellar.harness.definitions.service.servers import (
     PROBE_S,
     Setting,
@@ -36,6 +37,7 @@ DEFAULTS: Final[Mapping[str, Setting]] = {
 }
 OF_MARIADB: Final[Mapping[str, Setting]] = {
     "ssl": False,  # the harness could not read the statements
+    "loose_innodb_snapshot_isolation": False,  # as in MySQL, where a lost update raises no error
     "innodb_log_file_size": "8M",
     "innodb_log_buffer_size": "2M",
     "aria_pagecache_buffer_size": "4M",
@@ -62,6 +64,8 @@ class MySQL(SqlServer):
     `driver` goes into the URL as SQLAlchemy expects it: `mysql+pymysql://...`. `program` is the server, if
     you want another than the installed `mariadbd` or `mysqld`. The password is random unless you give one.
     Any other keyword is a setting of the server, for example `MySQL(transaction_isolation="READ-COMMITTED")`.
+    It knows the machine's time zones. MariaDB locks as MySQL does, unless you pass
+    `innodb_snapshot_isolation=True`, which is its own default since 11.6.2.
 
     Raises ValueError, for example if neither is installed."""
 
@@ -109,6 +113,7 @@ class MySQL(SqlServer):
             f"CREATE USER {quoted(self.user)} IDENTIFIED BY {quoted(self._password_at(node))}",
             f"GRANT ALL ON *.* TO {quoted(self.user)} WITH GRANT OPTION",
             f"CREATE DATABASE {identifier(self.database)}",
+            *time_zones.statements(),
         )
         return {"first.sql": "".join(f"{statement};\n" for statement in statements)}
 
