@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from enum import IntEnum
 from typing import Final, Literal
 
@@ -10,7 +11,7 @@ from msgspec import Struct
 
 from stormcellar.checkers.serial.facts import Experiment
 from stormcellar.checkers.serial.model import Difference
-from stormcellar.checkers.serial.times import TIME
+from stormcellar.checkers.serial.times import NUMBER, TIME
 from stormcellar.checkers.serial.values import Mismatch
 from stormcellar.old_names import keep_attributes
 
@@ -19,6 +20,7 @@ keep_attributes(__name__)
 LINES_MAX: Final = 4
 SHOWN_MAX: Final = 3
 VALUE_CHARS: Final = 32
+_ID: Final = re.compile(r"(^id|_id|Id|\(which row\))$")
 
 
 class Harm(IntEnum):
@@ -48,7 +50,8 @@ class SerialAnomaly(Struct, frozen=True):
 
     The `name` consists of the `family`, such as `race`, and of the `columns` or the routes concerned. It has
     nothing that depends on a run or on a line of the code. `lines` have the details, and `tables` are those
-    with wrong data, beginning with extra and missing rows. The `differences` are those among the lines."""
+    with wrong data, beginning with extra and missing rows. The `differences` are those among the lines.
+    `errors` has each of the `columns` with the way in which it is wrong, such as `items.stock too high`."""
 
     kind: Literal["data", "response", "error", "other"]
     name: str
@@ -59,6 +62,7 @@ class SerialAnomaly(Struct, frozen=True):
     columns: list[str] = []
     harm: Harm = Harm.LESSER
     differences: list[Discrepancy] = []
+    errors: list[tuple[str, str]] = []
 
 
 class Judged(Struct, frozen=True):
@@ -100,7 +104,24 @@ def about_rows(
     shown = [Discrepancy(each.table, describe(each, generated)) for each in differences[:LINES_MAX]]
     kind: Literal["other", "data"] = "other" if harm is Harm.LESSER else "data"
     name, sentence = f"{family}: {what}", f"{claim}: {what}"
-    return SerialAnomaly(kind, name, sentence, lines, tables, family, columns, harm, shown)
+    errors = sorted({error for difference in differences for error in _errors_of(difference)})
+    return SerialAnomaly(kind, name, sentence, lines, tables, family, columns, harm, shown, errors)
+
+
+def _errors_of(difference: Difference) -> Iterator[tuple[str, str]]:
+    if difference.kind != "other":
+        yield from ((name, name) for name in difference.names)
+    for mismatch in difference.mismatches:
+        column = f"{difference.table}.{mismatch.path[1]}"
+        yield column, f"{column} {_kind_of_error(mismatch, is_new_row=not difference.key)}"
+
+
+def _kind_of_error(mismatch: Mismatch, is_new_row: bool) -> str:
+    """An id is a number, but which of two is the higher one is chance."""
+    is_id = bool(_ID.search(mismatch.path[-1]))
+    if is_id or not (NUMBER.fullmatch(mismatch.got) and NUMBER.fullmatch(mismatch.expected)):
+        return "wrong" if is_new_row else "overwritten"
+    return "too high" if float(mismatch.got) > float(mismatch.expected) else "too low"
 
 
 def about_replies(

@@ -230,10 +230,9 @@ class RecordedSearch:
         for aimed in filter(None, (self._aimed, self._steps)):
             remarks += aimed.remarks
             result = with_notes(result, *_on_exceptions(aimed, trials), *aimed.notes())
-        # An acceptance may still be needed until all aimed tries have been made.
         made_all_tries = self._aimed is None or self._aimed.is_finished
-        if result.valid and not self._request.only_earlier and made_all_tries:
-            result = with_notes(result, *needless(self._own.accept, remarks))
+        if result.valid and not self._request.only_earlier:
+            result = with_notes(result, *needless(self._own.accept, remarks, made_all_tries))
         return result
 
     def _of_random_runs(self, random: RandomRuns) -> Result:
@@ -296,12 +295,15 @@ class RecordedSearch:
         """Says how to accept the findings, or does it."""
         if (planner := self._planner) is None:
             return []
-        names = list(filter(None, map(planner.name_of, dict.fromkeys([*self._shown(), *self._alike()]))))
-        if not (self._request.accept_all and names and planner.accepted_file):
-            return planner.advice(self._shown(), self._alike())
-        append_names(planner.accepted_file, names)
+        findings = self._search.findings
+        shown = [(each.record.history, each.record.cause) for each in findings if each.record.cause]
+        tries = [suspect.tried for each in findings for suspect in (each.suspect, *each.alike)]
+        lacking = planner.additions(shown, [tried.history for tried in tries if tried is not None])
+        if not (self._request.accept_all and lacking and planner.accepted_file):
+            return planner.advice(lacking)
+        append_names(planner.accepted_file, [name for addition in lacking for name in addition.names])
         added = f"these findings were added to {planner.accepted_file}, so the next command accepts them:"
-        return [added, *[f"  {name}" for name in names]]
+        return [added, *(line for addition in lacking for line in addition.lines())]
 
     def _remember(self, is_whole: bool) -> None:
         """Only a search without a failure is continued, because a failure means that the code will change."""

@@ -1,4 +1,4 @@
-"""Gives a finding its cause: the write that rests on a stale read, and the view that has sent it."""
+"""Gives a finding its cause: the write that rests on a stale read, and the function that has sent it."""
 
 from __future__ import annotations
 
@@ -7,12 +7,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from msgspec.structs import asdict
+
 from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.facts import Facts
 from stormcellar.checkers.serial.findings import Harm, SerialAnomaly
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.times import TIME, seconds_of
+from stormcellar.harness.definitions.journey.names import Name, as_line
 from stormcellar.harness.one_run.report.explanation.build import Fault, explain
 from stormcellar.harness.one_run.report.explanation.causes import (
     Blame,
@@ -22,11 +26,15 @@ from stormcellar.harness.one_run.report.explanation.causes import (
     stale_reads,
 )
 from stormcellar.harness.one_run.report.explanation.patterns import HALF_DONE
+from stormcellar.harness.one_run.report.explanation.rows import contradiction
 from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene
 from stormcellar.harness.one_run.report.explanation.value import Explanation
+from stormcellar.harness.races.functions import deciding_functions, short_stack
 from stormcellar.harness.races.replay.replays import Execution
 from stormcellar.harness.races.results import Finding, Kind, Party, Symptom
 from stormcellar.harness.races.setups import SoloRun
+from stormcellar.harness.statements.footprints import footprint
+from stormcellar.harness.statements.helpers import is_decided_at_origin
 from stormcellar.harness.statements.recording import Recording
 from stormcellar.harness.statements.step import Step
 
@@ -44,6 +52,11 @@ class Played(NamedTuple):
     @property
     def steps(self) -> list[Step]:
         return [step for execution in self.executions for step in execution.steps]
+
+    @property
+    def is_double_click(self) -> bool:
+        """Whether the same request was sent twice."""
+        return len({solo.execution.replay.request for solo in self.requests}) < len(self.requests)
 
 
 class Blamed:
@@ -64,23 +77,53 @@ class Blamed:
         if finding.tables:
             self._table = self._stale.read.access.name if self._stale else finding.tables[0]
         self._model = ""
-        if self._stale and self._stale.own and self._table in finding.tables:
+        if self._stale and self._stale.own and self._stale.is_of_own_row and self._table in finding.tables:
             self._model = played.executions[self._at].models.get(self._stale.own.step, "")
-        names = [f"{self.kind}: {subject} in {self.route}" for subject in self._subjects()]
-        as_in_file = tuple(" ".join(name.replace("#", "").split()) for name in names)
-        self.symptom = Symptom(self.kind, as_in_file, self._cause(), self.route, self.harm)
+        read = self._stale.read.step if self._stale else None
+        self._functions = deciding_functions(read, self._act(), self.route)
+        function = " > ".join(self._functions)
+        names = [
+            Name(as_line(f"{self.kind}: {error} in {function}"), f"{self.kind}: {subject} in {self.route}")
+            for subject, error in self._errors()
+        ]
+        self.symptom = Symptom(
+            self.kind,
+            tuple(name.text for name in names),
+            self._cause(),
+            self.route,
+            self.harm,
+            former_names=tuple(name.former for name in names),
+            function=function,
+            is_double_click=played.is_double_click,
+        )
 
     def explained(self) -> Finding:
         played, stale = self._played, self._stale
         steps = [execution.held for execution in played.executions]
         if stale:
-            steps[self._at], steps[1 - self._at] = (stale.own or stale.read).step, stale.change.step
+            own = stale.own if stale.own and is_decided_at_origin(stale.own.step) else stale.read
+            steps[self._at] = own.step
+            steps[1 - self._at] = stale.change.step
         parties = [
-            Party(_title(solo), execution.status, solo.operation.id.test, place_of(step))
+            Party(_title(solo), execution.status, solo.operation.id.test, place_of(step), short_stack(step))
             for solo, execution, step in zip(played.requests, played.executions, steps, strict=True)
         ]
-        details = tuple(parties), self._difference(), self._explanation()
-        return Finding(self.kind, self.symptom.names, self.symptom.cause, self.route, self.harm, *details)
+        return Finding(
+            **asdict(self.symptom),
+            parties=tuple(parties),
+            difference=self._difference(),
+            explanation=self._explanation(),
+        )
+
+    def _act(self) -> Step | None:
+        """The write by which the request that is to blame has acted on its stale read. It does not depend on
+        where the request was held, so that one race always gets the same name."""
+        if self._stale and self._stale.own:
+            return self._stale.own.step
+        steps = self._played.executions[self._at].steps
+        if self._stale:
+            steps = steps[steps.index(self._stale.read.step) :]
+        return next((step for step in steps if _changed_tables(step) - {SESSIONS}), None)
 
     def _explanation(self) -> Explanation:
         finding, played = self._finding, self._played
@@ -91,44 +134,68 @@ class Blamed:
         made = explain(
             finding.sentence, recording, _attempts(played), faults, (), finding.tables, blame=blame
         )
-        made = replace(made, assertion=tuple(finding.lines))
+        made = replace(made, assertion=tuple(finding.lines), has_statements_file=False)
         if blame and finding.tables:
             lines = sentence(finding.sentence), *finding.lines
             return replace(made, headline=blame.headline(self.route), assertion=lines)
         return replace(made, diagnosis=HALF_DONE) if self.kind == "crash" else made
 
-    def _subjects(self) -> list[str]:
-        """What is wrong. A timestamp is only named if nothing else is, because it depends on the speed of the
-        machine whether two of them differ enough."""
+    def _errors(self) -> list[tuple[str, str]]:
+        """What is wrong, as `SerialAnomaly.errors`. A timestamp is only named if nothing else is, because it
+        depends on the speed of the machine whether two of them differ enough."""
+        finding = self._finding
+        if self.kind in ("error", "crash") or not finding.errors:
+            return [(self._subject(), self._subject())]
+        changes = [change for solo in self._played.requests for change in solo.changes]
+        stamps = {name for change in changes for name in _timestamps(change)}
+        return [(column, error) for column, error in finding.errors if column not in stamps] or finding.errors
+
+    def _subject(self) -> str:
+        """What is wrong if no column is."""
         finding = self._finding
         if self.kind == "error":
             ended = self._played.executions[self._at].ended
-            return [ended.error.partition(":")[0] if ended and ended.error else finding.family]
+            return ended.error.partition(":")[0] if ended and ended.error else finding.family
         if self.kind == "crash":
-            return ["half-done change"]
-        if not finding.columns:
-            return ["two winners" if finding.harm is Harm.DUPLICATE else f"wrong {finding.family}"]
-        changes = [change for solo in self._played.requests for change in solo.changes]
-        stamps = {name for change in changes for name in _timestamps(change)}
-        return [name for name in finding.columns if name not in stamps] or finding.columns
+            return "half-done change"
+        return "two winners" if finding.harm is Harm.DUPLICATE else f"wrong {finding.family}"
 
     def _cause(self) -> str:
+        """Functions that share the line of a read each make their own decision from it."""
         if not (self._stale and self._finding.tables):
             return ""
         if self._model:
             return f"save() of {self._model}"
-        return f"stale read of {self._table} at {place_of(self._stale.read.step) or self.route}"
+        return f"stale read of {self._table} at {place_of(self._stale.read.step)} for {self._functions[0]}"
 
     def _difference(self) -> str:
-        """One in the table that is to blame, if there is any."""
+        """The most telling one. That is in the table that is to blame, or else in another one that the
+        requests do more with than to append to it."""
         ended = self._played.executions[self._at].ended
         if self.kind == "error" and ended and ended.error:
             return ended.error
         differences = self._finding.differences
         if not differences:
             return "; ".join(self._finding.lines)
-        telling = min(differences, key=lambda difference: difference.table != self._table)
-        return f"{telling.description}, among other differences" if differences[1:] else telling.description
+        accesses = [access for step in self._played.steps for access in footprint(step).accesses]
+        logs = {access.name for access in accesses} - {each.name for each in accesses if each.use != "insert"}
+        telling = min(differences, key=lambda each: (each.table != self._table, each.table in logs))
+        text = f"{telling.description}, among other differences" if differences[1:] else telling.description
+        if telling.table != self._table and (both := self._contradiction()):
+            return f"{both}; {text}"
+        return text
+
+    def _contradiction(self) -> str:
+        """Of an order that is both cancelled and shipped, the row only shows the later decision."""
+        stale = self._stale
+        if not (stale and stale.own and stale.is_of_own_row):
+            return ""
+        what = contradiction(stale.read.step, stale.change.step, stale.own.step)
+        return f"{stale.own.describe(stale.change)}: {what}" if what else ""
+
+
+def _changed_tables(step: Step) -> set[str]:
+    return {access.name for access in footprint(step).accesses if access.changes and not access.is_implied}
 
 
 def _kind_of(finding: SerialAnomaly, facts: Facts) -> Kind:
@@ -165,11 +232,13 @@ def _only_renews_times(change: Change) -> bool:
 
 
 def _attempts(played: Played) -> list[RequestAttempt]:
-    requests = []
+    requests: list[RequestAttempt] = []
     for span, execution in zip(played.facts.spans, played.executions, strict=True):
         outcome = f"got {execution.status or 'no response'}"
         times = execution.began_ns, execution.ended_ns
         title, name = f"request {span.position + 1}", execution.replay.request.title
+        if any(earlier.title == title for earlier in requests):
+            title = f"the duplicate of {title}"
         requests.append(RequestAttempt(execution.operation, title, *times, outcome, name=name))
     return requests
 

@@ -50,13 +50,18 @@ class Output:
                 lines.append(f"The page has {later + 1} more.")
                 break
             has_room = has_room and len(lines) + len(rest) + min(later, HEADLINES_MIN) < BLOCK_LINES_MAX
-            lines += [f"RACE {number}: {head}", *(rest if has_room else ())]
+            if has_room:
+                lines += [f"RACE {number}: {head}", *rest]
+            else:
+                lines.append(f"RACE {number}: {head}; result: {one_line(alike[0].difference)}")
+        lines += self._newly_accepted()
         if lines:
             lines.append("")
         return [
             *lines,
             *self._summaries(),
             *self._earlier(),
+            *self._unmatched(NAMED_MAX),
             *self._acceptance(),
             *self._page(),
             *self.coverage(),
@@ -68,10 +73,12 @@ class Output:
         for letter, party in zip("AB", worst.parties, strict=False):
             place = f" at {party.place}" if party.place else ""
             lines.append(f"{letter}: {party.title} ({party.status or 'killed'}){place}, from {party.test}")
+            if len(party.stack) > 1 and (letter == "A" or party.stack != worst.parties[0].stack):
+                lines.append(f"   via {' > '.join(party.stack)}")
         lines.append(f"result: {worst.difference}")
-        if (new := set(worst.names) - self._result.accepted) != set(worst.names):
-            lines.append(f"not accepted: {some_of(sorted(new), NAMED_MAX)}")
-        if callers := self._other_views(alike):
+        if 0 < len(new := worst.unaccepted(self._result.accepted)) < len(worst.names):
+            lines.append(f"not accepted: {some_of(new, NAMED_MAX)}")
+        if new and (callers := self._other_views(alike)):
             lines.append(f"also in: {callers}")
         if diagnosis := worst.explanation.diagnosis:
             lines += [f"why: {diagnosis.title}: {diagnosis.account}", f"fix: {diagnosis.remedy}"]
@@ -87,9 +94,33 @@ class Output:
     def shortfalls(self) -> dict[str, int]:
         return self._coverage.shortfalls()
 
+    def _newly_accepted(self) -> Iterator[str]:
+        """Shows each finding in full, however many there are, because nobody should accept a race unseen."""
+        for number, (found, names) in enumerate(self._result.newly_accepted, 1):
+            head, *rest = self.block([found])
+            yield from (f"ACCEPTED {number}: {head}", *rest)
+            yield from (f"  name: {one_line(name)}" for name in names)
+
+    def _unmatched(self, most: int) -> Iterator[str]:
+        """We never know that a line is obsolete, because its tests may not have been selected."""
+        if not (self._result.unmatched and self._result.tries):
+            return
+        lines = self._result.unmatched
+        if self._coverage.is_partial:
+            advice = "The search is not complete, so that does not show that a race is gone."
+        else:
+            advice = "Correct a line that is misspelled, and remove one whose race you have fixed."
+        named = some_of([f'"{line}"' for line in lines], most)
+        yield one_line(f"No finding matches {counted(len(lines), 'line')} of {ACCEPTED}: {named}. {advice}")
+
     def _other_views(self, alike: Sequence[Finding]) -> str:
-        proved, origins = dict.fromkeys(found.route for found in alike), {found.origin for found in alike}
-        seen = {symptom.route for symptom in self._unproved() if symptom.origin in origins} - proved.keys()
+        def caller(symptom: Symptom) -> str:
+            """One route may serve many operations, as with GraphQL."""
+            is_other_operation = symptom.route == alike[0].route and symptom.function != alike[0].function
+            return symptom.function if is_other_operation and symptom.cause else symptom.route
+
+        proved, origins = dict.fromkeys(map(caller, alike)), {found.origin for found in alike}
+        seen = {caller(symptom) for symptom in self._unproved() if symptom.origin in origins} - proved.keys()
         parts = [some_of(list(proved)[1:], 2 * NAMED_MAX)]
         if seen:
             parts.append(f"{some_of(sorted(seen), 2 * NAMED_MAX)} (seen, but not proved separately)")
@@ -98,7 +129,7 @@ class Output:
     def _unproved(self) -> list[Symptom]:
         """The symptoms for which a finding of the same cause stands."""
         settled = self._result.settled
-        return [symptom for symptom in self._result.unproved if not settled.issuperset(symptom.names)]
+        return [symptom for symptom in self._result.unproved if not symptom.is_accepted(settled)]
 
     def _earlier(self) -> Iterator[str]:
         notes = sorted(self._result.earlier, key=lambda note: note.fate != "untried")
@@ -118,9 +149,11 @@ class Output:
 
     def _acceptance(self) -> Iterator[str]:
         result = self._result
-        accepted = len(result.names & result.accepted)
-        if result.newly_accepted:
-            yield f"Added {counted(result.newly_accepted, 'finding')} to {ACCEPTED}; commit that file."
+        accepted = len(result.accepted_names)
+        if added := sum(len(names) for _, names in result.newly_accepted):
+            yield f"Added {counted(added, 'name')} to {ACCEPTED}, for the findings above; commit that file."
+            if result.waiting or result.pairs.left_out:
+                yield "Some tries are left, so a later command may find more."
         elif accepted:
             yield f"{ACCEPTED} accepts {counted(accepted, 'finding')} of this search."
         if self.causes:
@@ -152,10 +185,12 @@ class Output:
             return
         if result.why_not_kept:
             yield f"The results could not be kept for the next command: {result.why_not_kept}"
-        new = [found for alike in by_cause(result.new) for found in alike]
+        new = [found for found, _ in result.newly_accepted]
+        new += [found for alike in by_cause(result.new) for found in alike]
         listed = [Listed(found.title, found.explanation, self._repetition(found)) for found in new]
         notes = self.coverage(is_whole=True)
-        notes += [f"Accepted: {name}" for name in sorted(result.names & result.accepted)]
+        notes += [f"Accepted: {name}" for name in sorted(result.accepted_names)]
+        notes += self._unmatched(len(result.unmatched))
         titles = {symptom.title for symptom in self._unproved()}
         notes += [f"Seen, but not proved separately: {title}" for title in sorted(titles)]
         notes += map(in_words, result.earlier)

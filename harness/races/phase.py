@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.verdict import Cause
 from stormcellar.escape import one_line
 from stormcellar.harness.core.interfaces import progress
+from stormcellar.harness.definitions.journey.names import comparable
 from stormcellar.harness.races.batch_process import BatchProcess
 from stormcellar.harness.races.kept_database import KeptDatabase
 from stormcellar.harness.races.replay.databases.choice import fallback
@@ -92,9 +93,10 @@ class SuitePhase(Phase[Message]):
         elif isinstance(result, Report):
             self._note_step(result)
         elif isinstance(result, Symptom) and self._needs_proof(result):
-            cause = Cause(CHECKER, (result.cause, *result.names))
+            # The loop takes suspects with equal causes for one, even if the later one is worse.
+            cause = Cause(CHECKER, (result.cause, *result.names, str(result.severity)))
             origin = None if self._result.needs_own_proof(result) else result.origin
-            return Suspect(cause=cause, origin=origin, rank=(result.harm,))
+            return Suspect(cause=cause, origin=origin, rank=result.severity)
         return None
 
     def progress(self) -> str:
@@ -116,7 +118,7 @@ class SuitePhase(Phase[Message]):
         proof = self._ask(PROVE)
         assert isinstance(proof, Proof)
         for found in proof.found:
-            if found.origin == suspect.origin and not self._result.accepted.issuperset(found.names):
+            if found.origin == suspect.origin and not found.is_accepted(self._result.accepted):
                 return found
         return None
 
@@ -166,12 +168,12 @@ class SuitePhase(Phase[Message]):
         """Whether the symptom may be a new finding. Each cause is proved once, also across commands, and
         again only if it does worse harm. Its names are not enough, because two causes may spoil the same
         column."""
-        if self._result.accepted.issuperset(symptom.names):
+        if symptom.is_accepted(self._result.accepted):
             return False
-        if self._result.needs_own_proof(symptom):
-            return not self._proved_names.issuperset(symptom.names)
+        if self._result.needs_own_proof(symptom) and not symptom.is_accepted(self._proved_names):
+            return True
         return not any(
-            found.origin == symptom.origin and found.harm <= symptom.harm for found in self._proved
+            found.origin == symptom.origin and found.severity <= symptom.severity for found in self._proved
         )
 
     def _ask(self, word: bytes) -> Message:
@@ -186,6 +188,6 @@ class SuitePhase(Phase[Message]):
         if result.can_fail(found) and self._needs_proof(found):
             self._unprinted.append(found)
             self._fails = not result.options.accepts
-        self._proved_names.update(found.names)
-        if not result.accepted.issuperset(found.names):
+        self._proved_names.update(map(comparable, found.names))
+        if not found.is_accepted(result.accepted):
             self._proved.append(found)

@@ -33,7 +33,7 @@ class Try(NamedTuple):
     group of tries, which `Ranking` uses to tell a new try from a repetition:
 
     - `lines`: the tries between the same two source lines;
-    - `place`: the tries at those lines in the same view;
+    - `place`: the tries at those lines in the same view, during which the other request has the same effect;
     - `views`: the tries at that place during which the same other view runs;
     - `kind`: the tries that would be equal if the rows did not matter."""
 
@@ -91,7 +91,8 @@ def _try_of(pair: Pair, position: int, own: SoloRun, hold: Hold, other: SoloRun)
     used = own.operation.reads | own.operation.changes
     effects = sorted(effect for effect in other.effects if effect[0] in used)
     undoes = hold.risk is Risk.STALE_READ and _undoes(seen, own, other)
-    place = digest_of(route, hold.lines, sorted({access.name for access in seen.footprint.accesses}))
+    tables = sorted({access.name for access in seen.footprint.accesses})
+    place = digest_of(route, hold.lines, tables, effects, other is own, other.operation.route == route)
     meeting = other.operation.route, effects, pair.digest if pair.kind == "follower" else pair.kind
     return Try(
         position,
@@ -155,7 +156,9 @@ class Ranking:
         """Takes a try that has held or killed a request of this `route`, and adds its groups to the result.
 
         More holds at the place of a serious race would mostly show it again. They are postponed for as long
-        as it fails the command, so nothing can hide behind it in a command that passes."""
+        as it fails the command, so nothing can hide behind it in a command that passes. A partner that
+        changes other columns may do worse harm, and so may another request after a double click. Their tries
+        have another place."""
         groups = [made.lines, made.kind]
         if symptoms and all(symptom.kind in ("crash", "error") for symptom in symptoms):
             groups.append(made.views)  # more of these would only show the same again

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Set
 from enum import IntEnum
+from itertools import starmap, zip_longest
 from typing import Final, Literal
 
 from msgspec import Struct, field
 
 from stormcellar.checkers.serial.findings import Harm
+from stormcellar.harness.definitions.journey.names import Name
 from stormcellar.harness.one_run.report.explanation.value import Explanation
 from stormcellar.harness.races.operations import RequestId, Suite
 from stormcellar.harness.races.pairs import Pair
@@ -42,20 +45,31 @@ class Novelty(IntEnum):
 
 
 class Party(Struct, frozen=True):
-    """One request of a finding. `place` is the line of its part in the race."""
+    """One request of a finding. `place` is the line of its part in the race, and `stack` has the calls that
+    lead there, beginning with the view."""
 
     title: str
     status: int
     test: str
     place: str = ""
+    stack: tuple[str, ...] = ()
 
 
-class Symptom(Struct, frozen=True, tag=True):
+class _Particulars(Struct, frozen=True, kw_only=True):
+    """The fields of a symptom that may be unknown. `former_names` has the `Name.former` of each of its names,
+    and `function` is the part of them that says who is to blame."""
+
+    former_names: tuple[str, ...] = ()
+    function: str = ""
+    is_double_click: bool = False
+
+
+class Symptom(_Particulars, frozen=True, tag=True):
     """What looks wrong with a try before enough serial plays have proved it.
 
-    It has one of its `names` for each wrong column, and is only accepted if all of them are. No name depends
-    on a line or on the other request. Symptoms with the same `cause` are shown together, and `route` is their
-    caller. The cause is empty if we do not know it."""
+    It has one of its `names` for each way in which a column is wrong, and is only accepted if all of them
+    are. No name depends on a line or on the other request. Symptoms with the same `cause` are shown together,
+    and `route` is their caller. The cause is empty if we do not know it."""
 
     kind: Kind
     names: tuple[str, ...]
@@ -72,6 +86,22 @@ class Symptom(Struct, frozen=True, tag=True):
     def title(self) -> str:
         more = f" and {len(self.names) - 1} more" if len(self.names) > 1 else ""
         return self.names[0] + more
+
+    @property
+    def severity(self) -> tuple[Harm, bool]:
+        """The worst is the lowest. Of equal harm, two different requests show more than a double click."""
+        return self.harm, self.is_double_click
+
+    def matches(self, accepted: Set[str]) -> dict[str, set[str]]:
+        """Each of its names with the lines that accept it. The `accepted` ones must be `comparable`."""
+        names = starmap(Name, zip_longest(self.names, self.former_names, fillvalue=""))
+        return {name.text: name.lines_in(accepted) for name in names}
+
+    def unaccepted(self, accepted: Set[str]) -> list[str]:
+        return [name for name, lines in self.matches(accepted).items() if not lines]
+
+    def is_accepted(self, accepted: Set[str]) -> bool:
+        return not self.unaccepted(accepted)
 
 
 class Finding(Symptom, frozen=True):

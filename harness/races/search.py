@@ -17,7 +17,7 @@ from stormcellar.checkers.verdict import Cause
 from stormcellar.errors import Failed, InvalidInput
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.records.atomic_write import ArtifactsError
-from stormcellar.harness.definitions.journey.accepted import accepted_names
+from stormcellar.harness.definitions.journey.names import accepted_names, comparable
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
 from stormcellar.harness.races.batch_process import BatchProcess, why_no_sandbox
 from stormcellar.harness.races.kept_database import KeptDatabase
@@ -100,7 +100,8 @@ def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None
     memory = SuiteMemory(options.root / FOLDER / "searched.json", suite, _fingerprint(result))
     ledger = Ledger(options.root / FOLDER / "failures" / "race")
     try:
-        result.accepted = set(accepted_names(options.root / ACCEPTED))
+        lines = accepted_names(options.root / ACCEPTED)
+        result.accepted = set(map(comparable, lines))
         recency = partial(_recency, memory, {entry.pair for entry in ledger.entries().values()})
         _plan(result, memory, recency)
         try:
@@ -116,6 +117,8 @@ def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None
                     )
         if options.accepts and not result.was_interrupted:
             _accept(result)
+        matched = set(map(comparable, result.names))
+        result.unmatched = [line for line in dict.fromkeys(lines) if comparable(line) not in matched]
         with _noting_failure(result):
             update_ledger(ledger, result)
     except (Failed, InvalidInput, OSError) as error:
@@ -262,11 +265,16 @@ def _assignment(
 
 
 def _accept(result: SuiteResult) -> None:
-    names = {name for found in filter(result.can_fail, result.found) for name in found.names}
-    if new := sorted(names - result.accepted):
-        append_names(result.options.root / ACCEPTED, new)
-        result.accepted.update(new)
-        result.newly_accepted = len(new)
+    """Adds the names that the file lacks. Each comes with the worst finding that has it, so that the output
+    can show what is accepted."""
+    accepted, additions = set(result.accepted), []
+    for found in filter(result.can_fail, result.found):
+        if names := found.unaccepted(accepted):
+            accepted.update(map(comparable, names))
+            additions.append((found, names))
+    if additions:
+        append_names(result.options.root / ACCEPTED, sorted(name for _, names in additions for name in names))
+        result.accepted, result.newly_accepted = accepted, additions
 
 
 def update_ledger(ledger: Ledger, result: SuiteResult) -> None:
@@ -275,7 +283,8 @@ def update_ledger(ledger: Ledger, result: SuiteResult) -> None:
     of_pairs = {pair.name: result.results.get(pair.digest) for pair in result.pairs.chosen}
     seen = result.names
     for folder, entry in ledger.entries().items():
-        names = set(entry.cause.kinds if entry.cause else ()) - result.accepted
+        kinds = entry.cause.kinds if entry.cause else ()
+        names = {name for name in kinds if comparable(name) not in result.accepted}
         searched = of_pairs.get(entry.pair)
         is_searched = searched is not None and not (searched.gaps or searched.is_apart or searched.left)
         fate = ledger.settle(folder, bool(names & seen), is_searched) if names else "accepted"

@@ -211,7 +211,7 @@ class PairSearch:
                 self.result.unproved.setdefault(made.id, []).append(symptom)
                 continue
             self.result.found.append(symptom)
-            if self._accepted is not None and not self._accepted.issuperset(symptom.names):
+            if self._accepted is not None and not symptom.is_accepted(self._accepted):
                 self._ranking.failing.add(symptom.origin)
 
     def _note_code(self, played: Played) -> None:

@@ -6,6 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
+from stormcellar.harness.definitions.journey.names import comparable
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
 from stormcellar.harness.races.operations import Suite
 from stormcellar.harness.races.options import RaceOptions
@@ -40,7 +41,11 @@ class SuiteResult:
     results: dict[str, PairResult] = field(default_factory=dict)
     remembered: int = 0
     accepted: set[str] = field(default_factory=set)
-    newly_accepted: int = 0
+    """The lines of the user's file, in their `comparable` form."""
+    newly_accepted: list[tuple[Finding, list[str]]] = field(default_factory=list)
+    """The findings for which this command has added names to that file, each with these names."""
+    unmatched: list[str] = field(default_factory=list)
+    """The lines of that file that match nothing in this search."""
     error: str = ""
     why_not_kept: str = ""
     database: Choice = field(default=Choice("postgres", ""))
@@ -72,14 +77,14 @@ class SuiteResult:
     def found(self) -> list[Finding]:
         """All findings. The worst comes first."""
         everything = [found for result in self.results.values() for found in result.found]
-        return sorted(everything, key=lambda found: (found.harm, found.route, found.names))
+        return sorted(everything, key=lambda found: (found.severity, found.route, found.names))
 
     @property
     def new(self) -> list[Finding]:
         """The worst finding of each origin in each view, of those that are not accepted."""
         worst: dict[tuple[str, str], Finding] = {}
         for found in self.found:
-            if not self.accepted.issuperset(found.names):
+            if not found.is_accepted(self.accepted):
                 worst.setdefault((found.origin, found.route), found)
         return list(worst.values())
 
@@ -91,13 +96,20 @@ class SuiteResult:
 
     @property
     def names(self) -> set[str]:
-        """The names of all findings and symptoms."""
-        return {name for symptom in (*self.found, *self.unproved) for name in symptom.names}
+        """The present and the former names of all findings and symptoms."""
+        symptoms = *self.found, *self.unproved
+        return {name for symptom in symptoms for name in (*symptom.names, *symptom.former_names)}
+
+    @property
+    def accepted_names(self) -> set[str]:
+        """The names of findings and symptoms that the user's file accepts."""
+        matches = [symptom.matches(self.accepted) for symptom in (*self.found, *self.unproved)]
+        return {name for own in matches for name, lines in own.items() if lines}
 
     @property
     def settled(self) -> set[str]:
         """The names that need no proof."""
-        return self.accepted.union(*(found.names for found in self.found))
+        return self.accepted | {comparable(name) for found in self.found for name in found.names}
 
     @property
     def waiting(self) -> list[Pair]:
@@ -145,7 +157,7 @@ class SuiteResult:
         origins = {found.origin for found in self.new if not self.needs_own_proof(found)}
         for result in self.results.values():
             for id, symptoms in list(result.unproved.items()):
-                if not all(settled.issuperset(each.names) or each.origin in origins for each in symptoms):
+                if not all(each.is_accepted(settled) or each.origin in origins for each in symptoms):
                     result.undo(id)
 
     @property

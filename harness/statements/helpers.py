@@ -1,70 +1,88 @@
 """Tells an application's own database helpers from the lines that decide what is sent.
 
-Many applications send all statements through one function such as `fetch_one(sql)`. Its line is the innermost
-one outside the frameworks, but it is the same for every statement, and so it tells a reader nothing.
+Many applications send all statements through one function such as `fetch_one(sql)`, a generic repository, or
+a wrapper that counts them. Its line is the innermost one outside the frameworks, but it is the same for every
+statement, and so it tells a reader nothing. Such code works for any table, and so it names none.
 """
 
 from __future__ import annotations
 
-import ast
-import linecache
-import re
 from collections import defaultdict
-from collections.abc import Sequence
-from functools import lru_cache
+from collections.abc import Collection, Sequence
 from typing import Final
 
+from stormcellar.harness.statements.source_lines import module_of, nouns_of, source_line
 from stormcellar.harness.statements.step import Origin, Step
 
 SHAPES_MIN: Final = 3
-_SENDING: Final = re.compile(r"\.(?:execute\w*|fetch\w*|scalars?)\((?:\w+\()?(\w+)[,)]")
-"""A call whose statement is a variable."""
 
 
 def skip_helpers(steps: Sequence[Step]) -> None:
-    """Makes the origin of each step its innermost line outside of the helpers. A function is a helper if one
-    of its lines sends several kinds of statement, which depend on who has called it, or if it gets the
-    statement as an argument."""
+    """Makes the origin of each step its innermost line outside of the helpers.
+
+    That is the innermost function that names a table or a column of the statement. A `COMMIT` or a cascading
+    deletion has none, so it gets the innermost function that names any table of these steps. The last resort
+    is the outermost function, which is usually the view."""
+    busy = _busy_functions(steps)
+    nouns = {noun for step in steps if step.uses_tables for noun in nouns_of(step.shape)}
+    for step in steps:
+        if step.origin is None or not step.callers:
+            continue
+        lines = [line for line in stack_of(step) if not _passes_on(line)] or [step.callers[-1]]
+        knowing = [line for line in lines if _knows_statement(line, step)]
+        quiet = [line for line in lines if (line.file, line.function) not in busy]
+        likely = [line for line in quiet if _may_decide(line, step, nouns)]
+        deciding = (knowing or likely or lines[-1:])[0]
+        step.origin, *step.callers = lines[lines.index(deciding) :]
+
+
+def stack_of(step: Step) -> list[Origin]:
+    """The step's line and its callers, from the inside out."""
+    return [step.origin, *step.callers] if step.origin else []
+
+
+def is_wrapper(line: Origin) -> bool:
+    source = source_line(line)
+    return source is not None and source.is_wrapper
+
+
+def is_decided_at_origin(step: Step) -> bool:
+    """False if no function on its stack knows the statement, as when a framework commits after the view."""
+    return step.origin is not None and _knows_statement(step.origin, step)
+
+
+def function_of(line: Origin) -> str:
+    """A name such as `shop.views.Checkout.post`, which survives most edits of its file."""
+    source = source_line(line)
+    return f"{module_of(line.file)}.{source.function if source else line.function}"
+
+
+def _passes_on(line: Origin) -> bool:
+    source = source_line(line)
+    return source is not None and source.passes_on
+
+
+def _knows_statement(line: Origin, step: Step) -> bool:
+    source = source_line(line)
+    return step.uses_tables and source is not None and source.knows_statement(step.shape)
+
+
+def _may_decide(line: Origin, step: Step, nouns: Collection[str]) -> bool:
+    source = source_line(line)
+    return not step.uses_tables or source is None or source.knows_table(nouns)
+
+
+def _busy_functions(steps: Sequence[Step]) -> set[tuple[str, str]]:
+    """The files and functions with a line that sends several kinds of statement, which depend on who has
+    called it. That shows a helper without reading any source, and for any protocol."""
     sent = defaultdict[Origin, defaultdict[Origin, set[str]]](lambda: defaultdict(set))
     for step in steps:
-        if step.origin is not None and not step.is_chatter:
-            for line, caller in zip((step.origin, *step.callers), step.callers, strict=False):
+        if not step.is_chatter:
+            for line, caller in zip(stack_of(step), step.callers, strict=False):
                 sent[line][caller].add(step.shape)
-    helpers = {
+    return {
         (line.file, line.function)
         for line, by_caller in sent.items()
         if len(kinds := {frozenset(shapes) for shapes in by_caller.values()}) > 1
         if len(frozenset[str]().union(*kinds)) >= SHAPES_MIN
     }
-    helpers |= {(line.file, line.function) for line in sent if _sends_argument(line)}
-    overrides = set(filter(_is_override, sent))
-    for step in steps:
-        while step.origin and step.callers:
-            if (step.origin.file, step.origin.function) not in helpers and step.origin not in overrides:
-                break
-            step.origin, *step.callers = step.callers
-
-
-def _is_override(origin: Origin) -> bool:
-    """Whether a model's own `save` or `delete` only passes the call on to its ORM here."""
-    name = origin.function
-    return name in ("save", "delete") and f"super().{name}(" in linecache.getline(origin.file, origin.line)
-
-
-@lru_cache(1024)
-def _sends_argument(origin: Origin) -> bool:
-    """A shrunk run may have only one statement for each helper, so this reads the source."""
-    if (call := _SENDING.search(linecache.getline(origin.file, origin.line))) is None:
-        return False
-    try:
-        tree = ast.parse("".join(linecache.getlines(origin.file)))
-    except SyntaxError:  # it has been edited since the start
-        return False
-    functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
-    around = [
-        function for function in functions if function.lineno <= origin.line <= (function.end_lineno or 0)
-    ]
-    parameters = [
-        node for function in around for node in ast.walk(function.args) if isinstance(node, ast.arg)
-    ]
-    return any(parameter.arg == call[1] for parameter in parameters)

@@ -28,6 +28,9 @@ FROM_SERVICE: Final = "from-service."
 
 Kind = Literal["message", "sync", "fault"]
 
+CALLERS_MAX: Final = 4
+"""The innermost lines of a message, among which one is chosen."""
+
 
 class Payload(ABC):
     """What a step says. Few steps are ever shown, so subclasses decode their data only when asked."""
@@ -97,7 +100,8 @@ def encoded(steps: Collection[NodeStep], start_ns: int) -> bytes:
 
     def origin_of(step: NodeStep) -> Origin | None:
         """Skips a helper through which all kinds of message pass."""
-        return Origin(*min(step.origins, key=lambda origin: len(names[origin]))) if step.origins else None
+        nearest = step.origins[:CALLERS_MAX]
+        return Origin(*min(nearest, key=lambda origin: len(names[origin]))) if nearest else None
 
     return msgspec.json.Encoder().encode_lines(_stored(step, origin_of(step), start_ns) for step in steps)
 

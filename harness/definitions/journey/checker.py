@@ -18,6 +18,7 @@ from stormcellar.checkers.serial.facts import Facts
 from stormcellar.checkers.serial.findings import Harm, Judged, Needs, SerialAnomaly, Undecided
 from stormcellar.checkers.serial.judge import judge
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.definitions.journey.names import Name, as_line, comparable
 from stormcellar.harness.definitions.journey.survey import Survey
 
 NAME: Final = "journey"
@@ -72,11 +73,30 @@ class LikeOneAtATime:
                 }
                 yield Verdict(NAME, Status.INVALID, found.sentence, details, kinds=(found.name,))
 
+    def accepted_by(self, texts: Sequence[str], violation: Verdict, history: list[Op]) -> list[str]:
+        """Implements `Naming`."""
+        found = msgspec.convert(violation.details["finding"], SerialAnomaly)
+        lines = {comparable(text.removeprefix(f"{NAME}: ")): text for text in texts}
+        matches = [name.lines_in(lines.keys()) for name in names_in(history, found)]
+        return [lines[line] for line in sorted(set().union(*matches))] if all(matches) else []
+
     def had_name(self, text: str, violation: Verdict) -> bool:
         """Implements `Renaming`."""
         return is_old_name(
             text.removeprefix(f"{NAME}: "), msgspec.convert(violation.details["finding"], SerialAnomaly)
         )
+
+
+def names_in(history: Sequence[Op], found: SerialAnomaly) -> list[Name]:
+    """The names that accept a finding together. They have the route of the request that was held or
+    killed. A function would not do, because real processes do not show theirs."""
+    if not found.errors:
+        return [Name(as_line(found.name))]
+    facts = msgspec.convert(_result(history, "compare")["facts"], Facts)
+    overlapping = [span for span in facts.spans if any(map(span.overlaps, facts.spans))]
+    held = min(overlapping or facts.spans[-1:], key=lambda span: span.began, default=None)
+    where = f" in {facts.requests[held.position].route}" if held else ""
+    return [Name(as_line(f"{found.family}: {error}{where}"), found.name) for _, error in found.errors]
 
 
 def is_old_name(name: str, found: SerialAnomaly) -> bool:

@@ -21,6 +21,14 @@ class Itemizing(Protocol):
 
 
 @runtime_checkable
+class Naming(Protocol):
+    """A checker whose violations have names of their own, by which a file accepts them."""
+
+    def accepted_by(self, texts: Sequence[str], violation: Verdict, history: list[Op]) -> list[str]:
+        """The texts that accept the violation together. There are none if any of its names is missing."""
+
+
+@runtime_checkable
 class Renaming(Protocol):
     """A checker whose violations had other names in an earlier release."""
 
@@ -52,24 +60,34 @@ class _Accepting:
 
     def check(self, history: list[Op]) -> Verdict:
         found = self.checker.check(history)
-        if not isinstance(found, Verdict) or found.cause is None or (text := self._text_for(found)) is None:
+        if not isinstance(found, Verdict) or found.cause is None:
             return found
-        accepted = {text: Accepted(text, found.summary)}
+        if not (texts := self._texts_for(found, history)):
+            return found
+        accepted = {text: Accepted(text, found.summary) for text in texts}
         for item in self.checker.violations(history) if isinstance(self.checker, Itemizing) else ():
-            if (own := self._text_for(item)) is not None:
-                accepted.setdefault(own, Accepted(own, item.summary))
-            elif not (str(found.cause) in self.texts and found.cause.covers(item.cause)):
+            own = self._texts_for(item, history)
+            if not (own or (str(found.cause) in self.texts and found.cause.covers(item.cause))):
                 return item
+            for text in own:
+                accepted.setdefault(text, Accepted(text, item.summary))
         notes = (*accepted.values(), *found.notes)
-        if not _matches(text, found):
-            notes += (OutdatedName(text, found.kinds[0]),)
-        return Verdict(found.checker, Status.VALID, in_words(accepted[text]), notes=notes)
+        if not self._present_texts_for(found, history):
+            notes += (OutdatedName(texts[0], found.kinds[0]),)
+        return Verdict(found.checker, Status.VALID, in_words(accepted[texts[0]]), notes=notes)
 
-    def _text_for(self, found: Verdict) -> str | None:
-        texts = [text for text in self.texts if _matches(text, found)]
-        if isinstance(self.checker, Renaming):
-            texts += [text for text in self.texts if self.checker.had_name(text, found)]
-        return next(iter(texts), None)
+    def _texts_for(self, found: Verdict, history: list[Op]) -> list[str]:
+        texts = self._present_texts_for(found, history)
+        if not texts and isinstance(self.checker, Renaming):
+            return [text for text in self.texts if self.checker.had_name(text, found)][:1]
+        return texts
+
+    def _present_texts_for(self, found: Verdict, history: list[Op]) -> list[str]:
+        if isinstance(self.checker, Naming) and (
+            named := self.checker.accepted_by(self.texts, found, history)
+        ):
+            return named
+        return [text for text in self.texts if _matches(text, found)][:1]
 
 
 def _matches(text: str, found: Verdict) -> bool:
@@ -85,11 +103,11 @@ def accepted_in(verdict: Verdict) -> list[str]:
     return [part.summary for part in verdict.parts if first_of(Accepted, part.notes)]
 
 
-def needless(texts: Sequence[str], notes: Iterable[Note]) -> list[str]:
-    """The notes for the texts that have accepted nothing in a whole search."""
+def needless(texts: Sequence[str], notes: Iterable[Note], is_whole: bool = True) -> list[str]:
+    """The notes for the texts that have accepted nothing in a search. Unless that `is_whole`, a later try may
+    still need them."""
     needed = {note.text for note in notes if isinstance(note, Accepted)}
-    return [
-        f"no failure needed accept={text!r}, so you can remove it if the bug is fixed"
-        for text in texts
-        if text not in needed
-    ]
+    unused = [text for text in texts if text not in needed]
+    if not is_whole:
+        return [f"accept={text!r} has matched nothing so far, but some tries are left" for text in unused]
+    return [f"no failure needed accept={text!r}, so you can remove it if the bug is fixed" for text in unused]

@@ -147,7 +147,10 @@ def take_mails() -> list[Mail]:
 
 
 def saved_model(frame: FrameType | None) -> str:
-    """The name of the model, if the frame works for a `save()` without `update_fields`."""
+    """The name of the model, if the frame works for a `save()` without `update_fields`. The project's
+    own `execute_wrapper`s come first on the stack."""
+    while frame is not None and frame.f_code.co_name != "_execute_with_wrappers":
+        frame = frame.f_back
     while frame is not None and frame.f_globals.get("__name__", "").startswith("django.db."):
         if frame.f_code.co_name == "_save_table":
             return "" if frame.f_locals["update_fields"] else str(frame.f_locals["cls"].__name__)

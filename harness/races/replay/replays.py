@@ -24,6 +24,7 @@ from stormcellar.harness.definitions.journey.messages import RecordedRequest, Re
 from stormcellar.harness.races.replay.alarms import Alarms
 from stormcellar.harness.races.replay.messages import Answered, Capture, Ended, Order, Sent, Site
 from stormcellar.harness.races.replay.side_effects import SideEffects
+from stormcellar.harness.statements.helpers import is_wrapper, skip_helpers
 from stormcellar.harness.statements.recording import Decoded
 from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.harness.statements.step import Origin, Step
@@ -188,6 +189,7 @@ class Replays:
         for execution in killed:
             execution.ended_ns = self._clock.now
             execution.steps = [step for step in execution.steps if step.arrived_ns is not None]
+            skip_helpers(execution.steps)
             execution.on_end(None)
         self._gate.started(operation, operation)
         for ended in (operation, *(execution.operation for execution in killed)):
@@ -230,8 +232,8 @@ class Replays:
         text = sent.text
         content = Decoded(sql_text.masked(text), sql_text.shape(text))
         content.is_chatter = sql_text.is_chatter(text)
-        own = [frame for frame in sent.frames if self._is_own_file(frame[0])]
-        lines = [Origin(*frame) for frame in own or sent.frames]
+        lines = [line for line in map(Origin._make, sent.frames) if not is_wrapper(line)]
+        lines = [line for line in lines if self._is_own_file(line.file)] or lines
         who = APP, DB, _connection(execution, sent), self._database.store.protocol, execution.operation
         step = Step(*who, next(iter(lines), None), content, time.monotonic_ns(), callers=lines[1:])
         execution.steps.append(step)
@@ -258,6 +260,7 @@ class Replays:
         if ended.refusal:
             self.refusals.setdefault(execution.replay.capture.route, ended.refusal)
         self._running.remove(execution)
+        skip_helpers(execution.steps)
         execution.on_end(ended.response)
         self._gate.ended(execution.operation)
         if any(

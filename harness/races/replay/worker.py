@@ -15,6 +15,7 @@ from typing import Final
 
 from stormcellar.harness.definitions.journey.messages import Response
 from stormcellar.harness.races.replay import clients, for_django, guard, hook
+from stormcellar.harness.races.replay.assignments import Assignments
 from stormcellar.harness.races.replay.calls import Call, event_loop
 from stormcellar.harness.races.replay.for_sqlalchemy import Replaying
 from stormcellar.harness.races.replay.messages import Answered, Ended, Frame, Order, Sent, Site
@@ -45,6 +46,7 @@ class Worker:
         self._has_committed = False
         self._code: dict[int, CodeType] = {}
         self._sqlalchemy = Replaying()
+        self._assignments = Assignments(application_frames)
         if for_django.is_in_use():
             for_django.leave_test(site, self._errors.append)
         clients.watch(clients.Watcher())
@@ -63,6 +65,7 @@ class Worker:
     def _replay(self) -> Ended:
         self._errors.clear()
         self._code.clear()
+        self._assignments.clear()
         self._has_committed = False
         with ExitStack() as stack:
             if self._order.is_guest and for_django.is_in_use():
@@ -104,8 +107,9 @@ class Worker:
             yield
             return
         model = for_django.saved_model(sys._getframe(3)) if "UPDATE " in statement.sql else ""
+        frames = self._assignments.behind(statement.sql) or application_frames()
         with self._lock:
-            self._channel.send(Sent(connection, statement.text, application_frames(), model))
+            self._channel.send(Sent(connection, statement.text, frames, model))
             self._channel.recv()
         try:
             yield
@@ -131,7 +135,9 @@ def application_frames() -> tuple[Frame, ...]:
     """The asynchronous side of SQLAlchemy sends from a greenlet, whose parent has the application's stack."""
     greenlet = sys.modules.get("greenlet")
     parent = greenlet.getcurrent().parent if greenlet else None
-    return origins() or (origins(parent.gr_frame) if parent else ())
+    own = origins()
+    outer = origins(parent.gr_frame) if parent and parent.gr_frame else ()
+    return own if outer == own else own + outer
 
 
 @contextmanager

@@ -20,7 +20,7 @@ from stormcellar.checkers.serial.findings import Harm, SerialAnomaly
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
-from stormcellar.harness.definitions.journey.accepted import advice_on
+from stormcellar.harness.definitions.journey.accepted import Addition, additions, advice_on
 from stormcellar.harness.definitions.journey.checker import (
     NAME,
     LikeOneAtATime,
@@ -362,10 +362,11 @@ class JourneyPlanner(Planner):
         return [Cause(NAME, violation.kinds) for violation in violations]
 
     def rank(self, failed: Tried) -> tuple[int, ...]:
-        """Among findings of equal harm, one that spoils more tables comes first, and then a shorter try."""
+        """Among findings of equal harm, one that spoils more tables comes first. Next is one of two routes,
+        which shows more than a double click does, and then a shorter try."""
         if (found := _finding_of(failed)) is None:
-            return 0, 0, 0
-        return found.harm, -len(found.tables), len(failed.case.operations)
+            return 0, 0, 0, 0
+        return found.harm, -len(found.tables), -len(routes_in(failed.history)), len(failed.case.operations)
 
     def origin(self, failed: Tried) -> Hashable:
         """Is equal for findings of one kind that come from a hold at the same statement, in requests of the
@@ -391,8 +392,13 @@ class JourneyPlanner(Planner):
     def name_of(self, cause: Cause) -> str | None:
         return cause.kinds[0] if cause.checker == NAME else None
 
-    def advice(self, shown: Sequence[Cause | None], alike: Sequence[Cause | None]) -> list[str]:
-        return advice_on(self._workload.journey, shown, alike)
+    def additions(
+        self, shown: Iterable[tuple[Sequence[Op], Cause]], others: Iterable[Sequence[Op]]
+    ) -> list[Addition]:
+        return additions(self._workload.journey, shown, others)
+
+    def advice(self, lacking: Sequence[Addition]) -> list[str]:
+        return advice_on(self._workload.journey, lacking)
 
 
 def _finding_of(failed: Tried) -> SerialAnomaly | None:

@@ -13,6 +13,7 @@ from stormcellar.checkers.notes import Note
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.definitions.journey.accepted import Addition
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried, Tries
@@ -52,7 +53,7 @@ class Planner(ABC):
     keeps_going = True
     """Whether the search continues after a failure, unless the user says otherwise."""
     accepted_file: Path | None = None
-    """The file in which the user accepts findings, one `name_of` on each line."""
+    """The file in which the user accepts findings, with one name on each line."""
 
     def __init__(self, allowed: Allowed) -> None:
         self.allowed = allowed
@@ -146,9 +147,15 @@ class Planner(ABC):
         """The line that accepts a finding in `accepted_file`, if it can be accepted there."""
         return None
 
-    def advice(self, shown: Sequence[Cause | None], alike: Sequence[Cause | None]) -> list[str]:
-        """Says how to accept the failures. `alike` were not shown, because they have the origin of another
-        one."""
+    def additions(
+        self, shown: Iterable[tuple[Sequence[Op], Cause]], others: Iterable[Sequence[Op]]
+    ) -> list[Addition]:
+        """What `accepted_file` lacks for the failures with these histories. The `others` were not shown,
+        because they have the origin of another one."""
+        return []
+
+    def advice(self, lacking: Sequence[Addition]) -> list[str]:
+        """Says how to accept the failures."""
         return []
 
     def add(self, task: Look | Attempt, place: int = 0) -> None:

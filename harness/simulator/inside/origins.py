@@ -30,8 +30,8 @@ _ENTRIES = (
 """The modules that call the application. The frames outside them have only started a server or passed a
 request on, so they are not the cause of what a framework sends by itself."""
 WAITERS_MAX = 20
-FRAMES_MAX = 4
-"""The innermost frames may be those of a helper (`statements/helpers.py`)."""
+FRAMES_MAX = 16
+"""The innermost frames may be those of wrappers and helpers (`statements/helpers.py`)."""
 
 Role = Literal["application", "framework", "entry"]
 

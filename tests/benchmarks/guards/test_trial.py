@@ -132,7 +132,7 @@ def test_removed_lock_is_found(tmp_path, monkeypatch, capsys):
     assert main([*options, *command]) == 0
     results = read(path)
     lock, untested = (outcome_of(case, results.versions["now"]) for case in results.cases)
-    assert lock == ("found", "race: pages.visits in POST /visit")
+    assert lock == ("found", "race: pages.visits too low in app.visit")
     assert untested.verdict == "no test"
     assert results.cases[0].selection.all == ["test_app.py::test_visit"]
     assert {file.name: file.read_text() for file in folder.iterdir()} == files

@@ -44,6 +44,29 @@ def test_profile(path):
     apps.flask.test_client().post(path)
     execute("DROP TABLE profiles")
 """
+ONE_ROUTE = """
+import apps, flask, pytest
+
+def once(counter):
+    counter.value += 1
+
+def twice(counter):
+    counter.value += 2
+
+@apps.flask.post("/api")
+def api():
+    globals()[flask.request.json["operation"]](apps.scoped.get(apps.Counter, 1))
+    apps.scoped.commit()
+    return ""
+
+@pytest.mark.parametrize("operation", ["once", "twice"])
+def test_api(operation):
+    apps.Base.metadata.drop_all(apps.engine)
+    apps.Base.metadata.create_all(apps.engine)
+    with apps.engine.begin() as connection:
+        connection.execute(apps.Counter.__table__.insert().values(id=1))
+    apps.flask.test_client().post("/api", json={"operation": operation})
+"""
 VALUE_OF_PROCESS = """
 import apps, os
 from sqlalchemy import text
@@ -300,10 +323,10 @@ def test_django_races_guard_ci() -> None:
     assert "continues an earlier search" in run(f"{command} --races-accept", 0, BUG="1")
     accepted = Path("races-accepted.txt")
     assert accepted.read_text().splitlines() == [
-        "race: box_show.is_cancelled in POST /move/<int:id>",
-        "race: box_till.cents in POST /pay",
-        "race: extra row in box_ticket in POST /buy/<int:id>",
-        "race: extra row in outbox in POST /buy/<int:id>",
+        "race: box_show.is_cancelled overwritten in box.views.move",
+        "race: box_till.cents too low in box.views.pay",
+        "race: extra row in box_ticket in box.views.buy",
+        "race: extra row in outbox in box.views.buy",
     ]
 
     accepted.write_text(accepted.read_text().partition("\n")[2])
@@ -337,9 +360,21 @@ def test_accepted_race_hides_no_other() -> None:
     """Both races are at the same statement of the same view."""
     copy("counters")
     Path("test_profile.py").write_text(TWO_LOST_COLUMNS)
-    assert "1 has tries that wait" in run("python -m pytest --races", 1)
-    Path("races-accepted.txt").write_text("race: profiles.visits in POST /visit")
     assert "credit is 0 instead of 1" in run("python -m pytest --races", 1)
+    Path("races-accepted.txt").write_text("Race: profiles.visits in POST /visit\nrace: gone")
+    output = run("python -m pytest --races", 1)
+    assert "credit is 0 instead of 1" in output
+    assert 'No finding matches 1 line of races-accepted.txt: "race: gone".' in output
+
+
+def test_operations_of_one_route_stay_apart() -> None:
+    """No statement has an operation on its stack, because the dispatcher reads and commits."""
+    copy("counters")
+    Path("test_api.py").write_text(ONE_ROUTE)
+    output = run("python -m pytest --races-db sqlite -k once --races-accept", 0)
+    assert "value is 1 instead of 2" in output.partition("ACCEPTED 1: ")[2]
+    assert Path("races-accepted.txt").read_text() == "race: counters.value too low in test_api.api > once\n"
+    assert "> twice (test_api.py:" in run("python -m pytest --races-db sqlite", 1)
 
 
 def test_value_of_process_is_no_race() -> None:
@@ -348,7 +383,7 @@ def test_value_of_process_is_no_race() -> None:
     Path("test_visit.py").write_text(VALUE_OF_PROCESS)
     assert "Covered: 1 of 1 pair" in run("python -m pytest --races", 0, BUG="")
     run("python -m pytest --races-accept", 0, BUG="1")
-    assert Path("races-accepted.txt").read_text() == "race: pages.visits in POST /visit\n"
+    assert Path("races-accepted.txt").read_text() == "race: pages.visits too low in test_visit.visit\n"
 
 
 def test_change_reaches_overlapping_path() -> None:
@@ -454,7 +489,7 @@ def test_asyncpg_leaves_developers_server(tmp_path_factory: pytest.TempPathFacto
         assert "Covered: 3 of 3 pairs" in run("python -m pytest checks.py --races-accept", 0, URL=url)
         with closing(PostgresClient(login)) as client:
             assert not client.texts("SELECT * FROM wallets")
-    assert Path("races-accepted.txt").read_text() == "race: wallets.cents in POST /careless\n"
+    assert Path("races-accepted.txt").read_text() == "race: wallets.cents too low in checks.careless\n"
 
 
 def test_tests_run_only_once() -> None:

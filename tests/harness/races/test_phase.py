@@ -3,6 +3,7 @@
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import asdict, replace
 
 from stormcellar.checkers.serial.findings import Harm
 from stormcellar.harness.core.interfaces.progress import Progress, showing
@@ -61,8 +62,8 @@ class Command:
             self.now_s += 1
             if isinstance(each, Symptom) and (yield each) == PROVE:
                 self.proved.append(each)
-                details = (), "n is 1 instead of 2", Explanation("")
-                found.append(Finding("race", each.names, each.cause, each.route, each.harm, *details))
+                details = {"parties": (), "difference": "n is 1 instead of 2", "explanation": Explanation("")}
+                found.append(Finding(**asdict(each), **details))
                 yield Proof(found[-1:])
             repeated = 10 * novelties[:number].count(Novelty.REPETITION)
             yield Report(PairResult("pair", number, [*found]), next(iter(novelties[number:]), None), repeated)
@@ -91,6 +92,13 @@ def test_each_cause_is_proved_once(monkeypatch, tmp_path):
     command = Command(monkeypatch, tmp_path, [first, symptom("pay"), other, worse]).run()
     assert command.proved == [first, other, worse]
     assert "Found n in buy: n is 1 instead of 2" in command.printed[0]
+
+
+def test_two_requests_outrank_double_click(monkeypatch, tmp_path):
+    double_click = replace(symptom(), is_double_click=True)
+    command = Command(monkeypatch, tmp_path, [double_click, symptom(), symptom()]).run()
+    assert command.proved == [double_click, symptom()]
+    assert [found.is_double_click for found in command.result.failing] == [False]
 
 
 def test_interrupt_keeps_printed_finding(monkeypatch, tmp_path):

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from stormcellar.checkers.serial.findings import Harm
 from stormcellar.errors import InvalidInput
@@ -29,7 +30,7 @@ from stormcellar.harness.races.replay.databases.choice import KINDS, choose
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.races.rerun import Command
 from stormcellar.harness.races.results import CHANGED, Finding, PairResult, Party, Symptom
-from stormcellar.harness.races.search import update_ledger
+from stormcellar.harness.races.search import _accept, update_ledger
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.search.fingerprint import Fingerprint
 from stormcellar.harness.search.ledger import Ledger
@@ -189,6 +190,20 @@ def test_accepted_column_hides_no_other(tmp_path: Path) -> None:
     result.accepted = {"views"}
     assert result.exit_code == 1
     assert "  not accepted: credit" in Output(result, "pytest").lines()
+
+
+def test_accepting_shows_every_finding(tmp_path: Path) -> None:
+    result = result_with(tmp_path, "race: a.n too low in app.buy", accepts=True)
+    [searched] = result.results.values()
+    for number in range(30):
+        names = f"race: a.n{number} too low in app.buy", "race: a.n too low in app.buy"
+        searched.found.append(replace(searched.found[0], names=names, difference=f"n{number} is wrong"))
+    _accept(result)
+    lines = Output(result, "pytest").lines()
+    assert result.exit_code == 0
+    assert all(f"  result: n{number} is wrong" in lines for number in range(30))
+    shown = [line.removeprefix("  name: ") for line in lines if line.startswith("  name: ")]
+    assert sorted(shown) == (tmp_path / "races-accepted.txt").read_text().splitlines()
 
 
 @pytest.mark.parametrize(

@@ -34,6 +34,11 @@ class StaleRead(NamedTuple):
     own: Touch | None
 
     @property
+    def is_of_own_row(self) -> bool:
+        """Whether the reader later writes the very row whose change it has missed."""
+        return self.own is not None and self.own.is_same(self.change)
+
+    @property
     def cause(self) -> RaceCause:
         columns = (self.own or self.change).access.columns
         return RaceCause(self.read.access.name, tuple(sorted(self.read.access.rows)), tuple(sorted(columns)))

@@ -13,7 +13,7 @@ from functools import partial
 from itertools import combinations, islice, permutations
 from typing import Final, NamedTuple
 
-from stormcellar.harness.one_run.report.explanation import remedies
+from stormcellar.harness.one_run.report.explanation import remedies, remedy_choice
 from stormcellar.harness.one_run.report.explanation.causes import Blame, likeliest_first, stale_reads
 from stormcellar.harness.one_run.report.explanation.jobs import Job
 from stormcellar.harness.one_run.report.explanation.remedies import in_users_words
@@ -202,8 +202,12 @@ def _only_writes_back(read: Touch, other: Touch, write: Touch) -> bool:
 def _lost_update(scene: Scene, read: Touch, other: Touch, write: Touch) -> Pattern:
     subject, is_sql = read.describe(write), read.step.uses_tables
     is_whole_row = is_sql and _only_writes_back(read, other, write)
-    remedy = remedies.SAVE_CHANGES if is_whole_row else remedies.LOCK_ROW
-    is_save = is_whole_row and remedies.framework_of((read.step, write.step)) == "Django"
+    if is_whole_row:
+        remedy = remedy_choice.for_written_back(scene, read, write)
+    else:
+        remedy = remedy_choice.for_stale_read(scene, read, other) if is_sql else remedies.IN_ONE_SCRIPT
+    is_django = remedies.framework_of((read.step, write.step)) == "Django"
+    is_save = is_whole_row and is_django and remedy_choice.saves_whole_row(read, write)
     how = ", because save() writes the whole row" if is_save else ""
     return Pattern(
         "lost update",
@@ -214,9 +218,7 @@ def _lost_update(scene: Scene, read: Touch, other: Touch, write: Touch) -> Patte
             f"{name(read.step)} read {subject}, {name(other.step)} changed it, and {name(write.step)} then "
             f"overwrote that change without having seen it{how}."
         ),
-        in_users_words(remedy, (read.step, write.step))
-        if is_sql
-        else "Use one atomic command such as INCR, a Lua script, or WATCH and MULTI.",
+        remedy,
         write.access.name,
         _winner_first(scene, read, write, _read_before(scene, other), other),
         is_whole_row=is_whole_row,
@@ -232,18 +234,25 @@ def _checks_then_inserts(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pat
     ]
     for (read, write), (other_read, other_write) in permutations(pairs, 2):
         is_race = scene.actor(read.step) != scene.actor(other_read.step) and read.is_same(other_read)
-        is_unhandled = other_write.step.error == UNIQUE_VIOLATION and not _is_handled(scene, other_write.step)
+        is_unhandled = other_write.step.error == UNIQUE_VIOLATION and not _is_handled(scene, other_write)
         is_done = is_unhandled or (other_write.changes and scene.commit(other_write.step))
         are_blind = scene.misses(other_read.step, write.step) and scene.misses(read.step, other_write.step)
         if is_race and is_done and are_blind and write.changes and scene.commit(write.step):
             yield _check_then_insert(scene, read, write, other_read, other_write)
 
 
-def _is_handled(scene: Scene, failed: Step) -> bool:
-    """Whether the step's request still got a proper response, such as 409, so that the bug is elsewhere."""
-    return failed.operation is not None and any(
-        (it.operation, it.sender, it.protocol) == (failed.operation, CLIENTS, "http")
-        and it.result[:1] in [*"234"]
+def _is_handled(scene: Scene, failed: Touch) -> bool:
+    """Whether the request has used the table again, or still got a proper response, such as 409, so that the
+    bug is elsewhere."""
+    operation = failed.step.operation
+    if operation is None:
+        return False
+    touches = scene.by_name[failed.step.receiver, failed.access.name]
+    later = [
+        it.step for it in touches if it.step.operation == operation and scene.precedes(failed.step, it.step)
+    ]
+    return any(not step.has_failed for step in later) or any(
+        (it.operation, it.sender, it.protocol) == (operation, CLIENTS, "http") and it.result[:1] in [*"234"]
         for it in scene.steps
     )
 
@@ -252,7 +261,6 @@ def _check_then_insert(
     scene: Scene, read: Touch, write: Touch, other_read: Touch, other_write: Touch
 ) -> Pattern:
     subject, was_refused = read.describe(other_read), other_write.step.has_failed
-    own = [step for step in scene.steps if scene.actor(step) == scene.actor(other_read.step)]
     return Pattern(
         "check then insert",
         "two inserts of",
@@ -262,18 +270,10 @@ def _check_then_insert(
             f"{_both(name, read.step, other_read.step)} each found no row in {subject}, and then each "
             f"of them {'tried to insert' if was_refused else 'inserted'} one."
         ),
-        in_users_words(remedies.HANDLE_DUPLICATE if was_refused else _against_duplicates(other_read), own),
+        remedy_choice.for_second_insert(scene, other_read, other_write),
         write.access.name,
         _winner_first(scene, read, write, other_read, other_write),
     )
-
-
-def _against_duplicates(check: Touch) -> remedies.Remedy:
-    """A check that lists all rows of one parent, such as the payments of an order, may allow several."""
-    columns = list(check.access.rows)
-    is_of_parent = len(columns) == 1 and columns[0].endswith("_id")
-    lists_all = is_of_parent and "LIMIT" not in check.step.shape.upper()
-    return remedies.LOCK_SHARED_ROW if lists_all else remedies.ADD_INDEX
 
 
 def _winner_first(
@@ -334,7 +334,7 @@ def _write_skew(scene: Scene, read: Touch, write: Touch, other_read: Touch, othe
             f"{_both(name, read.step, other_read.step)} both read {subject}. Each of them then wrote another "
             "row, which would have changed what the other one had read."
         ),
-        in_users_words(remedies.LOCK_SHARED_ROW, (read.step, write.step)),
+        remedy_choice.for_shared_row(scene, read),
         write.access.name,
         _winner_first(scene, read, write, other_read, other_write),
     )
@@ -346,14 +346,6 @@ def _stale_read(scene: Scene, blame: Blame, spoiled: Collection[str]) -> Pattern
     of_reader = [touch for touch in scene.touches if scene.actor(touch.step) == scene.actor(read.step)]
     later = [touch for touch in of_reader if touch.changes and scene.precedes(read.step, touch.step)]
     act = own or next((touch for touch in later if touch.access.name in spoiled), None)
-    steps = [touch.step for touch in of_reader]
-    if blame.model:
-        remedy = in_users_words(remedies.SAVE_CHANGES, steps)
-    elif change.access.use == "insert":
-        remedy = in_users_words(remedies.LOCK_SHARED_ROW, steps)
-        remedy += " Against duplicates, a unique constraint works, too."
-    else:
-        remedy = in_users_words(remedies.LOCK_ROW, steps)
     return Pattern(
         "stale read",
         "a stale read of",
@@ -363,7 +355,7 @@ def _stale_read(scene: Scene, blame: Blame, spoiled: Collection[str]) -> Pattern
             f"{name(read.step)} read {subject} before {name(change.step)}'s change was committed, and then "
             "acted on what it had read."
         ),
-        remedy,
+        remedy_choice.for_stale_read(scene, read, change),
         read.access.name,
         _after_commit(scene, change.step, read.step),
     )
@@ -426,8 +418,8 @@ def _repeated_changes(scene: Scene, touches: Sequence[Touch], jobs: Sequence[Job
     ]
     for first, second in combinations(scene.compared(adding), 2):
         if _is_retry(scene, first.step, second.step, jobs):
-            remedy = "Store the id of the request or job with its effect, under a unique index."
-            yield _repetition(first.step, second.step, "a repeated change of", first.describe(second), remedy)
+            subject = first.describe(second)
+            yield _repetition(first.step, second.step, "a repeated change of", subject, remedies.STORE_ID)
 
 
 def _repeated_calls(scene: Scene, jobs: Sequence[Job]) -> Iterator[Pattern]:
@@ -463,13 +455,17 @@ def _repetition(first: Step, second: Step, phrase: str, subject: str, remedy: st
 def _deadlocks(scene: Scene) -> Iterator[Pattern]:
     for victim in scene.steps:
         if victim.error == DEADLOCK and victim.answered_ns is not None:
-            waiting = [
+            end_ns = victim.answered_ns
+            meanwhile = [
                 step
                 for step in scene.steps
                 if step.receiver == victim.receiver and footprint(step).writes
-                if time_of(step) < victim.answered_ns <= (step.answered_ns or victim.answered_ns)
+                if time_of(step) < end_ns and time_of(victim) <= (step.answered_ns or end_ns)
             ]
-            yield _deadlock(victim, _cycle(scene, victim, waiting), _victim_last(scene, victim, waiting))
+            waiting = [step for step in meanwhile if end_ns <= (step.answered_ns or end_ns)]
+            # Between real processes, the survivor's response may overtake the victim's error.
+            cycle = _cycle(scene, victim, waiting) or _cycle(scene, victim, meanwhile)
+            yield _deadlock(victim, cycle, _victim_last(scene, victim, waiting))
 
 
 def _victim_last(scene: Scene, victim: Step, waiting: Sequence[Step]) -> Order | None:
@@ -506,7 +502,7 @@ def _deadlock(victim: Step, cycle: Sequence[tuple[Step, Touch]], order: Order | 
 
     names = ", ".join(dict.fromkeys(held.access.name for _, held in cycle))
     steps = [victim, *(each for step, held in cycle for each in (step, held.step))]
-    remedy = in_users_words(remedies.ORDER_LOCKS, steps)
+    remedy = in_users_words(remedies.ORDER_LOCKS if cycle else remedies.RETRY, steps)
     return Pattern(
         "deadlock", "a deadlock in", names or victim.receiver, steps, account, remedy, victim.receiver, order
     )

@@ -14,29 +14,51 @@ Remedy = Mapping[Framework, str]
 """The empty name stands for plain SQL, and for a framework that we do not recognize."""
 
 LOCK_ROW: Final[Remedy] = {
-    "": "Read the row with SELECT ... FOR UPDATE, or compute the new value in the UPDATE itself.",
-    "Django": "Read the row with select_for_update() in transaction.atomic(), or update it with F().",
-    "SQLAlchemy": "Read the row with with_for_update(), or assign an expression of the column.",
-    "ActiveRecord": "Read and change the row within with_lock, or add a lock_version column.",
-    "Sequelize": "Read the row with { transaction, lock: true }, or use increment() or decrement().",
+    "": "Wherever you check or change the row, read it with SELECT ... FOR UPDATE, in the transaction that "
+    "writes.",
+    "Django": "Wherever you check or change the row, read it with select_for_update(), in the "
+    "transaction.atomic() that writes.",
+    "SQLAlchemy": "Wherever you check or change the row, read it with with_for_update(), and only commit "
+    "after the write.",
+    "ActiveRecord": "Wherever you check or change the row, do both within its with_lock.",
+    "Sequelize": "Wherever you check or change the row, read it with { transaction, lock: true }, and write "
+    "in that transaction.",
+}
+IN_ORDER: Final[Remedy] = {"": "Lock several rows in the order of their ids, or they can deadlock."}
+WITHOUT_JOIN: Final[Remedy] = {
+    "": "An outer join cannot be locked, so name the table with FOR UPDATE OF.",
+    "Django": 'An outer join cannot be locked, so pass of=["self"].',
+    "SQLAlchemy": "An outer join cannot be locked, so name the model with of=.",
+}
+LOCK_EARLIER: Final[Remedy] = {
+    "": "The lock ({lock}) comes after the read ({read}), so it protects nothing. Take it first, and read "
+    "while you hold it."
 }
 SAVE_CHANGES: Final[Remedy] = {
     "": "Write only the columns that have changed.",
     "Django": "Use save(update_fields=[...]).",
 }
+WRITE_FEWER: Final[Remedy] = {"": "Leave the columns that keep their value out of the write."}
 LOCK_AS_WELL: Final[Remedy] = {
-    "": "If a new value depends on the old row, also read it with SELECT ... FOR UPDATE.",
-    "Django": "If a new value depends on the old row, also use select_for_update().",
+    "": "If a check or a new value depends on the old row, also read it with SELECT ... FOR UPDATE in the "
+    "same transaction.",
+    "Django": "If a check or a new value depends on the old row, also read it with select_for_update() in "
+    "transaction.atomic().",
 }
 LOCK_DATABASE_AS_WELL: Final[Remedy] = {
-    "": "If a new value depends on the old row, also use an IMMEDIATE transaction."
+    "": "If a check or a new value depends on the old row, also read and write in one IMMEDIATE transaction."
 }
 ADD_INDEX: Final[Remedy] = {
-    "": "Add a unique index, and handle its violation, for example with INSERT ... ON CONFLICT.",
-    "Django": "Add a UniqueConstraint, and use get_or_create() or catch IntegrityError.",
-    "SQLAlchemy": "Add a UniqueConstraint, and catch IntegrityError around begin_nested().",
-    "ActiveRecord": "Add a unique index, and use create_or_find_by or rescue RecordNotUnique.",
-    "Sequelize": "Add a unique index, and use findOrCreate() or catch UniqueConstraintError.",
+    "": "Add a unique index on ({columns}). The second insert then fails, which must be handled, as INSERT "
+    "... ON CONFLICT does.",
+    "Django": "Add a UniqueConstraint on ({columns}). The second insert then raises IntegrityError, which "
+    "must be handled, as get_or_create() does.",
+    "SQLAlchemy": "Add a UniqueConstraint on ({columns}). The second insert then raises IntegrityError, "
+    "which must be caught and rolled back.",
+    "ActiveRecord": "Add a unique index on ({columns}). The second insert then raises RecordNotUnique, which "
+    "must be handled, as create_or_find_by does.",
+    "Sequelize": "Add a unique index on ({columns}). The second insert then throws UniqueConstraintError, "
+    "which must be handled, as findOrCreate() does.",
 }
 HANDLE_DUPLICATE: Final[Remedy] = {
     "": "Handle the violation of the unique index, for example with INSERT ... ON CONFLICT.",
@@ -46,13 +68,25 @@ HANDLE_DUPLICATE: Final[Remedy] = {
     "Sequelize": "Use findOrCreate(), or catch UniqueConstraintError.",
 }
 LOCK_SHARED_ROW: Final[Remedy] = {
-    "": "Lock a row that both share with SELECT ... FOR UPDATE, or use SERIALIZABLE and retry.",
-    "Django": "First lock a row that both share, with select_for_update() in transaction.atomic().",
-    "SQLAlchemy": "First lock a row that both share, with with_for_update().",
-    "ActiveRecord": "Check and write within with_lock of a row that both share.",
-    "Sequelize": "First lock a row that both share, with { transaction, lock: true }.",
+    "": "First of all, lock a row that both requests share, such as the parent, with SELECT ... FOR "
+    "UPDATE in the transaction that writes.",
+    "Django": "First of all, lock a row that both requests share, such as the parent, with "
+    "select_for_update() in the transaction.atomic() that writes.",
+    "SQLAlchemy": "First of all, lock a row that both requests share, such as the parent, with "
+    "with_for_update(), and only commit after the write.",
+    "ActiveRecord": "Read and write within with_lock of a row that both requests share, such as the parent.",
+    "Sequelize": "First of all, lock a row that both requests share, such as the parent, with "
+    "{ transaction, lock: true }, and read and write in that transaction.",
 }
+LOCK_SAME_ROW: Final[Remedy] = {
+    "": "The present lock does not keep the two requests apart. Both must lock the same row before the read, "
+    "and hold it until the write is committed."
+}
+WITHOUT_SHARED_ROW: Final = "If they share none, use SERIALIZABLE and retry."
+WITH_SNAPSHOT: Final = "Lock before any other read, because that fixes the snapshot of REPEATABLE READ."
 ORDER_LOCKS: Final[Remedy] = {"": "Take the locks in the same order everywhere, or retry the transaction."}
+RETRY: Final[Remedy] = {"": "Retry the aborted transaction from its beginning."}
+"""For a deadlock whose locks the statements do not show, such as those of foreign keys."""
 LOCK_DATABASE: Final[Remedy] = {
     "": "Read and write in one transaction that starts with BEGIN IMMEDIATE.",
     "Django": 'Read and write in one transaction.atomic(), with "transaction_mode": "IMMEDIATE" in OPTIONS.',
@@ -65,6 +99,11 @@ SEND_AFTER_COMMIT: Final[Remedy] = {
     "ActiveRecord": "Send the task in after_commit, or through an outbox table.",
     "Sequelize": "Send the task in transaction.afterCommit(), or through an outbox table.",
 }
+IN_ONE_SCRIPT: Final = "Read, check and write the key in one Lua script, or use WATCH and MULTI, and retry."
+STORE_ID: Final = (
+    "Store the id of the request or job under a unique index, in the transaction of its effect, and skip "
+    "the effect if the id is there."
+)
 
 _HANDWRITING: Final[Mapping[Framework, re.Pattern[str]]] = {
     "ActiveRecord": re.compile(r'^SELECT (?:"\w+"\.\*|1 AS one) FROM "\w+" WHERE '),
@@ -76,18 +115,24 @@ _QUOTED_COLUMNS: Final = re.compile(r'SELECT ("\w+")\."\w+".* FROM \1 ')
 """Of the ORMs for Python, only Django writes this."""
 
 
-def in_users_words(remedy: Remedy, steps: Sequence[Step]) -> str:
-    lacks_row_locks = any(step.store and not step.store.has_row_locks for step in steps)
-    if lacks_row_locks and remedy in (LOCK_ROW, LOCK_SHARED_ROW, ORDER_LOCKS):
-        remedy = LOCK_DATABASE
-    text = remedy.get(framework_of(steps), remedy[""])
-    if remedy is SAVE_CHANGES:
-        text += " " + in_users_words(LOCK_DATABASE_AS_WELL if lacks_row_locks else LOCK_AS_WELL, steps)
-    for store in {step.store for step in steps if step.store}:
-        for usual, own in store.spellings:
-            text = text.replace(usual, own)
-        if store.has_snapshots and remedy is LOCK_SHARED_ROW:
-            text += " Lock before any other read, because that fixes the snapshot of REPEATABLE READ."
+def in_users_words(remedy: Remedy, steps: Sequence[Step], details: Sequence[Remedy] = ()) -> str:
+    """`details` are further sentences about the locks of rows."""
+    stores = {step.store for step in steps if step.store}
+    lacks_row_locks = any(not store.has_row_locks for store in stores)
+    if lacks_row_locks and remedy in (LOCK_ROW, LOCK_SHARED_ROW, LOCK_SAME_ROW, ORDER_LOCKS, RETRY):
+        remedy, details = LOCK_DATABASE, ()
+    if remedy in (SAVE_CHANGES, WRITE_FEWER):
+        details = [LOCK_DATABASE_AS_WELL if lacks_row_locks else LOCK_AS_WELL]
+    framework = framework_of(steps)
+    sentences = [each.get(framework, each[""]) for each in (remedy, *details)]
+    if remedy in (LOCK_SHARED_ROW, LOCK_SAME_ROW):
+        sentences.append(WITHOUT_SHARED_ROW)
+    takes_lock = remedy in (LOCK_ROW, LOCK_EARLIER, LOCK_SHARED_ROW, LOCK_SAME_ROW)
+    if takes_lock and any(store.has_snapshots for store in stores):
+        sentences.append(WITH_SNAPSHOT)
+    text = " ".join(sentences)
+    for usual, own in (spelling for store in stores for spelling in store.spellings):
+        text = text.replace(usual, own)
     return text
 
 

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Final
 
+from stormcellar.escape import brief
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
 from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.harness.statements.step import Step
@@ -47,6 +48,15 @@ def changed_columns(read: Step, write: Step) -> set[str] | None:
         return None
     renewed = {column for column in after if _TIME.match(after[column]) and before[column] != ("null",)}
     return {column for column, value in after.items() if before[column] != (value,)} - renewed
+
+
+def contradiction(read: Step, first: Step, second: Step) -> str:
+    """Says that two updates have changed one column that was read to different values, if they have."""
+    earlier, later = assigned(first), assigned(second)
+    for column in sorted((changed_columns(read, first) or set()) & (changed_columns(read, second) or set())):
+        if earlier[column] != later[column] and not _TIME.match(later[column]):
+            return f"{column} was set to both {brief(earlier[column])} and {brief(later[column])}"
+    return ""
 
 
 def assigned(update: Step) -> dict[str, str]:

@@ -77,7 +77,10 @@ def legend(explanation: Explanation) -> str:
     )
     sentences = [f"* marks the statements that {marked}."]
     sentences = sentences * ("contested" in marks) + ["! marks what a fault hit."] * ("struck" in marks)
-    sentences += [f"For {enumerated(left_out)}, see {STATEMENTS_FILE}."] * bool(left_out)
+    if left_out and explanation.has_statements_file:
+        sentences.append(f"For {enumerated(left_out)}, see {STATEMENTS_FILE}.")
+    elif left_out:
+        sentences.append(f"Left out: {enumerated(left_out)}.")
     return " ".join([*sentences, explanation.footnote]).strip()
 
 

@@ -100,3 +100,5 @@ class Explanation:
     """The patterns that are not named because they have not been tested, the likeliest first."""
     footnote: str = ""
     """Says what else has no row."""
+    has_statements_file: bool = True
+    """Whether a run's directory lists all statements."""

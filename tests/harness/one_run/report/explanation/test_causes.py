@@ -131,9 +131,51 @@ def test_session_explains_no_deadlock():
     assert race_cause(race("sessions.seen", then=DEADLOCK.lstrip())) is None
 
 
-@pytest.mark.parametrize(("column", "remedy"), [("mail", "unique index"), ("order_id", "Lock a row")])
-def test_rows_of_a_parent_may_repeat(column, remedy):
-    assert remedy in explained(CHECK_THEN_INSERT.replace("mail", column)).diagnosis.remedy
+@pytest.mark.parametrize(
+    ("check", "result", "is_unique"),
+    [
+        ("SELECT id FROM t WHERE mail = 'a'", "no rows", True),
+        ("SELECT 1 FROM t WHERE order_id = 1 LIMIT 1", "no rows", True),
+        ("SELECT id FROM t WHERE order_id = 1", "no rows", False),
+        ('SELECT count(*) AS "count" FROM t WHERE "EventId" = 1', "(0)", False),
+        ("SELECT count(*) FROM t WHERE mail = 'a' AND n = 1", "(0)", False),
+        ("SELECT 1 FROM t WHERE mail = 'a' AND n < 5 LIMIT 1", "no rows", False),
+        ("SELECT n FROM t WHERE order_id = 1 ORDER BY n DESC LIMIT 1", "no rows", False),
+        ("SELECT 1 FROM t WHERE mail = 'a' AND status = 'open' LIMIT 1", "no rows", False),
+    ],
+)
+def test_only_equality_gets_unique_index(check, result, is_unique):
+    insert = """INSERT INTO t (mail, order_id, "EventId", n, status) VALUES ('a', 1, 1, 1, 'open') => 1 row"""
+    remedy = explained(
+        f"A {check} => {result}\nB {check} => {result}\nA {insert}\nB {insert}"
+    ).diagnosis.remedy
+    assert ("unique index" in remedy, "lock a row" in remedy) == (is_unique, not is_unique)
+
+
+@pytest.mark.parametrize(
+    ("reads", "words"),
+    [
+        (["SELECT n FROM t WHERE id = 1 => (1)"], "read it with SELECT ... FOR UPDATE"),
+        (["SELECT id, n FROM t WHERE id IN (1, 2) => (1, 1), (2, 1)"], "order of their ids"),
+        (["SELECT t.n FROM t LEFT JOIN u ON u.id = t.u WHERE t.id = 1 => (1)"], "FOR UPDATE OF"),
+        (["SELECT sum(n) FROM t => (1)"], "lock a row that both requests share"),
+        (["SELECT n FROM u WHERE id = {} FOR UPDATE => (1)", "SELECT sum(n) FROM t => (1)"], "present lock"),
+    ],
+)
+def test_lock_fits_the_read(reads, words):
+    update = "UPDATE t SET n = n - 1 WHERE id = 1 => 1 row"
+    script = "".join(f"{who} {read.format(ord(who))}\n" for who in "AB" for read in reads)
+    remedy = explained(f"{script}B {update}\nA {update}", spoiled=["t"]).diagnosis.remedy
+    assert words in remedy
+    assert "compute" not in remedy
+
+
+def test_update_fields_is_not_advised_twice():
+    read = DJANGO.replace('"t"."n"', '"t"."n", "t"."note"')
+    script = saved_by_id(read, other=("renamed", 2)).replace("2)\nB", "2, 'x')\nB")
+    diagnosis = explained(script).diagnosis
+    assert diagnosis.is_whole_row
+    assert "save" not in diagnosis.account + diagnosis.remedy
 
 
 def test_later_job_changes_no_cause():
