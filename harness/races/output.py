@@ -109,7 +109,7 @@ class Output:
         if self._coverage.is_partial:
             advice = "The search is not complete, so that does not show that a race is gone."
         else:
-            advice = "Correct a line that is misspelled, and remove one whose race you have fixed."
+            advice = "If you have run all tests, such a line is misspelled or no longer needed."
         named = some_of([f'"{line}"' for line in lines], most)
         yield one_line(f"No finding matches {counted(len(lines), 'line')} of {ACCEPTED}: {named}. {advice}")
 

@@ -82,7 +82,10 @@ def test_finding_hides_no_other_of_its_try(tmp_path):
     options = SEARCH | {"skip_aims": ["steps", "holds"]}
     result = run(without_worker("hidden"), walk, **options, accept_all=True)
     assert names(result)[0] == "race: extra row in receipts", result.text
-    assert "500: POST /buy/hamlet/?" in (tmp_path / "accepted.txt").read_text()
+    assert (tmp_path / "accepted.txt").read_text().splitlines() == [
+        "race: extra row in receipts in POST /buy/hamlet/?",
+        "500: POST /buy/hamlet/?",
+    ]
 
 
 @simulated
