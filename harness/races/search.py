@@ -36,7 +36,6 @@ from stormcellar.harness.races.pairs import (
 )
 from stormcellar.harness.races.phase import CHECKER, SuitePhase
 from stormcellar.harness.races.replay.databases.choice import choose
-from stormcellar.harness.races.replay.versions import check_versions
 from stormcellar.harness.races.results import CONTINUE, OF_EARLIER_FINDING, Assignment, Watch, Watched
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.search.accepted_names import append_names
@@ -92,8 +91,7 @@ def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None
     if not result.pairs.chosen:
         return result
     try:
-        check_versions()
-        result.database = choose(options.database, suite.vendors, suite.is_async)
+        result.database = choose(options.database, suite.vendors, suite.is_async, options.command.path)
     except InvalidInput as error:
         result.error = str(error)
         return result

@@ -6,15 +6,18 @@ import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from contextlib import AbstractContextManager, closing
+from importlib.machinery import PathFinder
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, ClassVar, Final, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Literal, TypeVar
 
-from stormcellar.harness.core.interleaving.gate import LockProbe
 from stormcellar.harness.races.replay.databases.originals import Settings
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.statements.datastores.base import DataStore, State
 from stormcellar.harness.statements.datastores.pairing import Keyed
+
+if TYPE_CHECKING:
+    from stormcellar.harness.core.interleaving.gate import LockProbe
 
 REPLAYS: Final = "stormcellar_replays"
 """The one database of all replays."""
@@ -50,9 +53,11 @@ class PrivateDatabase(ABC, Generic[C]):
         """What the user should know about its settings, once it is running."""
 
     @classmethod
-    def driver(cls, is_async: bool) -> str:
-        """The first one that is installed, or nothing."""
+    def driver(cls, is_async: bool, path: Sequence[str] | None = None) -> str:
+        """The first one that is installed, or nothing. Outside the tests' process, give their `sys.path`."""
         names = cls.async_drivers if is_async else cls.drivers
+        if path is not None:
+            return next((name for name in names if PathFinder.find_spec(name, path)), "")
         return next((name for name in names if sys.modules.get(name) or find_spec(name)), "")
 
     @classmethod

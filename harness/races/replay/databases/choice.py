@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
 from stormcellar.errors import InvalidInput
@@ -39,16 +39,16 @@ class Choice(NamedTuple):
         return self._replace(notes=tuple(dict.fromkeys([*self.notes, *notes])))
 
 
-def choose(asked: str, vendors: Collection[str], is_async: bool) -> Choice:
-    """`vendors` are the databases of the tests. SQLite there usually stands for PostgreSQL in production.
-    Raises `InvalidInput`."""
+def choose(asked: str, vendors: Collection[str], is_async: bool, path: Sequence[str] | None = None) -> Choice:
+    """`vendors` are the databases of the tests, and `path` is where they find their drivers. SQLite there
+    usually stands for PostgreSQL in production. Raises `InvalidInput`."""
     used = [name for name, kind in KINDS.items() if kind.name in vendors]
     name = asked or next((name for name in used if name != "sqlite"), "postgres")
     kind = KINDS[name]
     titles = {kind.name: kind.title for kind in KINDS.values()}
     others = " and ".join(titles.get(vendor, vendor) for vendor in sorted(vendors) if vendor != kind.name)
     try:
-        if others and not kind.driver(is_async):
+        if others and not kind.driver(is_async, path):
             raise InvalidInput(f"the search for races needs a driver for {kind.title}: {kind.driver_advice}")
         kind.check_programs()
     except InvalidInput as error:

@@ -8,9 +8,8 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from importlib import import_module
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from stormcellar.harness.core.interleaving.gate import LockProbe
 from stormcellar.harness.definitions.service.mysql import MySQL
 from stormcellar.harness.races.replay import sockets
 from stormcellar.harness.races.replay.databases.base import (
@@ -37,6 +36,9 @@ from stormcellar.harness.statements.datastores.mysql.schema import IS_OWN, Layou
 from stormcellar.harness.statements.datastores.mysql.state import MySQLContents, MySQLState, Stored
 from stormcellar.harness.statements.datastores.mysql.store import MYSQL
 from stormcellar.harness.statements.datastores.pairing import Keyed, key_of
+
+if TYPE_CHECKING:
+    from stormcellar.harness.core.interleaving.gate import LockProbe
 
 _INSERT: Final = re.compile(r'INSERT (?:IGNORE )?INTO ((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
 _WAITERS: Final = (

@@ -5,12 +5,11 @@ from __future__ import annotations
 import json
 import re
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from stormcellar.harness.core.interleaving.gate import LockProbe
 from stormcellar.harness.definitions.service.servers import Postgres
 from stormcellar.harness.races.replay import sockets
 from stormcellar.harness.races.replay.databases import spare_driver
@@ -44,6 +43,9 @@ from stormcellar.harness.statements.datastores.postgres.state import PostgresCon
 from stormcellar.harness.statements.datastores.postgres.store import POSTGRES
 from stormcellar.harness.statements.datastores.postgres.tracking import FORMATS
 from stormcellar.harness.statements.datastores.sequences import SequenceState
+
+if TYPE_CHECKING:
+    from stormcellar.harness.core.interleaving.gate import LockProbe
 
 TEMPLATE: Final = "template1"
 TESTS_USER: Final = "stormcellar_tests"
@@ -103,8 +105,8 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
         )
 
     @classmethod
-    def driver(cls, is_async: bool) -> str:
-        return super().driver(is_async) or ("" if is_async else spare_driver.NAME)
+    def driver(cls, is_async: bool, path: Sequence[str] | None = None) -> str:
+        return super().driver(is_async, path) or ("" if is_async else spare_driver.NAME)
 
     def _like_original(self) -> Postgres:
         """By default, the server sorts as in American English."""

@@ -5,9 +5,8 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from stormcellar.harness.core.interleaving.gate import LockProbe
 from stormcellar.harness.races.replay.databases.base import (
     REPLAYS,
     Mixing,
@@ -26,6 +25,9 @@ from stormcellar.harness.statements.datastores.sqlite.state import (
 )
 from stormcellar.harness.statements.datastores.sqlite.store import SQLITE
 from stormcellar.old_names import keep_attributes
+
+if TYPE_CHECKING:
+    from stormcellar.harness.core.interleaving.gate import LockProbe
 
 keep_attributes(__name__)
 
