@@ -94,6 +94,13 @@ class LesserDifference(Note, frozen=True):
         return LesserDifference, self.name
 
 
+class NotCompared(Note, frozen=True):
+    """Overlapping requests of a journey have overwritten these `columns`, whose values vary too much to be
+    checked."""
+
+    columns: tuple[str, ...]
+
+
 class NotJudged(Note, frozen=True):
     """A journey's try could not be compared. Leaving out the tables and columns in `ignore` would settle
     it."""
@@ -111,6 +118,7 @@ class OutdatedName(Note, frozen=True):
 
 RunNote: TypeAlias = (
     LesserDifference
+    | NotCompared
     | NotJudged
     | OutdatedName
     | Accepted

@@ -30,3 +30,8 @@ class Change:
     def place(self) -> tuple[str, str]:
         """Is equal for changes of one old row, and for the new rows of one table."""
         return self.table, "" if self.kind == "new" else self.key
+
+
+def bare_name(table: str) -> str:
+    """Is equal for the name of a table in a change and in a statement, which has no schema."""
+    return table.rpartition(".")[2].lower()

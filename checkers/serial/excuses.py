@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.changes import Change, bare_name
 from stormcellar.checkers.serial.facts import Crash, Facts, Outcome, Reply
 from stormcellar.checkers.serial.model import Difference, Row, has_written
 from stormcellar.checkers.serial.times import NUMBER, TIME
@@ -19,6 +19,7 @@ from stormcellar.checkers.serial.values import Mismatch
 
 SESSIONS: Final = "django_session"
 """Django saves a session after the view's transaction, so even an atomic view can lose a flash message."""
+_ID: Final = re.compile(r"(^|_)p?id$|[a-z]Id$")
 _ATTEMPTS: Final = re.compile(
     r"attempt|retr[yi]|(?<![a-z])tr(y|ies)|deliver(y_?count|ies)|receive_?count|read_ct"
 )
@@ -128,13 +129,28 @@ def beyond_expiring_keys(differences: Sequence[Difference], facts: Facts) -> lis
 
 
 def beyond_redelivery(differences: Sequence[Difference], got: Outcome, facts: Facts) -> list[Difference]:
-    """Delivery at least once is correct, so after a crash, a mail may come twice and a job may have needed
-    more attempts."""
+    """Delivery at least once is correct, so after a crash, a mail may come twice, and a job may have needed
+    more attempts and have logged each of them."""
     left = []
     for difference in differences:
-        if not (difference.table in facts.mails and _is_repeated_mail(difference, got)):
+        is_mail = difference.table in facts.mails and _is_repeated_mail(difference, got)
+        if not (is_mail or _logs_delivery(difference, got, facts)):
             left += _without(difference, _counts_attempts)
     return left
+
+
+def _logs_delivery(difference: Difference, got: Outcome, facts: Facts) -> bool:
+    """Whether an extra row is a further entry in a log of deliveries. One that repeats an amount is not,
+    because a table of payments may never be read, either."""
+    logs = map(bare_name, facts.crash.logs_of_deliveries if facts.crash else ())
+    if not difference.is_extra_new_row or bare_name(difference.table) not in logs:
+        return False
+    entries = [change.values for change in got.changes if change.place == (difference.table, "")]
+    for column, value in difference.got.items():
+        is_amount = NUMBER.fullmatch(value or "") and float(value or 0) and not _ID.search(column)
+        if is_amount and sum(entry.get(column) == value for entry in entries) > 1:
+            return False
+    return True
 
 
 def _is_repeated_mail(difference: Difference, got: Outcome) -> bool:

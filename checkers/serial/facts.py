@@ -6,7 +6,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.changes import Change, bare_name
 
 NO_RESPONSE: Final = 0
 READS: Final = ("GET", "HEAD", "OPTIONS")
@@ -19,10 +19,15 @@ Manner = Literal[
 
 
 class Reply(Struct, frozen=True, omit_defaults=True):
+    """`cookies` are those that it sets, as a JSON object. `page` has the text of a page whose body is left
+    out. These two only show whether it says that its request has worked, as a flash message does."""
+
     status: int
     body: str = ""
     location: str = ""
     took_s: float = 0.0
+    cookies: str = ""
+    page: str = ""
 
     @property
     def has_failed(self) -> bool:
@@ -97,15 +102,21 @@ class Known(Struct, frozen=True, omit_defaults=True):
     def is_read(self) -> bool:
         return self.route.partition(" ")[0] in READS
 
+    @property
+    def only_reads(self) -> bool:
+        return self.is_read and not self.tables
+
 
 class Span(Struct, frozen=True, omit_defaults=True):
     """A request of the try. `began` and `ended` count the try's events. `ended_in_hold` says that the search
-    was still holding a statement when the request ended."""
+    was still holding a statement when the request ended. `committed` has the tables in which its statements
+    have changed rows and committed that, or is None if we could not see them."""
 
     position: int
     began: int
     ended: int
     ended_in_hold: bool = False
+    committed: tuple[str, ...] | None = None
 
     def overlaps(self, other: Span) -> bool:
         return self != other and self.began < other.ended and other.began < self.ended
@@ -113,24 +124,31 @@ class Span(Struct, frozen=True, omit_defaults=True):
     def is_within(self, other: Span) -> bool:
         return other.began < self.began and self.ended < other.ended
 
+    def may_have_written(self, table: str) -> bool:
+        """The statements that we know only show tables, and no keys."""
+        return self.committed is None or ":" in table or bare_name(table) in map(bare_name, self.committed)
+
 
 class Habits(Struct, frozen=True, omit_defaults=True):
     """What the service was seen to write besides the work of successful requests: for a page that does not
-    exist, for each refused request, and without any request."""
+    exist, for each refused request, and without any request. `logs` are the tables to which it only appends,
+    and which it never reads."""
 
     of_any_request: tuple[Change, ...] = ()
     of_refusals: tuple[Change, ...] = ()
     when_idle: tuple[Change, ...] = ()
+    logs: tuple[str, ...] = ()
 
 
 class Crash(Struct, frozen=True, omit_defaults=True):
     """`when_answered` has the try's changes at the moment when its last request ended. `acknowledged` has
     those of the journey's earlier requests. If the workers had not finished by the horizon, they got
-    `waited_s`."""
+    `waited_s`. They write to `logs_of_deliveries` whenever they get a job, even if its work is done."""
 
     when_answered: tuple[Change, ...] = ()
     acknowledged: tuple[Change, ...] = ()
     waited_s: float = 0.0
+    logs_of_deliveries: tuple[str, ...] = ()
 
 
 class Facts(Struct, frozen=True, omit_defaults=True):
@@ -138,7 +156,8 @@ class Facts(Struct, frozen=True, omit_defaults=True):
     `serial` has the experiments that the judge has asked for.
 
     `ignored` has the user's tables and columns. `mails` and `calls` name the tables that stand for fakes.
-    `jitter_s` is how much longer a request may take without having waited for anything."""
+    `jitter_s` is how much longer a request may take without having waited for anything. With
+    `allows_newer_values`, any value of a response may already include the other request's change."""
 
     requests: tuple[Known, ...]
     base: int
@@ -151,3 +170,4 @@ class Facts(Struct, frozen=True, omit_defaults=True):
     mails: tuple[str, ...] = ()
     calls: tuple[str, ...] = ()
     jitter_s: float = 0.0
+    allows_newer_values: bool = False

@@ -32,7 +32,7 @@ class Harm(IntEnum):
     HALF_DONE = 3
     WRONG_RESPONSE = 4
     BOOKKEEPING = 5
-    """Counters, timestamps and history tables."""
+    """Timestamps and logs."""
     SINGLE_ERROR = 6
     LESSER = 7
 
@@ -66,9 +66,14 @@ class SerialAnomaly(Struct, frozen=True):
 
 
 class Judged(Struct, frozen=True):
-    """The try equals a serial order, apart from these `findings`, the worst first."""
+    """The try equals a serial order, apart from these `findings`, the worst first. `uncompared` has the old
+    rows' columns that overlapping requests have overwritten with values that we cannot check.
+
+    Usually, further plays can only remove findings. An answer `needs_proof` if they could also add one."""
 
     findings: tuple[SerialAnomaly, ...] = ()
+    uncompared: tuple[str, ...] = ()
+    needs_proof: bool = False
 
 
 class Undecided(Struct, frozen=True):

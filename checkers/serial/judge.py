@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome
 from stormcellar.checkers.serial.findings import Judged, Needs, SerialAnomaly, Undecided
 from stormcellar.checkers.serial.model import Difference
-from stormcellar.checkers.serial.references import QUICK, Missing, References
+from stormcellar.checkers.serial.references import QUICK, Missing, Reference, References
 from stormcellar.checkers.serial.replies import Replies
 from stormcellar.checkers.serial.rows import CannotTell, Rows
 from stormcellar.old_names import keep_attributes
@@ -25,7 +25,7 @@ def judge(facts: Facts, play: Callable[[Experiment], Outcome] | None = None) -> 
     """A pure function. It asks for serial experiments instead of carrying them out, unless it is given
     `play`, which saves beginning again after each of them."""
     try:
-        return Judged(tuple(sorted(_findings(facts, play), key=lambda finding: finding.harm)))
+        return _judged(facts, play)
     except Missing as missing:
         return Needs(missing.experiments)
     except CannotTell as doubt:
@@ -57,16 +57,24 @@ def has_serial_data(facts: Facts, of_jobs: Collection[str] | None = None) -> boo
     return False
 
 
-def _findings(facts: Facts, play: Callable[[Experiment], Outcome] | None) -> list[SerialAnomaly]:
+def _judged(facts: Facts, play: Callable[[Experiment], Outcome] | None) -> Judged:
     references = References(facts, play)
     rows = Rows(facts, references)
-    replies = Replies(facts, references, rows)
     if facts.crash is not None:
-        return rows.of_crash(references.nearest(references.allowed, rows.distance))
-    nearest = references.nearest(references.allowed, replies.distance)
+        nearest = references.nearest(rows.commits.allowed, rows.distance)
+        findings = rows.of_crash(nearest)
+    else:
+        replies = Replies(facts, references, rows)
+        nearest = references.nearest(rows.commits.allowed, replies.distance)
+        findings = _of_overlap(nearest, rows, replies)
+    findings.sort(key=lambda finding: finding.harm)
+    return Judged(tuple(findings), tuple(rows.uncompared(nearest)), rows.commits.needs_proof)
+
+
+def _of_overlap(nearest: Reference, rows: Rows, replies: Replies) -> list[SerialAnomaly]:
     errors = list(replies.new_errors(nearest))
-    if not rows.compare(nearest).wrong:
-        return [*errors, *replies.differences(nearest), *replies.stale_reads(nearest)]
+    if not (compared := rows.compare(nearest)).wrong:
+        return [*errors, *replies.differences(nearest), *replies.stale_reads(nearest), *compared.lesser]
     if timed_out := replies.timed_out():
         if any(finding.kind == "data" for finding in rows.of_crash(nearest)):
             raise CannotTell(

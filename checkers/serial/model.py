@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache, cached_property
@@ -10,8 +11,8 @@ from typing import Final, Literal, NamedTuple
 from stormcellar.checkers.serial import pieces
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Experiment, Outcome
-from stormcellar.checkers.serial.renaming import Pairer, Renaming, Slot
-from stormcellar.checkers.serial.times import Period
+from stormcellar.checkers.serial.renaming import OWN_VALUE, Pairer, Renaming, Slot
+from stormcellar.checkers.serial.times import TIME, Period
 from stormcellar.checkers.serial.values import Match, Matcher, Mismatch
 from stormcellar.old_names import keep_attributes
 
@@ -58,6 +59,11 @@ class Difference(NamedTuple):
     @property
     def is_extra_new_row(self) -> bool:
         return self.kind == "extra" and not self.key
+
+    @property
+    def only_has_other_times(self) -> bool:
+        values = [row.get(column) for column in self.columns for row in (self.got, self.expected)]
+        return self.kind == "other" and all(TIME.fullmatch(value or "") for value in values)
 
 
 def sizes_of(outcome: Outcome) -> Counter[tuple[str, str]]:
@@ -106,15 +112,32 @@ class Model:
         slots = [Slot(at, groups.get(self._group(own[0]), ())) for at, own in enumerate(expected)]
         match = cache(lambda slot, row: self._match(matcher, rows[row], expected[slot]))
         pairing = Pairer(match).pair(slots, renaming or Renaming())
+        clashes = self._clashes({slot: rows[row] for slot, (row, _) in pairing.pairs.items()})
         found = []
-        for slot, (row, mismatches) in pairing.pairs.items():
-            if mismatches:
+        for slot, (row, own_mismatches) in pairing.pairs.items():
+            if mismatches := own_mismatches or clashes.get(slot):
                 own, other = rows[row], expected[slot][0]
                 found.append(Difference(own.table, "other", _key(own), own.values, other.values, mismatches))
         surplus = [change for number, change in enumerate(rows) if number not in pairing.taken]
         lacking = [own[0] for slot, own in enumerate(expected) if slot not in pairing.pairs]
         found += _unpaired(surplus, lacking)
         return sorted(found, key=lambda difference: difference.table), pairing.renaming
+
+    def mismatches_of_new(self, row: Change, got: Outcome) -> list[list[Mismatch]]:
+        """How a new row of the try differs from each new row of its table."""
+        matcher = matcher_of(got, self.samples)
+        return [
+            self._match(matcher, row, own).mismatches for own in self._expected if own[0].place == row.place
+        ]
+
+    def uncompared(self, got: Outcome) -> set[tuple[str, str]]:
+        """The columns of old rows that would fit with a wrong value, too, such as an encrypted one."""
+        matcher, rows = matcher_of(got, self.samples), {_identity(change): change for change in got.changes}
+        found: set[tuple[str, str]] = set()
+        for own in self._expected:
+            if _identity(own[0]) in self._known and (row := rows.get(_identity(own[0]))):
+                found.update((path[0], path[1]) for path in self._match(matcher, row, own).uncompared)
+        return found
 
     @cached_property
     def generated(self) -> set[tuple[str, str]]:
@@ -149,9 +172,10 @@ class Model:
         return _identity(change) if _identity(change) in self._known else (change.table, change.kind)
 
     def _match(self, matcher: Matcher, got: Change, samples: Sequence[Change]) -> Match:
-        found = Match()
-        if got.kind != "new" and _identity(got) not in self._known:
+        found, is_known = Match(), _identity(got) in self._known
+        if got.kind != "new" and not is_known:
             found.add(matcher.match((got.table, CHOICE), got.key, [sample.key for sample in samples]))
+        matcher = dataclasses.replace(matcher, bounded="all" if is_known else "tight")
         for column in dict.fromkeys(name for change in (got, *samples) for name in _written(change)):
             path, value = (got.table, column), got.values.get(column)
             values = [sample.values.get(column) for sample in samples]
@@ -163,6 +187,34 @@ class Model:
                 match = Match([Mismatch(path, pieces.text_of(value), pieces.text_of(values[0]))])
             found.add(match)
         return found
+
+    def _clashes(self, rows: Mapping[int, Change]) -> dict[int, list[Mismatch]]:
+        """Takes the try's row for each slot, and finds the values that two rows share although they differ in
+        every sample. An example is a number such as `R-00001` that is made from the last id."""
+        found: dict[int, list[Mismatch]] = {}
+        earlier: dict[tuple[str, str, str], list[tuple[str | None, ...]]] = {}
+        for slot, row in sorted(rows.items()):
+            for column, value in row.values.items():
+                samples = tuple([change.values.get(column) for change in self._expected[slot]])
+                if not value or TIME.fullmatch(value) or self._varies_by_chance(samples):
+                    continue
+                others = earlier.setdefault((row.table, column, value), [])
+                if any(_always_differ(samples, other) for other in others):
+                    found.setdefault(slot, []).append(Mismatch((row.table, column), value, OWN_VALUE))
+                if samples not in others:
+                    others.append(samples)
+        return found
+
+    def _varies_by_chance(self, values: Sequence[str | None]) -> bool:
+        """Two such values, like durations, may also agree by chance."""
+        played = zip(values, self.samples, strict=True)
+        return len({value for value, sample in played if sample.experiment.manner != "shifted"}) > 1
+
+
+def _always_differ(one: Sequence[str | None], other: Sequence[str | None]) -> bool:
+    """Two steady values are compared by themselves, so one of them must be generated."""
+    is_generated = len(set(one)) > 1 or len(set(other)) > 1
+    return is_generated and all(own != its for own, its in zip(one, other, strict=True))
 
 
 def has_written(change: Change, column: str) -> bool:

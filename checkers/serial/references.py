@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property
 from itertools import combinations, filterfalse
 from typing import Final, NamedTuple
 
@@ -17,7 +18,6 @@ from stormcellar.checkers.serial import times
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
 from stormcellar.checkers.serial.model import Model, Sample, has_written, matcher_of, models_of, sizes_of
-from stormcellar.checkers.serial.pieces import opened
 from stormcellar.checkers.serial.values import Mismatch
 
 ROUNDS: Final = 5
@@ -97,20 +97,6 @@ class References:
                 if requests[order[-1].position].has_job:
                     yield Candidate(order, replace(experiment, jobs="opposite"))
 
-    def allowed(self) -> Iterator[Candidate]:
-        """The orders of all requests, and then those without some that have failed. That allows a refusal
-        without a trace, and gives a crash its two correct outcomes: once, and not at all. A request that
-        fails alike in every order stays, because what it writes then is its ordinary work."""
-        yield from self.whole
-        yield from self.partial([span for span in self.replies if self._fails_unusually(span)])
-
-    def _fails_unusually(self, span: Span) -> bool:
-        reply, usual = self.replies[span], [play.replies_to(span)[0] for play in self.first_plays()]
-        if reply.has_failed:
-            return any(other.status != reply.status for other in usual)
-        is_read = self._facts.requests[span.position].is_read
-        return not is_read and any(_refuses_in_words(reply, other) for other in usual)
-
     def partial(self, optional: Sequence[Span]) -> list[Candidate]:
         found: list[Candidate] = []
         for count in range(1, LEFT_OUT_MAX + 1):
@@ -120,6 +106,11 @@ class References:
 
     def first_plays(self) -> list[Reference]:
         return [self.of(candidate, 0)[0] for candidate in self.whole]
+
+    @cached_property
+    def usual_changes(self) -> list[Change]:
+        """Those of the orders with all requests."""
+        return [change for play in self.first_plays() for change in play.model.first.changes]
 
     def nearest(
         self, candidates: Callable[[], Iterable[Candidate]], distance: Callable[[Reference], tuple[int, ...]]
@@ -244,20 +235,6 @@ class References:
         return change.kind == "changed" and all(
             without_times(change.values[name]) == without_times(change.before.get(name)) for name in written
         )
-
-
-def _refuses_in_words(reply: Reply, usual: Reply) -> bool:
-    """Whether the status 200 stands for a refusal: a form is shown again instead of a redirect, or JSON
-    reports an error, as in GraphQL."""
-
-    def reports_error(own: Reply) -> bool:
-        if not isinstance(body := opened(own.body), dict):
-            return False
-        has_error = any(body.get(name) and body[name] not in ("false", "0") for name in ("error", "errors"))
-        return has_error or "false" in (body.get("ok"), body.get("success"))
-
-    is_form_again = 300 <= usual.status < 400 and "<form" in reply.body.lower()
-    return reply.status == 200 and (is_form_again or (reports_error(reply) and not reports_error(usual)))
 
 
 def _with_durations(model: Model, delayed: Sample) -> Model:

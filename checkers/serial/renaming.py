@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from stormcellar.checkers.serial.values import Binding, Match, Mismatch
 
+OWN_VALUE: Final = "a value of its own"
 GUESSES_MAX: Final = 200
 MANY: Final = 16
 """More new rows of one table than this are paired last, each with the first one that fits."""
@@ -28,7 +29,7 @@ class Renaming:
         if (name := self._names.get(binding.samples, binding.got)) != binding.got:
             return Mismatch(binding.path, binding.got, name)
         if any(_must_differ(binding, other) for other in self._users.get(binding.got, ())):
-            return Mismatch(binding.path, binding.got, "a value of its own")
+            return Mismatch(binding.path, binding.got, OWN_VALUE)
         return None
 
     def cost(self, match: Match) -> int:

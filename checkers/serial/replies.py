@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 import re
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 from typing import Final
 
 from msgspec.structs import replace
@@ -19,7 +19,8 @@ from stormcellar.checkers.serial.findings import (
     describe_mismatches,
     listed,
 )
-from stormcellar.checkers.serial.model import Sample, matcher_of
+from stormcellar.checkers.serial.messages import match_content, plain_name
+from stormcellar.checkers.serial.model import Sample, has_written, matcher_of
 from stormcellar.checkers.serial.pieces import Value, opened
 from stormcellar.checkers.serial.references import QUICK, ROUNDS, THOROUGH, Candidate, Reference, References
 from stormcellar.checkers.serial.renaming import Renaming
@@ -29,6 +30,8 @@ from stormcellar.checkers.serial.values import TOKEN_CHARS, Match, Mismatch
 
 BUSY: Final = 503
 _DELETION: Final = re.compile(r"^DELETE |(?<![a-z])(delete|remove|destroy)")
+"""Two deletions of one row commit the same as two uses of a one-time token, so only the route tells them
+apart."""
 
 
 class Replies:
@@ -74,7 +77,11 @@ class Replies:
     def differences(self, nearest: Reference) -> list[SerialAnomaly]:
         """The data are those of the `nearest` order."""
         if not any(self.distance(nearest)):
-            return []
+            has_notices = any(self._got[span].cookies or self._got[span].page for span in self._racing)
+            if not (has_notices and (found := self._of_winners(self._winners(nearest)))):
+                return []
+            self._rows.check_repeatable(nearest)
+            return [found]
         self._rows.check_repeatable(nearest)
         if spans := self._other_statuses(nearest):
             return [self._of_statuses(nearest, spans)]
@@ -118,21 +125,9 @@ class Replies:
         return found
 
     def _of_statuses(self, nearest: Reference, spans: Sequence[Span]) -> SerialAnomaly:
-        racing, lines = self._rows.racing, self._serial_statuses()
-        winners = [span for span in spans if self._has_won(span, nearest.replies_to(span)[0])]
-        for span in winners:
-            alone, lost = self._rows.overwritten(span)
-            if lost:
-                claim = f"a request got {self._got[span].status} instead of a refusal, and its change is lost"
-                lines += [f"compared with {alone}:", *listed(lost)]
-                return about_rows("lost", claim, lost, lines, Harm.LOST_CHANGE)
-        routes = self._rows.routes(sorted(racing, key=lambda span: span.position))
-        got = " and ".join(
-            str(self._got[span].status) for span in sorted(racing, key=lambda span: span.position)
-        )
-        if winners and not any(_DELETION.search(self._rows.routes([span])) for span in racing):
-            sentence = f"{routes} got {got} at once, although one at a time, one of the two is refused"
-            return about_replies("status", routes, sentence, lines, Harm.DUPLICATE)
+        if found := self._of_winners([span for span in spans if self._rows.commits.has_won(span, nearest)]):
+            return found
+        routes, got, lines = self._rows.routes(self._racing), self._statuses(), self._serial_statuses()
         for span in spans:
             if self._got[span].has_failed:
                 sentence = f"{self._rows.routes([span])} got {self._got[span].status}, but has had its effect"
@@ -141,11 +136,8 @@ class Replies:
             "status", routes, f"{routes} got {got} at once, as in no order", lines, Harm.LESSER
         )
 
-    def _has_won(self, span: Span, usual: Reply) -> bool:
-        """Whether a change has succeeded instead of being refused. A form that is refused is shown again."""
-        reply, request = self._got[span], self._facts.requests[span.position]
-        is_refusal = usual.has_failed or (usual.status == 200 and 300 <= reply.status < 400)
-        return is_refusal and not reply.has_failed and not (request.is_read and not request.tables)
+    def _statuses(self) -> str:
+        return " and ".join(str(self._got[span].status) for span in self._racing)
 
     def _left_no_trace(self, span: Span) -> bool:
         others = [other for other in self._facts.spans if other != span]
@@ -156,6 +148,41 @@ class Replies:
         plays = sorted(self._references.first_plays(), key=lambda play: play.candidate.experiment.order)
         return list(dict.fromkeys(f"one at a time: {play}" for play in plays))
 
+    # Two winners -------------------------------------------------------------------------------------
+
+    @cached_property
+    def _racing(self) -> list[Span]:
+        return sorted(self._rows.racing, key=lambda span: span.position)
+
+    def _winners(self, nearest: Reference) -> list[Span]:
+        """The requests that have won, although they lose in the `nearest` order. There are none if another
+        order with the same data and statuses has none, because the other request was first then."""
+
+        def winners_in(reference: Reference) -> list[Span]:
+            return [span for span in self._racing if self._rows.commits.has_won(span, reference)]
+
+        if len(self._racing) < 2 or not (winners := winners_in(nearest)):
+            return []
+        alike = (reference for reference in self._with_same_data() if not self._other_statuses(reference))
+        return winners if all(map(winners_in, alike)) else []
+
+    def _of_winners(self, winners: Sequence[Span]) -> SerialAnomaly | None:
+        if not winners:
+            return None
+        lines = self._serial_statuses()
+        for span in winners:
+            alone, lost = self._rows.overwritten(span)
+            if lost:
+                claim = f"a request got {self._got[span].status} instead of a refusal, and its change is lost"
+                lines += [f"compared with {alone}:", *listed(lost)]
+                return about_rows("lost", claim, lost, lines, Harm.LOST_CHANGE)
+        if any(_DELETION.search(self._rows.routes([span])) for span in self._racing):
+            return None
+        routes, got = self._rows.routes(self._racing), self._statuses()
+        sentence = f"{routes} got {got} at once, although one at a time, one of the two is refused"
+        difference = "both requests were told that they had succeeded, but one at a time, only the first is"
+        return about_replies("status", routes, sentence, lines, Harm.DUPLICATE, [difference])
+
     # Bodies ------------------------------------------------------------------------------------------
 
     def _of_bodies(self, nearest: Reference) -> SerialAnomaly:
@@ -163,11 +190,14 @@ class Replies:
         such as a number that another client got, too. A mixture of two orders is a lesser difference, and so
         is the true state of some moment in between."""
         own = self._mismatches(nearest)
-        wrong = [(span, each) for span, each in own if each.is_single and not self._was_true(span, each)]
+        single = [(span, mismatch) for span, mismatch in own if mismatch.is_single]
+        wrong = [(span, mismatch) for span, mismatch in single if not self._was_true(span, mismatch, nearest)]
         for reference in self._with_same_data():
             if not self._other_statuses(reference):
                 paths = {mismatch.path for _, mismatch in self._mismatches(reference)}
                 wrong = [(span, mismatch) for span, mismatch in wrong if mismatch.path in paths]
+        if not wrong and (found := self._of_winners(self._winners(nearest))):
+            return found
         span = (wrong or own)[0][0]
         told = describe_mismatches([mismatch for other, mismatch in wrong or own if other == span])
         difference = f"the response to request {span.position + 1}: {told}"
@@ -179,20 +209,43 @@ class Replies:
         sentence = f"the response to {route} shows data from the middle of another request"
         return about_replies("glimpse", route, sentence, lines, Harm.LESSER, [difference])
 
-    def _was_true(self, span: Span, mismatch: Mismatch) -> bool:
+    def _was_true(self, span: Span, mismatch: Mismatch, nearest: Reference) -> bool:
         """Whether a read came between two commits of another request or of a job, or a change has answered
-        with a row that it has read again. The words of a page have no names by which we could tell."""
+        with the state of its rows at some moment. The words of a page have no names that could tell us."""
         body = opened(self._got[span].body)
         is_page = isinstance(body, str) and body.lstrip().startswith("<") and mismatch.path[1] == "body"
         if is_page and not re.search(r"\d", mismatch.got):
             return True
         if self._facts.requests[span.position].is_read:
             return not any(other.is_within(span) for other in self._facts.spans)
-        names = _names_beside(body, mismatch.path[2:])
         old_rows = [change for change in self._references.got.changes if change.kind == "changed"]
         if _is_lost_token(mismatch, old_rows):
             return False
-        return any(len(names & change.values.keys()) > 1 for change in old_rows)
+        if _names_column(mismatch, old_rows):
+            return True
+        if not (orders := self._orders_with_value(span, mismatch, nearest)):
+            return False
+        names = set(map(plain_name, _names_beside(body, mismatch.path[2:])))
+        describes_row = any(len(names.intersection(map(plain_name, row.values))) > 1 for row in old_rows)
+        is_newer = any(order.spans[-1] == span for order in orders)
+        if is_newer and (describes_row or self._facts.allows_newer_values):
+            return True
+        return _is_aggregate(mismatch, self._references.got.changes)
+
+    def _orders_with_value(self, span: Span, mismatch: Mismatch, nearest: Reference) -> list[Candidate]:
+        """The other orders in which a response has the try's value. There are none for a generated value that
+        only belongs elsewhere, such as the id of the other request's row."""
+
+        def is_wrong_in(reference: Reference) -> bool:
+            if reference.status_of(span) != self._got[span].status:
+                return True
+            match = self._match(self._got[span], reference.replies_to(span), reference.model.samples)
+            return any(other.path == mismatch.path for other in match.mismatches)
+
+        if not is_wrong_in(nearest):
+            return []
+        references = self._references
+        return [own for own in references.whole if not all(map(is_wrong_in, references.of(own, QUICK + 1)))]
 
     def _mismatches(self, reference: Reference) -> list[tuple[Span, Mismatch]]:
         """Equal new rows allow several renamings, so the replies get the first word."""
@@ -212,19 +265,13 @@ class Replies:
         return found
 
     def _match(self, reply: Reply, usual: Sequence[Reply], samples: Sequence[Sample]) -> Match:
-        """A list may come in any order, because that depends on ids and on where the rows are stored."""
-        ignored = {name.rpartition(".")[2] for name in self._facts.ignored}
-        matcher = matcher_of(self._references.got, samples)
-        matcher = dataclasses.replace(matcher, keeps_order=False, ignored=ignored)
-        found = matcher.match(("", "body"), reply.body, [other.body for other in usual])
-        found.add(matcher.match(("", "Location"), reply.location, [other.location for other in usual]))
-        return found
+        return match_content(matcher_of(self._references.got, samples), reply, usual, self._facts.ignored)
 
     # Reads afterwards --------------------------------------------------------------------------------
 
     def _with_same_data(self) -> Iterator[Reference]:
         """More plays cannot help an order that has more or fewer new rows."""
-        for candidate in self._references.allowed():
+        for candidate in self._rows.commits.allowed():
             for depth in range(THOROUGH + 1):
                 references = self._references.of(candidate, depth)
                 wrong = [self._rows.compare(reference).wrong for reference in references]
@@ -261,6 +308,39 @@ class Replies:
         if is_page and sorted(each.got for each in found) == sorted(each.expected for each in found):
             return []
         return found
+
+
+def _names_column(mismatch: Mismatch, rows: Sequence[Change]) -> bool:
+    """Whether it is in a member of JSON that is a column of these rows. A number may also have a name that
+    only resembles its column's, as `likes` does `like_count`."""
+    if len(mismatch.path) < 3:
+        return False
+    member = plain_name(mismatch.path[-1])
+    for row in rows:
+        for column, value in row.values.items():
+            is_alike = member.removesuffix("s") in plain_name(column) or plain_name(column) in member
+            holds_value = has_written(row, column) and _is_among(value, mismatch)
+            if member == plain_name(column) or (is_alike and holds_value):
+                return True
+    return False
+
+
+def _is_aggregate(mismatch: Mismatch, changes: Sequence[Change]) -> bool:
+    """Whether it may be a count or a sum of rows that were added or removed. The number of a counter is not,
+    because it may be a ticket that two clients have got."""
+    if not (NUMBER.fullmatch(mismatch.got) and any(change.kind != "changed" for change in changes)):
+        return False
+    for row in changes:
+        written = [value for column, value in row.values.items() if has_written(row, column)]
+        if row.kind == "changed" and any(_is_among(value, mismatch) for value in written):
+            return False
+    return True
+
+
+def _is_among(value: str | None, mismatch: Mismatch) -> bool:
+    """Whether a column's value is one of the two numbers."""
+    numbers = [float(text) for text in (mismatch.got, mismatch.expected) if NUMBER.fullmatch(text)]
+    return value is not None and NUMBER.fullmatch(value) is not None and float(value) in numbers
 
 
 def _is_lost_token(mismatch: Mismatch, rows: Sequence[Change]) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from functools import cached_property, partial
 from typing import Final, NamedTuple
@@ -11,19 +10,15 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.serial import excuses
 from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.commits import Commits
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
 from stormcellar.checkers.serial.findings import LINES_MAX, Harm, SerialAnomaly, Undecided, about_rows, listed
 from stormcellar.checkers.serial.model import Difference, Sample, has_written
 from stormcellar.checkers.serial.references import ROUNDS, Reference, References
 from stormcellar.checkers.serial.renaming import Renaming
-from stormcellar.checkers.serial.times import TIME
 from stormcellar.checkers.serial.values import Path
 
 TRY_LATER: Final = (429, 503)
-_BOOKKEEPING: Final = re.compile(
-    r"(?<![a-z])(history|historical\w*|audit|logs?|versions?|revisions?|stats|views|hits|count|num)(?![a-z])"
-)
-"""The words of tables and columns that rarely matter much. They only decide the order of findings."""
 
 
 class CannotTell(Exception):
@@ -32,7 +27,7 @@ class CannotTell(Exception):
 
 
 class Compared(NamedTuple):
-    """The differences that count, and the `lesser` ones that a crash explains."""
+    """The differences that count, and the `lesser` ones that a crash or a refusal explains."""
 
     wrong: list[Difference]
     lesser: list[SerialAnomaly]
@@ -47,14 +42,29 @@ class Rows:
     """The methods raise `Missing` and `CannotTell`."""
 
     def __init__(self, facts: Facts, references: References) -> None:
+        self.commits = Commits(facts, references)
         self._facts = facts
         self._references = references
 
     def compare(self, reference: Reference, renaming: Renaming | None = None) -> Compared:
         """Compares the try's own outcome."""
         replies = self._references.replies
-        left_out = [reply for span, reply in replies.items() if span not in reference.candidate.spans]
-        return self._compare(self._references.got, left_out, reference, renaming)
+        left_out = [span for span in replies if span not in reference.candidate.spans]
+        failed = [replies[span] for span in left_out]
+        compared = self._compare(self._references.got, failed, reference, renaming)
+        refused = [span for span in left_out if replies[span].status]
+        return self._beyond_records(compared, refused, reference) if compared.wrong and refused else compared
+
+    def uncompared(self, reference: Reference) -> list[str]:
+        """The columns in which a lost update would not show. It takes two requests that write their table."""
+        if len(self.racing) < 2:
+            return []
+        columns = reference.model.uncompared(self._references.got)
+        return sorted(
+            f"{table}.{column}"
+            for table, column in columns
+            if sum(span.may_have_written(table) for span in self.racing) > 1
+        )
 
     def distance(self, reference: Reference) -> tuple[int, int, int]:
         """Of two orders that are equally near, the one with the try's statuses is to blame, and then the one
@@ -173,7 +183,7 @@ class Rows:
     ) -> Compared:
         wrong, renaming = reference.model.compare(got, renaming)
         if wrong and failed:
-            wrong = excuses.beyond_failures(wrong, failed, self._facts, self._usual)
+            wrong = excuses.beyond_failures(wrong, failed, self._facts, self._references.usual_changes)
         if not wrong or (crash := self._facts.crash) is None:
             return Compared(wrong, [], renaming)
         lesser = []
@@ -198,12 +208,24 @@ class Rows:
         wrong = keep_only(left, "repeat", "a crash repeats a mail or the attempt of a job")
         return Compared(wrong, lesser, renaming)
 
-    def _of_restart(self, differences: Sequence[Difference]) -> list[Difference]:
-        return excuses.of_restart(differences, self._facts, self._usual, not self._unanswered)
+    def _beyond_records(self, compared: Compared, refused: Sequence[Span], reference: Reference) -> Compared:
+        """A refused request may leave entries in a log that records refusals, and a message in its session.
+        That only matters if nothing else is wrong."""
+        entries = [difference for difference in compared.wrong if difference.table != excuses.SESSIONS]
+        if not all(entry.is_extra_new_row and self.commits.is_log(entry.table) for entry in entries):
+            return compared
+        of_refusals = {entry.table for entry in entries if self.commits.records_refusal(entry, refused)}
+        wrong = [entry for entry in entries if entry.table not in of_refusals]
+        if not (excused := [difference for difference in compared.wrong if difference not in wrong]):
+            return compared
+        claim = "a refused request leaves a record of itself"
+        lesser = _anomaly("refusal", claim, reference, excused, Harm.LESSER)
+        return Compared(wrong, [*compared.lesser, lesser], compared.renaming)
 
-    @cached_property
-    def _usual(self) -> list[Change]:
-        return [change for play in self._references.first_plays() for change in play.model.first.changes]
+    def _of_restart(self, differences: Sequence[Difference]) -> list[Difference]:
+        return excuses.of_restart(
+            differences, self._facts, self._references.usual_changes, not self._unanswered
+        )
 
     @cached_property
     def _unanswered(self) -> list[Span]:
@@ -220,9 +242,14 @@ class Rows:
         if any(got.is_error for _, got, _ in later):
             harm = Harm.LASTING_ERROR
         else:
-            harm = min(map(_harm_of, wrong))
+            harm = min(map(self._harm_of, wrong))
             harm = max(harm, Harm.HALF_DONE) if self._unanswered and self._facts.crash else harm
         return _anomaly(family, claim, nearest, wrong, harm, lines)
+
+    def _harm_of(self, difference: Difference) -> Harm:
+        if self.commits.is_log(difference.table) or difference.only_has_other_times:
+            return Harm.BOOKKEEPING
+        return Harm.LOST_CHANGE if difference.key or difference.kind == "missing" else Harm.DUPLICATE
 
     def _consequences(self, nearest: Reference) -> Iterator[tuple[str, Reply, Reply]]:
         """The reads and the racing requests that get another status now than after the nearest order."""
@@ -258,7 +285,7 @@ class Rows:
         if not all(status in TRY_LATER for status in retry.statuses):
             return False
         compare = partial(self._compare, retry, retry.replies * 2)
-        return not compare(references.nearest(references.allowed, lambda own: (compare(own).size,))).wrong
+        return not compare(references.nearest(self.commits.allowed, lambda own: (compare(own).size,))).wrong
 
     def _like_once(self, outcome: Outcome) -> tuple[Reference, Compared]:
         """Compares an outcome in which the unanswered requests were sent twice."""
@@ -320,17 +347,3 @@ def _anomaly(
     generated = reference.model.generated
     lines = [f"compared with {reference}:", *listed(differences, generated), *consequences]
     return about_rows(family, claim, differences, lines, harm, generated)
-
-
-def _harm_of(difference: Difference) -> Harm:
-    def matters(column: str) -> bool:
-        values = difference.got.get(column), difference.expected.get(column)
-        return not (
-            _BOOKKEEPING.search(column.lower()) or all(TIME.fullmatch(value or "") for value in values)
-        )
-
-    if _BOOKKEEPING.search(difference.table.lower()):
-        return Harm.BOOKKEEPING
-    if difference.kind == "other" and not any(map(matters, difference.columns)):
-        return Harm.BOOKKEEPING
-    return Harm.LOST_CHANGE if difference.key or difference.kind == "missing" else Harm.DUPLICATE

@@ -8,9 +8,10 @@ same generated value if they agree in every sample. This is the least general ge
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from stormcellar.checkers.serial import pieces, times
 from stormcellar.checkers.serial.pieces import Value, opened, text_of
@@ -22,6 +23,8 @@ Path = tuple[str, ...]
 ABSENT: Final = "absent"
 TOKEN_CHARS: Final = 8
 SENTENCE_CHARS: Final = 200
+TIGHT: Final = 0.02
+"""Numbers that vary by no more than this share of their size are no ids, durations or random choices."""
 
 
 class Mismatch(NamedTuple):
@@ -49,25 +52,31 @@ class Binding(NamedTuple):
 
 @dataclass
 class Match:
+    """At the `uncompared` paths, the samples vary so much that a wrong value would fit, too."""
+
     mismatches: list[Mismatch] = field(default_factory=list)
     bindings: list[Binding] = field(default_factory=list)
+    uncompared: list[Path] = field(default_factory=list)
 
     def add(self, other: Match) -> None:
         self.mismatches += other.mismatches
         self.bindings += other.bindings
+        self.uncompared += other.uncompared
 
 
 @dataclass(frozen=True)
 class Matcher:
     """`own` is the period of the try. `periods` has that of each sample, and `shifted` says whether its
     sequences were moved. Without `keeps_order`, the items of an array may come in any order. Members of
-    objects with an `ignored` name are skipped."""
+    objects with an `ignored` name are skipped. `bounded` says which of the varying numbers must lie near
+    their samples."""
 
     own: Period
     periods: Sequence[Period]
     shifted: Sequence[bool]
     keeps_order: bool = True
     ignored: Collection[str] = ()
+    bounded: Literal["all", "tight", "none"] = "none"
 
     def match(self, path: Path, got: Value, samples: Sequence[Value]) -> Match:
         if all(sample == got for sample in samples):
@@ -79,7 +88,7 @@ class Matcher:
         if type(value) not in kinds:
             return _mismatch(path, value, others[0])
         if len(kinds) > 1 or value is None:
-            return Match()
+            return Match(uncompared=[path])
         if isinstance(value, dict):
             return self._of_object(path, value, others)
         if isinstance(value, list):
@@ -139,7 +148,9 @@ class Matcher:
             best = min((at for at in range(len(left)) if at not in taken), key=costs.__getitem__)
             taken.add(best)
             is_certain = costs.count(costs[best]) == 1
-            found.add(matches[best] if is_certain else Match(matches[best].mismatches))
+            found.add(
+                matches[best] if is_certain else Match(matches[best].mismatches, [], matches[best].uncompared)
+            )
         return found
 
     def _of_text(self, path: Path, got: str, samples: Sequence[str], level: int) -> Match:
@@ -171,8 +182,27 @@ class Matcher:
         elif not got:
             is_right = "" in samples
         else:
-            return Match([], self._bindings(path, got, samples))
+            return self._of_generated(path, got, samples)
         return Match() if is_right else _mismatch(path, got, samples[0])
+
+    def _of_generated(self, path: Path, got: str, samples: tuple[str, ...]) -> Match:
+        """A number may vary in its last digits only, as the tokens of a bucket do that fills with time."""
+        bindings = self._bindings(path, got, samples)
+        is_checked = any(binding.source for binding in bindings) or times.TIME.fullmatch(samples[0])
+        number, *others = map(_number_of, (got, *samples))
+        if all(map(math.isfinite, (number, *others))):
+            is_tight = max(others) - min(others) <= TIGHT * min(map(abs, others))
+            is_bounded = self.bounded == "all" or (self.bounded == "tight" and is_tight)
+            if is_bounded and not self._is_near(number, others):
+                return _mismatch(path, got, samples[0])
+            is_checked = is_checked or is_tight
+        return Match([], bindings, [] if is_checked else [path])
+
+    def _is_near(self, number: float, samples: Sequence[float]) -> bool:
+        """A duration grows with the length of its play, and so a long try gets more slack."""
+        longest_s = max(times.SLACK_S, *(period.length_s for period in self.periods))
+        slack = 2 * (max(samples) - min(samples)) * max(1.0, self.own.length_s / longest_s)
+        return min(samples) - slack <= number <= max(samples) + slack
 
     def _bindings(self, path: Path, got: str, samples: tuple[str, ...]) -> list[Binding]:
         """An id only varies when its sequence is moved, and the distance shows which sequence that is. A
@@ -189,6 +219,10 @@ class Matcher:
         if len(unmoved) == 1 or 2 * len(set(samples)) > len(samples):
             return [Binding(path, samples, got)]
         return []
+
+
+def _number_of(text: str) -> float:
+    return float(text) if times.NUMBER.fullmatch(text) else math.nan
 
 
 def _is_composed(samples: Sequence[Sequence[str]]) -> bool:
@@ -213,7 +247,7 @@ def _of_ends(path: Path, got: Sequence[str], samples: Sequence[Sequence[str]]) -
                 break
             if piece != others[0]:
                 return _mismatch(path, piece, others[0])
-    return Match()
+    return Match(uncompared=[path])
 
 
 def _from_first_difference(got: Sequence[str], samples: Sequence[Sequence[str]]) -> tuple[str, str]:

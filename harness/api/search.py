@@ -267,6 +267,15 @@ class RecordedSearch:
         if self._random is None and (unjudged := aimed.unjudged):
             summary = f"{len(unjudged):,} of the tries could not be judged; for the first, {unjudged[0]}"
             return Verdict(NAME, Status.UNKNOWN, summary, {"unjudged": unjudged})
+        if aimed.unconfirmed:
+            summary = (
+                f"a try showed {aimed.unconfirmed[0]!r}, but that did not repeat from a fresh start, so it "
+                "may depend on timing or on the application's memory; accept that name if it is no bug"
+            )
+            return Verdict(NAME, Status.UNKNOWN, summary, {"unconfirmed": aimed.unconfirmed})
+        untried = [in_words(note) for note in self._earlier() if note.fate == "untried"]
+        if self._random is None and untried and not aimed.is_finished:
+            return Verdict(NAME, Status.UNKNOWN, "; ".join([*untried, "only a whole search can say more"]))
         if gaps := aimed.planner.gaps():
             return Verdict(NAME, Status.VACUOUS, "; ".join(gaps), {"gaps": gaps})
         if self._random is None and not aimed.is_finished and not aimed.planner.covered:

@@ -12,6 +12,7 @@ from stormcellar.checkers.operations import counted
 from stormcellar.escape import one_line
 from stormcellar.harness.races.books import OUTSIDE_THE_PAIRS, books_of
 from stormcellar.harness.races.code import unwatched_libraries
+from stormcellar.harness.races.options import FOLDER
 from stormcellar.harness.races.pairs import COPIES_MAX
 from stormcellar.harness.races.replay.databases.choice import KINDS
 from stormcellar.harness.races.results import Fate
@@ -49,7 +50,7 @@ class Coverage:
 
     def lines(self, is_whole: bool = False) -> list[str]:
         result, suite = self._result, self._result.suite
-        lines = [*self._covered(), *self._left(), *self._not_compared()] if result.tries else []
+        lines = [*self._covered(), *self._left(), *self._not_compared(is_whole)] if result.tries else []
         lines += self._single_run(is_whole)
         gaps = result.gaps
         routes = list(gaps)
@@ -71,6 +72,7 @@ class Coverage:
             named = some_of(views, len(views) if is_whole else 2 * NAMED_MAX)
             lines.append(f"No test reached a write in {counted(len(views), 'view')}: {named}")
         lines = list(map(one_line, [*lines, *self._other_database(), *self._other_runner(), *result.notes]))
+        lines += map(one_line, self._doubts())
         if result.error:
             lines.append(f"The search could not be completed: {result.error}")
         elif not result.tries:
@@ -225,15 +227,31 @@ class Coverage:
         if not (result.suite.has_run or command.script) and Path(command.cwd, "manage.py").exists():
             yield f"If Django runs your tests, set up pytest-django, or search with `{RUNNER}`."
 
-    def _not_compared(self) -> Iterator[str]:
+    def _not_compared(self, is_whole: bool) -> Iterator[str]:
         result = self._result
         solo = [result.results.get(pair.digest) for pair in result.pairs.chosen if pair.kind == "itself"]
         lacking = [searched.unknown for searched in solo if searched and searched.tries and not searched.gaps]
         unknown = set.intersection(*lacking) if lacking else set()
         ignored = [name for name in result.options.ignored if name not in unknown]
-        yield f"Not compared: {', '.join([*ignored, NEVER_COMPARED])}."
+        columns = sorted({name for searched in result.results.values() for name in searched.uncompared})
+        varying = [f"{some_of(columns, len(columns) if is_whole else NAMED_MAX)} (different each time)"]
+        yield f"Not compared: {', '.join([*ignored, *(varying if columns else ()), NEVER_COMPARED])}."
         if unknown:
             yield f"--races-ignore had no effect: there is no table or column {' or '.join(sorted(unknown))}."
+
+    def _doubts(self) -> Iterator[str]:
+        result = self._result
+        if result.doubts:
+            yield (
+                f"This run cannot pass, because a try of {some_of(result.doubts, NAMED_MAX)} looked like a "
+                "race, which the search could neither prove nor rule out. Remove the reasons above, let the "
+                "next command continue, or leave out these tests."
+            )
+        if result.unchecked and not result.failing:
+            yield (
+                f"This run cannot pass, because {some_of(result.unchecked, NAMED_MAX)} of an earlier search "
+                f"may still be there. Let the search of its pair finish, or delete {FOLDER}/failures."
+            )
 
     def _why_nothing(self) -> str:
         if not self._result.suite.has_run:

@@ -22,6 +22,7 @@ from stormcellar.harness.races.replay.messages import Frame
 from stormcellar.harness.races.replay.worker import application_frames
 from stormcellar.harness.races.senders import Sender, present_sender
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
+from stormcellar.harness.statements.commits import only_appends
 from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.old_names import keep_attributes
 
@@ -105,6 +106,8 @@ class Suite:
     operations: list[Operation] = field(default_factory=list)
     writes: list[SentWrite] = field(default_factory=list)
     """All writes of the tests outside their own set-up, whether they can be searched or not."""
+    revisited: set[str] = field(default_factory=set)
+    """The tables that any request reads, or changes in another way than by appending a row."""
     has_run: bool = False
     """Whether any test was carried out, and not just collected or skipped by a mark."""
     seconds: float = 0.0
@@ -127,6 +130,7 @@ class Suite:
         self.tests |= other.tests
         self.operations += other.operations
         self.writes += other.writes
+        self.revisited |= other.revisited
         self.has_run |= other.has_run
         self.seconds += other.seconds
         self.requests += other.requests
@@ -138,6 +142,12 @@ class Suite:
         self.writing_views |= other.writing_views
         self.files |= other.files
         self.name_everything()
+
+    @property
+    def logs(self) -> tuple[str, ...]:
+        """The tables to which requests only append."""
+        appended = frozenset[str]().union(*(operation.inserts for operation in self.operations))
+        return tuple(sorted(appended - self.revisited))
 
     def name_everything(self) -> None:
         """Gives each operation that may use any table the names of those that the others use."""
@@ -213,8 +223,14 @@ class Observer(Numbering):
         self.suite.writing_views |= views.writing_views()
         self.suite.operations += filter(None, map(self.operation, self._requests))
         self.suite.writes += self._writes()
+        self.suite.revisited.update(self._revisited())
         self.suite.name_everything()
         return self.suite
+
+    def _revisited(self) -> Iterator[str]:
+        for sql in {sql for _, _, sent in self._requests.values() for sql, _ in sent}:
+            shape, accesses = _read(sql)
+            yield from (access.name for access in accesses if not only_appends(shape, access))
 
     def _writes(self) -> Iterator[SentWrite]:
         for id, (route, status, sent) in self._requests.items():

@@ -158,7 +158,7 @@ class Output:
             yield f"{ACCEPTED} accepts {counted(accepted, 'finding')} of this search."
         if self.causes:
             yield "To accept these races, so that only new ones fail, run this command with --races-accept."
-        elif result.tries and not accepted:
+        elif result.tries and not (accepted or result.doubts or result.unchecked):
             yield (
                 "No race was found in the part that was searched."
                 if self._coverage.is_partial

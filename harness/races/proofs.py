@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from msgspec.structs import replace
-
-from stormcellar.checkers.serial.findings import Harm, Judged, SerialAnomaly, Undecided
+from stormcellar.checkers.serial.findings import Judged, Undecided
 from stormcellar.harness.races.causes import Blamed, Played
 from stormcellar.harness.races.operations import RequestId
-from stormcellar.harness.races.results import Finding, Message, Proof, Symptom
+from stormcellar.harness.races.results import Finding, Message, PairResult, Proof, Symptom
 from stormcellar.harness.races.schedules import ScheduleRunner
-from stormcellar.harness.statements.footprints import footprint
 
 
 class NotJudged(Exception):
@@ -28,24 +25,33 @@ class Prover:
         self._is_strict = is_strict
         self._with_fake_redis = with_fake_redis
 
-    def symptoms(self, runner: ScheduleRunner, played: Played) -> list[Symptom]:
-        """What is wrong with the runner's last try. Each symptom is a `Finding` if it was proved. Raises
-        `NotJudged`.
+    def symptoms(self, runner: ScheduleRunner, played: Played, result: PairResult, id: str) -> list[Symptom]:
+        """What is wrong with the runner's last try, which has this `id`. Each symptom is a `Finding` if it
+        was proved. Raises `NotJudged`.
 
         A proof takes some twenty serial plays, so the judge first answers as if they all equalled the first
-        one. More plays can only explain a difference, and so a guess misses nothing."""
+        one. That guess misses nothing. A possible race stays among the doubts of the `result` until its proof
+        is complete, so the command cannot pass if that breaks off."""
         if isinstance(answer := runner.guess(), Judged):
             symptoms = [blamed.symptom for blamed in self._blamed(answer, played)]
+            result.uncompared.update(answer.uncompared)
             if not any(map(self._tell, symptoms)):
+                result.doubts.pop(id, None)
                 return symptoms
+            may_be_race = any(symptom.kind == "race" for symptom in symptoms)
+        else:
+            may_be_race = played.facts.crash is None
+        if may_be_race or self._is_strict:
+            result.doubts[id] = played.requests[0].operation.route
         found: list[Finding] = []
         try:
-            found = self._proved(runner, played)
+            found = self._proved(runner, played, result)
         finally:
             self._tell(Proof(found))
+        result.doubts.pop(id, None)
         return [*found]
 
-    def _proved(self, runner: ScheduleRunner, played: Played) -> list[Finding]:
+    def _proved(self, runner: ScheduleRunner, played: Played, result: PairResult) -> list[Finding]:
         if isinstance(answer := runner.prove(), Undecided):
             advice = f"; to compare the rest, add --races-ignore {','.join(answer.ignore)}"
             raise NotJudged(answer.reason + (advice if answer.ignore else ""))
@@ -54,21 +60,9 @@ class Prover:
                 "its replays do not share their fakeredis, in which a lock might prevent this: "
                 + answer.findings[0].sentence
             )
+        result.uncompared.update(answer.uncompared)
         return [blamed.explained() for blamed in self._blamed(answer, played)]
 
     def _blamed(self, answer: Judged, played: Played) -> list[Blamed]:
-        found = [Blamed(_as_it_counts(finding, played), played) for finding in answer.findings]
+        found = [Blamed(finding, played) for finding in answer.findings]
         return [blamed for blamed in found if blamed.kind != "lesser" or self._is_strict]
-
-
-def _as_it_counts(finding: SerialAnomaly, played: Played) -> SerialAnomaly:
-    """A request that is held before a read may answer with a newer value than in any serial order. The rows
-    are right, and a correct view that reports a counter's latest value does the same, so that is only a
-    lesser difference."""
-    held = played.executions[0].held
-    if finding.family != "response" or held is None:
-        return finding
-    uses = footprint(held)
-    if uses.commits or any(access.changes for access in uses.accesses):
-        return finding
-    return replace(finding, kind="other", harm=Harm.LESSER)

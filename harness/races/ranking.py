@@ -59,8 +59,8 @@ class Try(NamedTuple):
     @property
     def is_likely(self) -> bool:
         """Whether it is of the kind that finds most races. A hold before a read is not, because a stale value
-        only does lasting harm through a change."""
-        return self.seen.changes and self.risk != Risk.UNLIKELY
+        only does lasting harm through a change, unless it reads back what its request has committed."""
+        return self.risk == Risk.READ_BACK or (self.seen.changes and self.risk != Risk.UNLIKELY)
 
 
 def tries_of(pair: Pair, requests: list[SoloRun]) -> list[Try]:
@@ -72,7 +72,7 @@ def tries_of(pair: Pair, requests: list[SoloRun]) -> list[Try]:
     own = requests[0]
     tries = list(_holds(pair, 0, own, own))
     changes = [seen for seen in own.observation.own if seen.changes]
-    if changes and not any(each.is_likely for each in tries):
+    if changes and not any(each.is_likely and each.seen.changes for each in tries):
         last = _try_of(pair, 0, own, Hold(changes[-1], Risk.OTHER), own)
         tries = [last, *(each for each in tries if each.id != last.id)]
     return [*tries, *_crashes(own)]

@@ -171,6 +171,10 @@ class PairResult(Struct):
     unproved: dict[str, list[Symptom]] = {}
     """The symptoms that were accepted or like a finding, by the id of their try."""
     unknown: set[str] = field(default_factory=set)
+    uncompared: set[str] = field(default_factory=set)
+    """The columns that both requests have overwritten with values that we cannot check."""
+    doubts: dict[str, str] = {}
+    """The route of each try that has looked like a race, which we could neither prove nor rule out."""
     gaps: dict[str, str] = {}
     is_apart: bool = False
     lacks_replay: bool = False
@@ -202,7 +206,9 @@ class PairResult(Struct):
 
     def undo(self, id: str) -> None:
         """Forgets a try whose symptoms need a proof after all."""
-        del self.unproved[id]
+        for symptom in self.unproved.pop(id):
+            if symptom.kind == "race":
+                self.doubts[id] = symptom.route
         self.done.discard(id)
         self.again.add(id)
         self.left.append(id)
@@ -252,6 +258,8 @@ class Assignment(Struct, frozen=True, tag=True):
     """The kinds of database that the tests use."""
     basis: Basis = "asked"
     may_fall_back: bool = False
+    logs: tuple[str, ...] = ()
+    """The tables to which the suite's requests only append."""
 
 
 Message = Watched | Captured | Symptom | Proof | Report

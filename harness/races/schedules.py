@@ -12,7 +12,7 @@ from stormcellar.checkers.serial.references import ROUNDS
 from stormcellar.harness.core.interleaving.turns import StepName, Turn
 from stormcellar.harness.definitions.journey.comparison import Comparison
 from stormcellar.harness.definitions.journey.experiments import Experiments, Left
-from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response, listed
+from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.definitions.journey.recording import Stop
 from stormcellar.harness.definitions.journey.session import Session, Setting
 from stormcellar.harness.definitions.journey.stage import Contents, Stage
@@ -34,15 +34,23 @@ HOLD_MAX_S: Final = 10.0
 class ScheduleRunner:
     """A pair's setup as a journey of one or two requests."""
 
-    def __init__(self, setups: Setups, setup: PairSetup, ignored: tuple[str, ...]) -> None:
+    def __init__(
+        self, setups: Setups, setup: PairSetup, ignored: tuple[str, ...], logs: tuple[str, ...] = ()
+    ) -> None:
         self.requests = [setup.host] if setup.host is setup.guest else [setup.host, setup.guest]
         self._replays = setups.replays
         transport = _ReplayTransport(setups.replays, self.requests)
-        stage = Stage(transport, setups.states, list(setups.states), steer=self._steer)
-        recording = _as_journey(self.requests, setup.contents)
+        stage = Stage(transport, setups.states, list(setups.states), steer=self._steer, compares_pages=False)
+        recording = _as_journey(self.requests, setup.contents, logs)
         experiments = _SteadyExperiments(stage, recording, transport)
         self._setting = Setting(
-            stage, recording, experiments, ignored=ignored, mails=(MAILS,), jitter_s=JITTER_S
+            stage,
+            recording,
+            experiments,
+            ignored=ignored,
+            mails=(MAILS,),
+            jitter_s=JITTER_S,
+            allows_newer_values=True,
         )
         self._comparison: Comparison | None = None
 
@@ -71,8 +79,7 @@ class ScheduleRunner:
         session, requests = Session(self._setting, 0), [self.requests[position] for position in positions]
 
         def on_start(operation: int) -> OnEnd:
-            end = session.begin_request(positions[operation])
-            return lambda response: end(None if response is None else _without_page(response))
+            return session.begin_request(positions[operation], operation)
 
         replays = [solo.execution.replay for solo in requests]
         executions = self._replays.play([*replays, *faults], turns, on_start)
@@ -97,7 +104,7 @@ class _ReplayTransport:
         assert execution.ended is not None
         if re.search(r"Stop(Async)?Iteration", execution.ended.error):
             raise Unsteady(solo.operation, "a mock of its test has run out of answers")
-        return _without_page(execution.ended.response)
+        return execution.ended.response
 
 
 class _SteadyExperiments(Experiments):
@@ -133,7 +140,7 @@ def _turns_of_hold(step: StepName) -> list[Turn]:
     ]
 
 
-def _as_journey(requests: Sequence[SoloRun], contents: Contents) -> RecordedJourney:
+def _as_journey(requests: Sequence[SoloRun], contents: Contents, logs: tuple[str, ...]) -> RecordedJourney:
     stops, known, alone = [], [], []
     for position, solo in enumerate(requests):
         status, title = solo.execution.status, solo.execution.replay.request.title
@@ -141,10 +148,4 @@ def _as_journey(requests: Sequence[SoloRun], contents: Contents) -> RecordedJour
         known.append(Known(title, solo.operation.route, tuple(sorted(solo.tables))))
         alone.append(Outcome((Reply(status),), tuple(solo.changes), 0.0, 0.0))
     survey = Survey([], 0.0, False, [], [])
-    return RecordedJourney(stops, contents, tuple(known), Habits(), survey, alone=alone)
-
-
-def _without_page(response: Response) -> Response:
-    """The text of an HTML page is not compared, because that would cost more than the request."""
-    is_html = any(kind.startswith("text/html") for kind in listed(response.headers, "content-type"))
-    return response._replace(body=b"") if is_html and response.body.lstrip().startswith(b"<") else response
+    return RecordedJourney(stops, contents, tuple(known), Habits(logs=logs), survey, alone=alone)

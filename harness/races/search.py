@@ -259,6 +259,7 @@ def _assignment(
         vendors=suite.vendors,
         basis=result.database.basis,
         may_fall_back=result.database.basis == "assumed" and suite.vendors == {"sqlite"} and not result.tries,
+        logs=suite.logs,
     )
 
 
@@ -293,6 +294,8 @@ def update_ledger(ledger: Ledger, result: SuiteResult) -> None:
                 "its requests were searched again" if is_searched else "its pair was not searched completely"
             )
             result.earlier.append(EarlierFinding(entry.name, fate, why))
+            if fate == "untried" and not (searched and searched.is_apart):
+                result.unchecked.append(entry.name)
     for found in result.failing:
         pair = next(name for name, searched in of_pairs.items() if searched and found in searched.found)
         ledger.keep(Entry(Cause(CHECKER, found.names), found.title, pair=pair))

@@ -82,6 +82,7 @@ class PairSearch:
         self.is_resuming = pair.digest in assignment.begun
         self._recency = assignment.recency.get(pair.digest, 0)
         self._accepted, self._ignored = assignment.accepted, (SESSIONS, *assignment.ignored)
+        self._logs = assignment.logs
         self._setups, self._ranking, self._prover = setups, ranking, prover
         self._tries: list[Try] | None = None
         self._runner: ScheduleRunner | None = None
@@ -182,7 +183,7 @@ class PairSearch:
             if due is not None:
                 self._ranking.note_turn(due)
             return
-        self._runner = ScheduleRunner(self._setups, setup, self._ignored)
+        self._runner = ScheduleRunner(self._setups, setup, self._ignored, self._logs)
         planned = tries_of(self.pair, self._runner.requests)
         self._tries = [each for each in planned if each.id not in self.result.done]
 
@@ -191,7 +192,7 @@ class PairSearch:
         route = played.requests[0].operation.route
         self._note_code(played)
         try:
-            symptoms = self._prover.symptoms(runner, played)
+            symptoms = self._prover.symptoms(runner, played, result, planned.id)
         except NotJudged as error:
             result.gaps[route] = str(error)
             self._ranking.note_turn(planned)

@@ -58,6 +58,8 @@ class SuiteResult:
     """The digests of the pairs that this command has tried or finished."""
     code: dict[str, set[str]] = field(default_factory=dict)
     """The units that each operation has run in this command."""
+    unchecked: list[str] = field(default_factory=list)
+    """The races of earlier commands whose pairs were not searched far enough to show that they have gone."""
     run_again: set[str] = field(default_factory=set)
     """The tests that a batch has run again."""
     notes: list[str] = field(default_factory=list)
@@ -134,6 +136,11 @@ class SuiteResult:
         return {route: reason for result in self.results.values() for route, reason in result.gaps.items()}
 
     @property
+    def doubts(self) -> list[str]:
+        """The routes with a try that has looked like a race, which we could neither prove nor rule out."""
+        return sorted({route for result in self.results.values() for route in result.doubts.values()})
+
+    @property
     def failing(self) -> list[Finding]:
         return [found for found in self.new if self.can_fail(found)]
 
@@ -205,7 +212,8 @@ class SuiteResult:
     @property
     def is_vacuous(self) -> bool:
         """Whether too little was tried for the lack of a race to mean anything."""
-        return not self.tries or self.mostly_blocked is not None
+        is_in_doubt = bool(self.doubts or self.unchecked)
+        return not self.tries or is_in_doubt or self.mostly_blocked is not None
 
     @property
     def exit_code(self) -> int:

@@ -237,7 +237,12 @@ class Steps:
 
     def operation_of(self, cause: str) -> int | None:
         """The position of the invocation that a `traceparent` stands for, if it is of this run."""
-        return int(cause[_OPERATION], 16) - 1 if cause[_RUN] == self.run else None
+        return traced_operation(cause) if cause[_RUN] == self.run else None
+
+
+def traced_operation(cause: str) -> int | None:
+    """The position of the invocation that one of our own `traceparent`s stands for, unless it is empty."""
+    return int(cause[_OPERATION], 16) - 1 if cause else None
 
 
 def _wire_for(first_bytes: bytes) -> Wire:

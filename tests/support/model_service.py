@@ -23,6 +23,8 @@ class Tables:
         self.clock_s = 1_700_000_000.0
         self._random = random.Random(seed)
         self.choice = self._random.choice
+        self.written = []
+        """The table of each write that has changed a row."""
         self.restore(self.old)
 
     def restore(self, data, is_shifted=lambda table: False):
@@ -43,12 +45,16 @@ class Tables:
         distance = 100 + zlib.crc32(table.encode()) % 100_000 if self._is_shifted(table) else 0
         self._ids[table] = self._ids.get(table, len(self.rows(table)) + distance) + 1
         self.data[table, self._ids[table]] = name, value
+        self.written.append(table)
         return self._ids[table]
 
     def update(self, table, id, value):
         self.data[table, id] = self.data[table, id][0], value
+        self.written.append(table)
 
     def delete(self, table, id):
+        if (table, id) in self.data:
+            self.written.append(table)
         return self.data.pop((table, id), None)
 
     def increment(self, table):
@@ -88,15 +94,17 @@ class ModelService:
         while running[1].reply is None and not (running[1].step() == LOCK and has_lock):
             pass
         self.db.clock_s += HOLD_S
-        spans = Span(0, 0, 3), Span(1, 1, 2 if running[1].reply else 4)
-        return self.facts(spans, [request.finish() for request in running], began_s)
+        ended = 2 if running[1].reply else 4
+        replies = [request.finish() for request in running]
+        first, second = (tuple(sorted(request.committed)) for request in running)
+        return self.facts((Span(0, 0, 3, False, first), Span(1, 1, ended, False, second)), replies, began_s)
 
-    def crash(self, steps, at_start=lambda db: None, acknowledged=()):
+    def crash(self, steps, at_start=lambda db: None, acknowledged=(), logs_of_deliveries=()):
         self.db.restore(self.db.old)
         began_s, request = self.db.now(), self._begin(0)
         for _ in range(steps):
             request.step()
-        crash = Crash(self.db.changes(), acknowledged)
+        crash = Crash(self.db.changes(), acknowledged, 0.0, logs_of_deliveries)
         at_start(self.db)
         return self.facts((Span(0, 0, 1),), [request.reply or Reply(0)], began_s, crash)
 
@@ -138,12 +146,16 @@ class ModelService:
 class _Request:
     def __init__(self, db, steps):
         self._db, self._steps, self.reply = db, steps, None
+        self.committed = set()
 
     def step(self):
+        self._db.written.clear()
         try:
             return next(self._steps)
         except StopIteration as end:
             self.reply = self.reply or Reply(*end.value)
+        finally:
+            self.committed.update(self._db.written)
 
     def finish(self, delay_s=0):
         while self.reply is None:

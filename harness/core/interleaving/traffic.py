@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 
 from stormcellar.harness.core.interleaving.gate import Clock
+from stormcellar.harness.statements.commits import committed_tables, logs_among, logs_of_deliveries
 from stormcellar.harness.statements.deadlines import delays_s
 from stormcellar.harness.statements.step import Step
 from stormcellar.harness.statements.traces.recorder import CLIENTS
@@ -19,6 +20,7 @@ WAITED_NS: Final = 20_000_000
 """A step that takes longer has waited for a hold or a lock."""
 REPEATED_MAX_NS: Final = 1_100_000_000
 """This wait changes even a duration in whole seconds, and a longer one would only cause timeouts."""
+OF_JOBS_MAX: Final = 5_000
 
 
 class Traffic:
@@ -36,6 +38,10 @@ class Traffic:
         self._of_workers: dict[str, Step] = {}
         """The last step of each shape that a worker has sent since the try began."""
         self._of_try: list[Step] = []
+        self._of_jobs: list[Step] = []
+        """The first statements of the workers since the try began."""
+        self._kinds: dict[str, Step] = {}
+        """One statement of each shape that the application has sent."""
         self._is_trying = self._holds_threads = False
         self._request: Step | None = None
         self._waits: dict[str, int] = {}
@@ -55,6 +61,7 @@ class Traffic:
             self._of_workers.update((step.shape, step) for step in steps)
         if self._is_trying:
             self._of_try += steps
+        self._note_statements(steps)
         is_beginning = self._note_step(steps[-1]) and steps[0].receiver in self._stores
         if is_beginning and self._clock.now < self._held_until_ns and self._is_job(steps[0]):
             self._held.append(release)
@@ -90,7 +97,7 @@ class Traffic:
         return bool(self._held)
 
     def begin_try(self) -> None:
-        self._of_try, self._of_workers, self._is_trying = [], {}, True
+        self._of_try, self._of_jobs, self._of_workers, self._is_trying = [], [], {}, True
 
     def is_holding(self) -> bool:
         """Whether a step of the try is being kept from its receiver."""
@@ -112,6 +119,18 @@ class Traffic:
         for step in self._of_workers.values():
             found += delays_s(step, now_s - (self._clock.now - step.sent_ns) / 1e9)
         return found
+
+    def committed(self, operations: Sequence[int | None]) -> list[tuple[str, ...] | None]:
+        """For each of these operations of the try, the tables that it has changed, as far as we can tell."""
+        own = [step for step in self._of_try if step.operation is not None]
+        return [committed_tables(step for step in own if step.operation == each) for each in operations]
+
+    def logs(self) -> tuple[str, ...]:
+        """The tables to which the application has only appended so far."""
+        return logs_among(self._kinds.values())
+
+    def logs_of_deliveries(self, logs: Sequence[str]) -> tuple[str, ...]:
+        return logs_of_deliveries(self._of_jobs, logs)
 
     def has_held_job(self) -> bool:
         return any(step.interference and step.operation is None for step in self._of_try)
@@ -136,6 +155,13 @@ class Traffic:
         if not self._holds_threads or (request := self._request) is None:
             return False
         return request.answered_ns is not None or request.operation != step.operation
+
+    def _note_statements(self, steps: Sequence[Step]) -> None:
+        for step in steps:
+            if step.uses_tables and step.receiver in self._stores:
+                self._kinds.setdefault(step.shape, step)
+                if step.sender in self._workers and len(self._of_jobs) < OF_JOBS_MAX:
+                    self._of_jobs.append(step)
 
     def _note_step(self, step: Step) -> bool:
         """Returns whether the step begins something new on its connection."""

@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op, pair
-from stormcellar.checkers.notes import LesserDifference, NotJudged
+from stormcellar.checkers.notes import LesserDifference, NotCompared, NotJudged, RunNote
 from stormcellar.checkers.operations import operation_details
 from stormcellar.checkers.serial.facts import Facts
 from stormcellar.checkers.serial.findings import Harm, Judged, Needs, SerialAnomaly, Undecided
@@ -54,8 +54,9 @@ class LikeOneAtATime:
             return Verdict(NAME, Status.UNKNOWN, answer.reason, notes=(note,))
         if violation := next(self.violations(history), None):
             return violation
-        notes = tuple([LesserDifference(found.name, found.sentence) for found in answer.findings])
-        return Verdict(NAME, Status.VALID, "the requests did what they do one at a time", notes=notes)
+        notes: list[RunNote] = [NotCompared(answer.uncompared)] if answer.uncompared else []
+        notes += [LesserDifference(found.name, found.sentence) for found in answer.findings]
+        return Verdict(NAME, Status.VALID, "the requests did what they do one at a time", notes=tuple(notes))
 
     def violations(self, history: list[Op]) -> Iterator[Verdict]:
         """Implements `Itemizing`."""

@@ -42,7 +42,9 @@ class Comparison:
         self._played: dict[Experiment, Outcome] = {}
 
     def guess(self) -> Judgement:
-        return self._judged(self._guess)
+        """Never passes a try that a proof would fail."""
+        guessed = self._judged(self._guess)
+        return self.prove() if isinstance(guessed.answer, Judged) and guessed.answer.needs_proof else guessed
 
     def prove(self) -> Judgement:
         """Plays everything that the judge asks for, apart from what a guess has already played."""

@@ -19,6 +19,8 @@ from stormcellar.harness.definitions.journey.messages import Response
 from stormcellar.harness.definitions.journey.stage import Contents, Stage, reply_of
 from stormcellar.harness.definitions.journey.survey import RecordedJourney
 from stormcellar.harness.definitions.journey.transports import Transport
+from stormcellar.harness.statements.step import traced_operation
+from stormcellar.trace_context import traceparent
 
 HOLDS_S: Final = 2.0
 """After a crash, the result must still be right this much later, because a restarted worker may repeat a
@@ -31,7 +33,7 @@ JITTER_S: Final = {True: 0.04, False: 0.4}
 
 class Setting(NamedTuple):
     """What all tries of a journey share. Jobs get up to `horizon_s` before their work counts as missing. The
-    last four are as in `Facts`."""
+    last five are as in `Facts`."""
 
     stage: Stage
     recording: RecordedJourney
@@ -41,6 +43,7 @@ class Setting(NamedTuple):
     mails: tuple[str, ...] = ()
     calls: tuple[str, ...] = ()
     jitter_s: float = JITTER_S[False]
+    allows_newer_values: bool = False
 
 
 class Session:
@@ -53,6 +56,7 @@ class Session:
         self._setting, self._stage, self._base = setting, setting.stage, base
         self._before = setting.recording.before(base)
         self._replies: dict[Span, Reply] = {}
+        self._operations: dict[Span, int | None] = {}
         self._events = count()
         self._when_broken: Sequence[Change] = ()
         self._crash: Crash | None = None
@@ -65,22 +69,23 @@ class Session:
 
     def send(self, position: int, transport: Transport) -> int:
         """Returns the status, or raises OSError. Several threads may call it at once."""
-        end, response = self.begin_request(position), None
+        end, response = self.begin_request(position, traced_operation(traceparent.get())), None
         try:
             response = transport.send(self._setting.recording.stops[position].request)
             return response.status
         finally:
             end(response)
 
-    def begin_request(self, position: int) -> Callable[[Response | None], None]:
-        """Notes that a request is being sent. Returns the function that takes its response, or None if its
-        connection breaks."""
+    def begin_request(self, position: int, operation: int | None = None) -> Callable[[Response | None], None]:
+        """Notes that a request is being sent, whose steps name this `operation`. Returns the function that
+        takes its response, or None if its connection breaks."""
         began, began_s = next(self._events), time.monotonic()
 
         def end(response: Response | None) -> None:
-            reply, ended = reply_of(response, began_s), next(self._events)
+            reply, ended = reply_of(response, began_s, self._stage.compares_pages), next(self._events)
             in_hold = reply.is_error and bool(self._stage.steer(Traffic.is_holding))
-            self._replies[Span(position, began, ended, in_hold)] = reply
+            span = Span(position, began, ended, in_hold)
+            self._replies[span], self._operations[span] = reply, operation
             if response is None:
                 self._when_broken = self._stage.changes(self._before)
 
@@ -91,6 +96,8 @@ class Session:
         such as one that is retried, so the wait continues up to the horizon. After a crash, a worker may
         repair any table."""
         self._was_held = bool(self._stage.steer(Traffic.end_try))
+        if self.is_judged or has_crashed:
+            self._note_commits()
         if self._stage.steer(Traffic.has_held_job) and not any(known.has_job for known in self._known):
             # The job is so quick that the survey has taken it for a part of its request.
             self._known = tuple([replace(known, has_job=not known.is_read) for known in self._known])
@@ -129,6 +136,12 @@ class Session:
             self._setting.experiments.play(plain, left)
             if length:
                 self._setting.experiments.play(replace(plain, manner="shifted"), left)
+
+    def _note_commits(self) -> None:
+        spans = list(self._replies)
+        committed = self._stage.steer(Traffic.committed, [self._operations.get(span) for span in spans])
+        for span, tables in zip(spans, committed or (), strict=False):
+            self._replies[replace(span, committed=tables)] = self._replies.pop(span)
 
     def _left(self) -> Left:
         return Left(self._stage.read(), self._began_s, self._changed_s)
@@ -169,7 +182,11 @@ class Session:
         return False
 
     def _so_far(self, contents: Contents) -> Facts:
-        setting = self._setting
+        setting, crash = self._setting, self._crash
+        if crash is not None and self._stage.workers and (logs := setting.recording.habits.logs):
+            crash = replace(
+                crash, logs_of_deliveries=self._stage.steer(Traffic.logs_of_deliveries, logs) or ()
+            )
         spans = sorted(self._replies, key=lambda span: span.began)
         replies = tuple([self._replies[span] for span in spans])
         got = Outcome(replies, tuple(self._stage.changes(self._before, contents)), self._began_s, time.time())
@@ -178,10 +195,11 @@ class Session:
             self._base,
             tuple(spans),
             got,
-            crash=self._crash,
+            crash=crash,
             habits=setting.recording.habits,
             ignored=setting.ignored,
             mails=setting.mails,
             calls=setting.calls,
             jitter_s=setting.jitter_s,
+            allows_newer_values=setting.allows_newer_values,
         )

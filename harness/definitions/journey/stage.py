@@ -15,7 +15,8 @@ from stormcellar.harness.core.interfaces.workload import Steer, steer_nothing
 from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.core.runner.patience import sleep_patiently
 from stormcellar.harness.definitions.fakes.effects import as_text
-from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
+from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response, listed
+from stormcellar.harness.definitions.journey.notices import cookies_of, visible_text
 from stormcellar.harness.definitions.journey.transports import Transport
 from stormcellar.harness.statements.datastores.base import State
 from stormcellar.trace_context import traceparent
@@ -44,6 +45,8 @@ class Stage:
     steer: Steer = steer_nothing
     pause_s: float = 0.0
     when_idle: Sequence[Change] = ()
+    compares_pages: bool = True
+    """Otherwise the text of an HTML page only shows whether its request was refused."""
 
     # Data --------------------------------------------------------------------------------------------
 
@@ -83,7 +86,7 @@ class Stage:
         began_s = time.monotonic()
         try:
             with nullcontext() if is_traced else for_no_operation():
-                return reply_of(self.transport.send(request), began_s)
+                return reply_of(self.transport.send(request), began_s, self.compares_pages)
         except OSError:
             return reply_of(None, began_s)
 
@@ -154,13 +157,17 @@ class Stage:
             return bool(self.workers) and any(state.is_busy() for state in self.states.values())
 
 
-def reply_of(response: Response | None, began_s: float) -> Reply:
+def reply_of(response: Response | None, began_s: float, compares_pages: bool = True) -> Reply:
     """The page of a server error is left out, because it is never compared."""
     took_s = round(time.monotonic() - began_s, 3)
     if response is None or response.status >= 500:
         return Reply(response.status if response else NO_RESPONSE, took_s=took_s)
     location = next((value for name, value in response.headers if name.lower() == "location"), "")
-    return Reply(response.status, as_text(response.content), location, took_s)
+    body, cookies = as_text(response.content), cookies_of(response)
+    is_html = any(kind.startswith("text/html") for kind in listed(response.headers, "content-type"))
+    if is_html and body.lstrip().startswith("<") and not compares_pages:
+        return Reply(response.status, "", location, took_s, cookies, visible_text(body))
+    return Reply(response.status, body, location, took_s, cookies)
 
 
 @contextmanager

@@ -106,9 +106,8 @@ def surveyed(stage: Stage, stops: Sequence[Stop], horizon_s: float) -> RecordedJ
     of_any = _of_missing_page(stage, stops[0]) if stops else []
     stage.restore(end)
     refused = [play for play in plays if 400 <= play.reply.status < 500]
-    habits = Habits(
-        tuple(of_any), tuple([change for play in refused for change in play.own]), tuple(stage.when_idle)
-    )
+    of_refusals = tuple([change for play in refused for change in play.own])
+    habits = Habits(tuple(of_any), of_refusals, tuple(stage.when_idle), stage.steer(Traffic.logs) or ())
     summaries = [_summary(stop, play, of_any) for stop, play in zip(stops, plays, strict=True)]
     has_jobs = any(summary.has_job for summary in summaries)
     known = [

@@ -10,6 +10,7 @@ from stormcellar.checkers.notes import (
     LeftScript,
     LesserDifference,
     NodeExited,
+    NotCompared,
     Note,
     NotJudged,
     OutdatedName,
@@ -46,6 +47,14 @@ def _outdated_name(note: OutdatedName) -> str:
 @in_words.register
 def _lesser_difference(note: LesserDifference) -> str:
     return f"a lesser difference, which does not fail the test: {note.sentence}"
+
+
+@in_words.register
+def _not_compared(note: NotCompared) -> str:
+    return (
+        f"not compared: {', '.join(note.columns)}, whose values differ each time, so a lost update would not "
+        "show there; a rule can check that"
+    )
 
 
 @in_words.register

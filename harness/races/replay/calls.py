@@ -208,7 +208,8 @@ def _read_again(user: Any, key: str | None) -> Any:
 
 
 def _of_django(response: Any) -> Response:
-    return Response(response.status_code, tuple(response.items()), b"".join(response))
+    cookies = [("Set-Cookie", cookie.OutputString()) for cookie in response.cookies.values()]
+    return Response(response.status_code, (*response.items(), *cookies), b"".join(response))
 
 
 def _variable(header: str) -> str:

@@ -29,8 +29,10 @@ class Risk(IntEnum):
     soon."""
     STALE_READ = 1
     """Before a change that depends on an earlier read. This is the usual race."""
-    OTHER = 2
-    UNLIKELY = 3
+    READ_BACK = 2
+    """Before the first read after a committed change, which may then return the other operation's value."""
+    OTHER = 3
+    UNLIKELY = 4
     """The cycle needs a conflict that the statements do not show, or a late round of a loop."""
 
 
@@ -169,6 +171,10 @@ def _ranked(observation: Observation, held: Seen, earlier: Seen | None) -> Hold:
         for step in reversed(before):
             if step.footprint.reads and not step.changes and uses.meet(step):
                 return Hold(held, Risk.STALE_READ, step)
+    if held.footprint.reads and not held.changes and earlier is not None:
+        since = before[before.index(earlier) :]
+        if any(step.changes and not step.step.is_in_transaction for step in since):
+            return Hold(held, Risk.READ_BACK, earlier)
     return Hold(held, Risk.OTHER, earlier)
 
 

@@ -44,7 +44,7 @@ def race(hold: Hold, first: Observation, *others: Observation) -> Attempt | None
     draft.reach("request", held.of(own))
     _finish(draft, own, first.pause_ns)
     identity = *paths, held.name.shape, 0 if held.is_job else held.name.number
-    return Attempt(part, rank, identity, draft, subject, is_likely=hold.risk <= Risk.STALE_READ)
+    return Attempt(part, rank, identity, draft, subject, is_likely=hold.risk <= Risk.READ_BACK)
 
 
 def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:

@@ -11,7 +11,7 @@ from typing import Final, Literal, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
-from stormcellar.checkers.notes import Accepted, LeftScript, NodeExited, Note, NotJudged, Remark
+from stormcellar.checkers.notes import Accepted, LeftScript, NodeExited, NotCompared, Note, NotJudged, Remark
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.analysis.tolerated import Tolerated
@@ -74,6 +74,8 @@ class AimedTries(Phase[Tried | None]):
         """The number of tries that have begun."""
         self.exceptions: list[tuple[Tolerated, ...]] = []
         """Those that the verdict of each try has tolerated."""
+        self.unconfirmed: list[str] = []
+        """The names of the findings that a try has proved, but that did not repeat from a fresh start."""
         self._plan = replace(
             plan, faults=(), concurrency=planner.allowed.threads, schedule="", min_operations=0
         )
@@ -254,6 +256,8 @@ class AimedTries(Phase[Tried | None]):
         if played.doubt == "unrepeated":
             self._unjudged.append(why)
             return
+        if (cause := tried.trial.reason) is not None and (name := self.planner.name_of(cause)):
+            self.unconfirmed.append(name)
         self._again.append(played._replace(doubt="unrepeated", why=why))
         self._unrepeated += 1
         if self._unrepeated >= LOST_MAX:
@@ -345,7 +349,11 @@ class AimedTries(Phase[Tried | None]):
             notes.append(Uncovered(uncovered))
         if self._unrepeated:
             notes.append(Unrepeated(self._unrepeated))
-        remarks = [note for note in self.remarks if not isinstance(note, NotJudged)]
+        if columns := {
+            name for note in self.remarks if isinstance(note, NotCompared) for name in note.columns
+        }:
+            notes.append(NotCompared(tuple(sorted(columns))))
+        remarks = [note for note in self.remarks if not isinstance(note, NotJudged | NotCompared)]
         notes += [*dict.fromkeys(self._advice), *planner.notes(), *remarks[:REMARKS_MAX]]
         if len(remarks) > REMARKS_MAX:
             notes.append(f"{len(remarks) - REMARKS_MAX:,} more of these notes are not shown")

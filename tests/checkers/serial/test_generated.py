@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.checkers.serial.facts import Facts, Reply, Span
-from stormcellar.checkers.serial.findings import Judged, Needs
+from stormcellar.checkers.serial.findings import Needs
 from stormcellar.checkers.serial.judge import judge
 from tests.support.model_service import USERS, ModelService, failures
 from tests.support.programs.generated_service import BREAKABLE, assembled
@@ -24,7 +24,7 @@ def test_only_planted_bug_is_found(seed, variant):
     handle, broken = assembled(seed * 2 * len(BREAKABLE) + variant)
     service = ModelService(handle, seed=seed)
     if broken is None:
-        assert [judge(service.race(steps)) for steps in HOLDS] == [Judged()] * len(HOLDS)
+        assert [judge(service.race(steps)).findings for steps in HOLDS] == [()] * len(HOLDS)
     else:
         names = [name for steps in HOLDS[:2] for name in failures(service.race(steps))]
         expected = "response: POST /a" if broken in ("ticket", "voucher") else broken

@@ -359,15 +359,6 @@ def test_heartbeat_only_excuses_times(value, fails):
     assert (judge(facts) != Judged()) == fails
 
 
-@pytest.mark.parametrize(
-    ("body", "is_refusal"),
-    [('{"errors": ["conflict"]}', True), ('{"ok": false}', True), ('{"error": false}', False), ("", False)],
-)
-def test_refusal_with_status_200(body, is_refusal):
-    assert (not failures(service(optimistic(200, body=body)).race(1))) == is_refusal
-    assert failures(service(optimistic(200, lambda db, user: db.increment("stock"), body)).race(1))
-
-
 @pytest.mark.parametrize(("logged", "found"), [("ends", []), ("other", ["crash: missing row in ends"])])
 def test_crash_before_the_request_log(logged, found):
     def handle(db, user):
@@ -379,18 +370,3 @@ def test_crash_before_the_request_log(logged, found):
     facts = service(handle, habits=Habits(of_any_request=(new(logged, "eve", "404"),))).crash(1)
     assert failures(facts) == found
     assert found or lesser(facts) == ["log: missing row in ends"]
-
-
-@pytest.mark.parametrize(
-    ("page", "writes", "fails"), [("<form>", False, False), ("<form>", True, True), ("<p>", False, True)]
-)
-def test_form_instead_of_a_redirect(page, writes, fails):
-    def trace(db, user):
-        if writes:
-            db.increment("stock")
-
-    def handle(db, user):
-        status, _ = yield from optimistic(409, trace)(db, user)
-        return (200, page) if status == 409 else (302, "")
-
-    assert bool(failures(service(handle).race(1))) == fails

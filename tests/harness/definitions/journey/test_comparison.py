@@ -48,7 +48,7 @@ def test_guess_hides_no_finding(seed, variant):
         assert len(played) == len(set(played))
         assert judge(proved.facts) == proved.answer
         assert names(proved.answer) == names(compared(handle, steps, seed)[0].prove().answer)
-        assert guessed.answer != Judged() or proved.answer == Judged()
+        assert names(guessed.answer) or not names(proved.answer)
         assert not guessed.is_proved or guessed.answer == proved.answer
 
 
@@ -85,3 +85,22 @@ GLIMPSE = SerialAnomaly("other", "glimpse: GET /", "")
 )
 def test_guess_only_stands_for_proved_failure(answer, is_strict, stands):
     assert only_repeats(answer, [RACE.name], is_strict) == stands
+
+
+def test_guess_takes_no_time_for_a_refusal():
+    """The first plays all have one second in their reply, and the try has another."""
+
+    def drop_write(db, user):
+        value = db.data["t", 1][1]
+        yield
+        if db.data["t", 1][1] == value:
+            db.increment("t")
+        return 200, f'{{"second": {int(db.now()) % 60}}}'
+
+    service = Unjudged(drop_write, old_rows={"t": [("x", "1")]})
+    facts, play = service.race(1)
+    service.db.clock_s += 1
+    experiments = SimpleNamespace(
+        kept={}, play=lambda experiment, _: play(experiment), alone=lambda at: play(Experiment(0, (at,)))
+    )
+    assert names(Comparison(facts, experiments, None).guess().answer) == ["race: t.value"]

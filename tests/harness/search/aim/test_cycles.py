@@ -51,6 +51,8 @@ def risks(first, second, catalog=CATALOG):
         ([READ, "INSERT INTO b VALUES (1)"], [WRITE, "SELECT nextval('ids')"], {1: Risk.UNLIKELY}),
         ([WRITE, "UPDATE b SET n = 1"], [READ], {1: Risk.UNLIKELY}),
         ([READ, "BEGIN", "SELECT n FROM b", READ, "COMMIT"], [WRITE], {2: Risk.UNLIKELY, 3: Risk.OTHER}),
+        ([WRITE, READ, READ], [WRITE], {1: Risk.READ_BACK, 2: Risk.OTHER}),
+        (["BEGIN", WRITE, "COMMIT", READ], [WRITE], {2: Risk.OTHER, 3: Risk.READ_BACK}),
     ],
 )
 def test_risks_of_holds(first, second, expected):

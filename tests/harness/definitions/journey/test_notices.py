@@ -1,0 +1,26 @@
+"""The messages in cookies and pages."""
+
+import json
+
+import pytest
+from django.core.signing import TimestampSigner
+from itsdangerous import URLSafeTimedSerializer
+
+from stormcellar.harness.definitions.journey.messages import Response
+from stormcellar.harness.definitions.journey.notices import cookies_of, visible_text
+
+DJANGO = TimestampSigner(key="key", fallback_keys=[])
+FLASK = URLSafeTimedSerializer("key")
+
+
+@pytest.mark.parametrize("sign", [lambda value: DJANGO.sign_object(value, compress=True), FLASK.dumps])
+@pytest.mark.parametrize("message", ["Saved", "Try again. " * 20])
+def test_flash_message_is_read(sign, message):
+    headers = ("Set-Cookie", f"flash={sign([message])}; Path=/"), ("set-cookie", "id=a.b%20c")
+    assert json.loads(cookies_of(Response(302, headers, b""))) == {"flash": [message], "id": "a.b c"}
+
+
+def test_page_loses_its_markup():
+    assert (
+        visible_text('<p class="a"> Saved </p><script>x = "<b>"</script><input value="7">Bye') == "Saved\nBye"
+    )
