@@ -139,7 +139,9 @@ class Program:
         return self.status() is None and process_state(self.pid) == "T"
 
     async def show_stacks(self) -> None:
-        """Asks its Python processes for their stacks, and waits a little for them. Only for Linux."""
+        """Asks its Python processes for their stacks, and waits a little for them, if this is Linux."""
+        if sys.platform != "linux":
+            return
 
         def written() -> int:
             return self._log.read_bytes().count(sitecustomize.PREFIX.encode())
@@ -202,6 +204,10 @@ class NodePrograms:
 
     def is_stopped(self) -> bool:
         return any(program.is_stopped() for program in self.programs)
+
+    async def show_stacks(self) -> None:
+        for program in self.programs:
+            await program.show_stacks()
 
     def exit_reason(self) -> str:
         ended = (program for program in self.programs if program.status() is not None)

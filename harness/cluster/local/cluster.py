@@ -11,7 +11,6 @@ import os
 import shlex
 import signal
 import socket
-import subprocess
 import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
@@ -73,7 +72,6 @@ from stormcellar.harness.definitions.database.running_database import (
 from stormcellar.harness.definitions.fakes.description import RunningFake
 from stormcellar.harness.definitions.fakes.serving import FakeServers, failures_of
 from stormcellar.harness.definitions.service.command_line import CommandLine
-from stormcellar.harness.hosts.agent.faults.daemons import last_output
 from stormcellar.harness.statements.call_stacks import sitecustomize
 
 READY_S: Final = 60.0
@@ -279,9 +277,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         await self._unused.look([name for name in nodes if self._state(name) == "up"])
 
     async def show_stacks(self) -> None:
-        programs = [program for node in self._processes.values() for program in node.programs]
-        for program in programs if sys.platform == "linux" else ():
-            await program.show_stacks()
+        for node in list(self._processes.values()):
+            await node.show_stacks()
 
     async def own_fault(
         self, own: OwnFault, nodes: Sequence[str] | None, workload: Workload | None
@@ -418,25 +415,25 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             await self._run(command_as(self._user, command), node)
 
     async def _run(self, words: Sequence[str], node: Node) -> None:
-        """Raises `ClusterError`."""
-        env = {**os.environ, **self._environment(node)}
+        """Keeps the output only if the command fails. Raises `ClusterError`."""
         cwd = self._cwd if isinstance(self.database, CommandLine) else None
-        with trio.move_on_after(PREPARE_S):
-            done = await trio.run_process(
-                words,
-                capture_stdout=True,
-                stderr=subprocess.STDOUT,
-                check=False,
-                cwd=cwd or node.home,
-                env=env,
-            )
-            if done.returncode == 0:
-                return
-            log = self._logs / f"{node.name}-prepare.log"
-            log.write_bytes(done.stdout)
-            output = f"{last_output(log, 0)} (see nodes/{log.name})"
-            raise ClusterError(f"{node.name}: {shlex.join(words)}: exit status {done.returncode}: {output}")
-        raise TooSlow(f"{node.name}: {shlex.join(words)}: still running after {PREPARE_S:g} s")
+        log, title = self._logs / f"{node.name}-prepare.log", f"{node.name}: {shlex.join(words)}"
+        log.unlink(missing_ok=True)
+        env = _with_stacks(self._environment(node))
+        program = Program(node.name, words, env, cwd or Path(node.home), log)
+        try:
+            if not await comes_true(lambda: program.status() is not None, PREPARE_S):
+                output = program.log_tail()
+                await program.show_stacks()
+                raise TooSlow(f"{title}: still running after {PREPARE_S:g} s: {output}")
+        finally:
+            if program.status() is None:
+                program.send(signal.SIGKILL)
+                with trio.CancelScope(shield=True):
+                    await program.ended()
+        if status := program.status():
+            raise ClusterError(f"{title}: exit status {status}: {program.log_tail()} (see nodes/{log.name})")
+        log.unlink()
 
     def _launch(self, node: str) -> NodePrograms:
         own, describe = self._places[node].own, self._running_database.describe
@@ -444,11 +441,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         env = self._environment(own)
         if any(map(needs_runtime_directory, commands.values())):
             env = {"XDG_RUNTIME_DIR": self._runtime_directory(node), **env}
-        path = env.get("PYTHONPATH", os.environ.get("PYTHONPATH"))
-        env = {
-            **env,
-            "PYTHONPATH": os.pathsep.join(filter(None, [str(Path(sitecustomize.__file__).parent), path])),
-        }
+        env = _with_stacks(env)
         begun = self._launched[node] = NodePrograms(node)
         try:
             if self._relay is not None:
@@ -542,6 +535,12 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     def address(self, node: str) -> str:
         return self._places[node].node.address
+
+
+def _with_stacks(env: Mapping[str, str]) -> dict[str, str]:
+    """Adds what lets a Python program show its stacks."""
+    folders = str(Path(sitecustomize.__file__).parent), env.get("PYTHONPATH", os.environ.get("PYTHONPATH"))
+    return {**env, "PYTHONPATH": os.pathsep.join(filter(None, folders))}
 
 
 async def _cut(ways: Ways, pairs: Collection[tuple[str, str]]) -> Evidence:

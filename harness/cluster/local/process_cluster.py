@@ -88,6 +88,7 @@ class ProcessCluster(RealNodes, ABC):
                 late = f"node {name} {self._lacking(name)} after {self._ready_s:g} s"
                 why = f"{late}: {launched[name].log_tail()}"
                 failures.append(self._deaths.add(name, why))
+                await launched[name].show_stacks()
         finally:
             with trio.CancelScope(shield=True):
                 for process in [process for name, process in launched.items() if name not in self._processes]:

@@ -34,6 +34,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     ShowsStacks,
     Starting,
     Timed,
+    TooSlow,
     client_nodes,
 )
 from stormcellar.harness.core.interfaces.fault import RequestedFault
@@ -278,8 +279,9 @@ class _Run:
             if isinstance(cluster, HasClients):
                 with self._noting_other_data():
                     own_clients = world.complete(cluster.performer(self.pieces.workload))
-        except ClusterError:
+        except ClusterError as error:
             if was_up:  # a node that has exited may be why the set-up failed
+                world.complete(self._show_stacks_after(error))
                 self._conclude(cluster)
             world.complete(cluster.teardown())
             raise
@@ -341,11 +343,16 @@ class _Run:
                 self._check_refusals()
             except ClusterError as error:
                 self._check_refusals()
+                await self._show_stacks_after(error)
                 if isinstance(self.pieces.cluster, Noting):
                     self.recorded.notes += self.pieces.cluster.notes()
                 raise blame_load(error, processors.found) from None
             nursery.cancel_scope.cancel()
         return clients
+
+    async def _show_stacks_after(self, error: ClusterError) -> None:
+        if isinstance(error, TooSlow) and isinstance(self.pieces.cluster, ShowsStacks):
+            await self.pieces.cluster.show_stacks()
 
     def _check_refusals(self) -> None:
         """A refused connection is the reason for whatever else has failed. Raises `ClusterError`."""

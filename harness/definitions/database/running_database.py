@@ -114,7 +114,7 @@ class RunningDatabase:
         sleep: Callable[[float], Awaitable[object]],
     ) -> None:
         """Prepares each node, after starting those that it needs. A server may accept connections a little
-        before it serves, so a step that needs one is tried a few times."""
+        before it serves, so a step that needs one is tried a few times, unless it hangs."""
         needs = {node: tuple(self.database.prepared_after(node, self.nodes)) for node in self.nodes}
         for node in sorted(needs, key=lambda node: bool(needs[node])):
             if needs[node]:
@@ -123,8 +123,8 @@ class RunningDatabase:
                 try:
                     await prepare(node)
                     break
-                except ClusterError:
-                    if not left:
+                except ClusterError as error:
+                    if not left or isinstance(error, TooSlow):
                         raise
                     await sleep(1.0)
 

@@ -11,7 +11,7 @@ from typing import Any
 from stormcellar.checkers.history import Incident
 from stormcellar.checkers.op_errors import is_op_timeout
 from stormcellar.harness.core.interfaces.calls import Undecided
-from stormcellar.harness.core.interfaces.cluster import ClusterError, Lost
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Lost, TooSlow
 from stormcellar.harness.core.runner.client_exceptions import recorded
 from stormcellar.harness.core.runner.client_threads import SET_UP_S
 from stormcellar.harness.definitions.database.event_loops import OtherLoop, needs_other_loop
@@ -38,13 +38,17 @@ async def run_step(
     call: Callable[[Node, Context], Any],
     on_client: Callable[[Callable[[Node], Any]], Awaitable[Any]],
 ) -> None:
-    """Has `on_client` make the `call` in a client's thread. Raises `ClusterError` with the step's traceback.
+    """Has `on_client` make the `call` in a client's thread. Raises `ClusterError` with the step's traceback,
+    which is `TooSlow` if the step has waited in vain.
 
     The step's exceptions travel as results, because the client would repeat a call whose connection was
     refused, although the step's earlier requests may have had an effect."""
     incidents: list[Incident] = []
 
-    def failure(error: Exception) -> str:
+    def failure(error: Exception) -> ClusterError:
+        return TooSlow(account(error)) if _is_timeout(error) else ClusterError(account(error))
+
+    def account(error: Exception) -> str:
         if isinstance(error, UnusableStep):
             return f"{title} failed: {error}"
         lines = [line for each in incidents if each.kind != "http-500" for line in each.lines]
@@ -53,7 +57,7 @@ async def run_step(
         place = f" at {incidents[-1].place}" if incidents[-1].place else ""
         return "\n    ".join([f"{title} failed{place}: {incidents[-1].message}", *lines])
 
-    async def later(result: Awaitable[Any]) -> str | None:
+    async def later(result: Awaitable[Any]) -> ClusterError | None:
         try:
             await result
         except Exception as error:
@@ -62,7 +66,7 @@ async def run_step(
             return failure(error)
         return None
 
-    def work(node: Node) -> Awaitable[str | None] | str | None:
+    def work(node: Node) -> Awaitable[ClusterError | None] | ClusterError | None:
         incidents.clear()
         try:
             result = call(node, Context(list, lambda _: None, incidents.append))
@@ -76,9 +80,18 @@ async def run_step(
         except OtherLoop:  # at its first `await`
             failed = await on_client(work)
     except Lost as error:
-        why = f"it was still running after {SET_UP_S:g} s" if is_op_timeout(error) else error
-        failed = f"{title} did not finish: {why}"
+        if is_op_timeout(error):
+            failed = TooSlow(f"{title} did not finish: it was still running after {SET_UP_S:g} s")
+        else:
+            failed = ClusterError(f"{title} did not finish: {error}")
     except Exception as error:
         failed = failure(error)
     if failed:
-        raise ClusterError(failed)
+        raise failed
+
+
+def _is_timeout(error: BaseException | None) -> bool:
+    """Client libraries have exceptions of their own for timeouts, or wrap them."""
+    if error is None:
+        return False
+    return any("Timeout" in kind.__name__ for kind in type(error).__mro__) or _is_timeout(error.__cause__)

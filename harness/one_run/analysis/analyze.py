@@ -130,7 +130,7 @@ def analyze(
     notes += [*recorded.notes, *errors.notes, *describe_stalls(recorded.stalls)]
     notes += accepted_in(verdict)
     notes += [*in_logs.notes, *map(in_words, remarks), *filter(None, [unused])]
-    if any(part.details.get("stuck") for part in verdict.parts):
+    if recorded.failures or any(part.details.get("stuck") for part in verdict.parts):
         notes += waiting_places(plan, run_dir)
     if verdict.status is Status.INVALID:
         notes += hidden_errors(history, entries)

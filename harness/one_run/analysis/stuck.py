@@ -42,7 +42,7 @@ FRAMES_MAX: Final = 4
 SHORT_SHARE: Final = 0.25
 """A shortage of processor time for this share of the quiet phase makes its result unknown."""
 _NOT_THE_USERS: Final = re.compile(
-    r"^<|/lib/python[\d.]+/(?!site-packages|dist-packages)|/stormcellar/harness/"
+    r"^<frozen|/lib/python[\d.]+/(?!site-packages|dist-packages)|/stormcellar/harness/"
 )
 
 
@@ -171,20 +171,31 @@ def _stuck(pair: Owed, events: Sequence[Op], served: Sequence[Op], entries: Sequ
 
 
 def waiting_places(plan: Plan, run: RunDir) -> Iterator[str]:
-    """Yields a sentence for each place in which threads or tasks of a node were waiting at the end."""
+    """Yields a sentence for each place in which threads or tasks of a node were waiting at the end. Those
+    in the project's own code come first, because a server's idle threads wait within libraries."""
     for log in logs_of(run):
-        places = Counter[tuple[str, str]]()
+        places, of_project = Counter[tuple[str, str]](), set[str]()
         with log.open("rb") as lines, suppress(ValueError):
             for line in lines:
                 if line.startswith(PREFIX.encode()):
-                    stacks = json.loads(line.removeprefix(PREFIX.encode()))
-                    places.update((kind, place) for kind, frames in stacks if (place := _place(frames)))
+                    for kind, frames in json.loads(line.removeprefix(PREFIX.encode())):
+                        if place := _place(frames):
+                            places[kind, place] += 1
+                        if any(map(_is_of_project, frames)):
+                            of_project.add(place)
         node = node_of(name_of_log(run, log), plan)
-        for (kind, place), count in places.most_common(SHOWN_MAX):
+        ranked = sorted(places.most_common(), key=lambda counted: counted[0][1] not in of_project)
+        for (kind, place), count in ranked[:SHOWN_MAX]:
             yield f"{node}: {count} {kind}{' is' if count == 1 else 's are'} waiting in {place}"
 
 
 def _place(frames: list[list[Any]]) -> str:
-    """The innermost frames outside of the standard library; empty if there are none."""
-    own = [frame for frame in frames if not _NOT_THE_USERS.search(frame[0])][:FRAMES_MAX]
-    return ", called from ".join(f"{function} ({short_path(file)}:{line})" for file, line, function in own)
+    """The innermost frames outside of the standard library, and those of the project that have led there.
+    It is empty if there are none."""
+    outside = [frame for frame in frames if not _NOT_THE_USERS.search(frame[0])]
+    shown = [*outside[:FRAMES_MAX], *filter(_is_of_project, outside[FRAMES_MAX:])][: 2 * FRAMES_MAX]
+    return ", called from ".join(f"{function} ({short_path(file)}:{line})" for file, line, function in shown)
+
+
+def _is_of_project(frame: list[Any]) -> bool:
+    return not (_NOT_THE_USERS.search(frame[0]) or "-packages/" in frame[0] or "/bin/" in frame[0])

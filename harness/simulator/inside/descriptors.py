@@ -15,6 +15,7 @@ from contextlib import contextmanager, suppress
 from functools import wraps
 from typing import Any
 
+from stormcellar.harness.simulator.inside import polling
 from stormcellar.harness.simulator.inside.boundary import is_asking, refuse
 from stormcellar.harness.simulator.inside.endpoints import Endpoint
 from stormcellar.harness.simulator.inside.kernel import error, kernel
@@ -25,6 +26,8 @@ from stormcellar.harness.simulator.inside.sockets import Socket, socketpair
 
 LOCK_POLL_S = 0.001
 PIPE_BYTES = 1 << 16
+REAL_PIPE_BYTES = 1 << 20
+"""The most that Linux usually allows."""
 _real_pipe, _real_open, _real_close, _real_closerange = os.pipe, io.open, os.close, os.closerange
 
 
@@ -40,9 +43,13 @@ def _socket(fd: int) -> Iterator[Socket]:
 
 
 def _pipe() -> tuple[int, int]:
-    if is_asking():  # the pipe is for a real program
-        return _real_pipe()
-    return _pipe_with(0)
+    if not is_asking():
+        return _pipe_with(0)
+    # The pipe is for a real program. Under gevent, nobody reads its output before it has exited.
+    reader, writer = _real_pipe()
+    with suppress(OSError):
+        fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, REAL_PIPE_BYTES)
+    return reader, writer
 
 
 def _pipe_with(flags: int) -> tuple[int, int]:
@@ -229,6 +236,7 @@ def _letting_others_run(real: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def install() -> None:
+    polling.awaits_real_program = is_asking
     os.pipe, os.pipe2 = _pipe, _pipe_with
     builtins.open = io.open = staticmethod(wraps(_real_open)(_open))
     os.fstat = _by_kind(os.fstat, _status)

@@ -7,7 +7,7 @@ import operator
 import os
 import select
 import stat
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from math import ceil
 from typing import Any
 
@@ -23,6 +23,8 @@ FIRST_FD = 1 << 20
 open_files: dict[int, Pollable] = {}
 """The simulated descriptors."""
 _real_poll = getattr(select, "poll", None)
+awaits_real_program: Callable[[], bool] = bool
+"""Whether the present thread is talking to a program outside of the simulation (`boundary.is_asking`)."""
 
 
 class Pollable:
@@ -113,6 +115,8 @@ class Watch:
         if until == kernel.now:
             scheduler.iterate()
             return self.ready_now()
+        if self._real is not None and awaits_real_program():
+            self._real.poll()  # no event would announce its output, so time stands still until there is some
         while not (found := self.ready_now()) and (until is None or kernel.now < until):
             self._waiting.append(scheduler.current)
             if self._real is not None:

@@ -138,6 +138,8 @@ class Child:
 
     def run(self, path: str, words: list[str]) -> int:
         """Returns the exit status, which is negative for a signal."""
+        if Path(path).name == "ldconfig":  # only a program with our library can start it (`programs.c`)
+            path, words = "/bin/sh", ["sh", "-c", 'exec "$0" "$@"', path, *words[1:]]
         self._check(path)
         pid = self._spawn(path, words)
         self._threads.begin(pid)

@@ -51,7 +51,7 @@ from stormcellar.harness.definitions.database.running_database import (
 from stormcellar.harness.definitions.fakes.serving import failures_of
 from stormcellar.harness.simulator.programs.clients import READY_S, ClientsHost, NoAnswer
 from stormcellar.harness.simulator.programs.fakes import place_fakes, stations_of
-from stormcellar.harness.simulator.programs.host import ProgramHost
+from stormcellar.harness.simulator.programs.host import STACKS_NS, ProgramHost
 from stormcellar.harness.simulator.programs.one_core import on_one_core
 from stormcellar.harness.simulator.programs.peer_steps import PeerSteps
 from stormcellar.harness.simulator.programs.preparation import copy_prepared, prepare_node
@@ -230,6 +230,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             raise ClusterError(next(iter(self._deaths.values())))
         if waiting:
             lacks = await self._clients.ask("not_serving", waiting)
+            await self.show_stacks()
             raise ClusterError(f"nodes do not serve after {self._ready_s:g} s: {lacks}")
 
     def _make_hosts(self, nodes: Sequence[Node], addresses: Mapping[str, str]) -> None:
@@ -365,9 +366,8 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
 
     async def show_stacks(self) -> None:
         for host in self._hosts.values():
-            for process in host.processes.values():
-                process.post(events.Stacks())
-        await self.sleep(POLL_S)
+            host.ask_for_stacks()
+        await self.world.sleep(STACKS_NS)
 
     async def teardown(self) -> None:
         self._kill_all()

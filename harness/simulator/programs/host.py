@@ -11,7 +11,7 @@ from stormcellar.harness.core.interfaces.cluster import NodeState
 from stormcellar.harness.core.world.clock import WallClock
 from stormcellar.harness.core.world.disk import DiskState
 from stormcellar.harness.core.world.network import Network
-from stormcellar.harness.core.world.world import SECOND, World
+from stormcellar.harness.core.world.world import MS, SECOND, World
 from stormcellar.harness.simulator.inside.durable import keep_all, lose_unsynced
 from stormcellar.harness.simulator.programs.fork_server import Starter
 from stormcellar.harness.simulator.programs.process import Process
@@ -23,6 +23,8 @@ FIRST_PID = 100
 BOOT_MIN_NS, BOOT_MAX_NS = 5 * SECOND, 30 * SECOND
 """The time from the boot of a host to the start of its programs."""
 UPTIME_MAX_NS = 100_000 * SECOND
+STACKS_NS = 50 * MS
+"""The time that processes get to write their stacks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,6 +231,11 @@ class ProgramHost:
         self._has_ordered_stops = True
         for process in self.processes.values():
             process.post(events.WatchVariables())
+
+    def ask_for_stacks(self) -> None:
+        """Its Python processes write them into their logs within `STACKS_NS`."""
+        for process in self.processes.values():
+            process.post(events.Stacks())
 
     def log(self, text: str) -> None:
         """Does nothing, because the host's programs write their own logs."""

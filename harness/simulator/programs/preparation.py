@@ -12,14 +12,14 @@ from hashlib import sha256
 from pathlib import Path
 from tempfile import gettempdir
 
-from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.interfaces.cluster import ClusterError, TooSlow
 from stormcellar.harness.core.world.world import SECOND, World
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.running_database import PREPARE_S, RunningDatabase
 from stormcellar.harness.simulator.inside.program import words
 from stormcellar.harness.simulator.programs import inputs, templates
 from stormcellar.harness.simulator.programs.data_cache import DataCache
-from stormcellar.harness.simulator.programs.host import ProgramHost, last_line
+from stormcellar.harness.simulator.programs.host import STACKS_NS, ProgramHost, last_line
 from stormcellar.harness.simulator.programs.process import until_ended
 from stormcellar.harness.simulator.programs.starts import Starts
 from stormcellar.version import version
@@ -92,8 +92,13 @@ async def prepare_node(world: World, starts: Starts, host: ProgramHost, node: No
         process = host.begin(program)
         process.is_stopping = True
         await until_ended(world, [process], int(PREPARE_S * SECOND))
+        status, output = process.status, last_line(program.log)
+        if status is None:
+            host.ask_for_stacks()
+            await world.sleep(STACKS_NS)
         host.kill()
-        if process.status != 0:
-            ended = f"ended with status {process.status}" if process.status else f"ran for {PREPARE_S:g} s"
-            raise ClusterError(f"{process.name} {ended}: {last_line(program.log)}")
+        if status is None:
+            raise TooSlow(f"{process.name} ran for {PREPARE_S:g} s: {output}")
+        if status:
+            raise ClusterError(f"{process.name} ended with status {status}: {output}")
     host.keep_files()

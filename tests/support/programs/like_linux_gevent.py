@@ -78,6 +78,7 @@ def gevent_processes():
         lambda: subprocess.run(["no-such-program"], check=False),
         lambda: os.waitpid(os.fork() or os._exit(2), 0)[1],
         lambda: ctypes.util.find_library("m"),
+        lambda: ctypes.util.find_library("no-such-library"),
     )
     gevent.signal_handler(signal.SIGUSR1, print, "handled")
     os.kill(os.getpid(), signal.SIGUSR1)

@@ -6,6 +6,7 @@ They follow the rules of `like_linux.py`. Each file stands alone, because it run
 # ruff: noqa: S602, S605 -- the shell is among the things compared
 
 import asyncio
+import ctypes.util
 import errno
 import multiprocessing
 import os
@@ -450,6 +451,16 @@ def signals_of_other_programs():
         return await program.communicate(b"abc"), program.returncode
 
     show(lambda: asyncio.run(upper()), lambda: shell("timeout 0.05 sleep 60"))
+
+
+@same
+def looking_for_libraries():
+    show(
+        lambda: ctypes.util.find_library("no-such-library"),
+        lambda: shell("ld -o /dev/null -lno-such-library 2>&1 | wc -l"),
+        lambda: shell("/sbin/ldconfig -p | grep -c libm.so"),
+        lambda: len(subprocess.check_output(["/sbin/ldconfig", "-p"])),
+    )
 
 
 @same

@@ -9,6 +9,7 @@
 #define WORDS_MAX 256       /* of `execl`, which no caller comes near */
 #define STREAM_FUNCTIONS 21 /* the length of glibc's `struct _IO_jump_t` */
 #define STREAM_HAS_ERROR 0x20
+#define PIPE_BYTES_MAX (1 << 20)
 
 static const char *const KEPT[] = {"LD_PRELOAD=", "STORMCELLAR_ISOLATION="};
 #define KEPT_COUNT (sizeof KEPT / sizeof *KEPT)
@@ -68,6 +69,14 @@ __attribute__((constructor)) static void begin(void)
     replace_streams("_IO_wfile_jumps");
 }
 
+/* `ldconfig -p` is linked statically, so it cannot give up its turn. It need not, as it only prints a list. */
+static int lists_libraries(const char *path, char *const words[])
+{
+    const char *name = strrchr(path, '/');
+    if (!name || (strcmp(name, "/ldconfig") && strcmp(name, "/ldconfig.real"))) return 0;
+    return words[0] && words[1] && !words[2] && (!strcmp(words[1], "-p") || !strcmp(words[1], "--print-cache"));
+}
+
 /* Runs the file that the process sees, which may be a private copy, even after `env -i`. `run` is the real call. */
 static int run_checked(__typeof__(execve) *run, const char *path, char *const words[], char *const variables[])
 {
@@ -81,7 +90,8 @@ static int run_checked(__typeof__(execve) *run, const char *path, char *const wo
     SYSTEM_CALL(close, file);
     int is_copy = SYSTEM_CALL(newfstatat, AT_FDCWD, path, &named, 0) || named.st_ino != seen.st_ino;
     if (!takes_turns()) refuse("starts a program in a process that `fork` has not made");
-    ask(EXEC, real, 0, 0, 0);
+    if (lists_libraries(real, words)) SYSTEM_CALL(fcntl, 1, F_SETPIPE_SZ, PIPE_BYTES_MAX);
+    else ask(EXEC, real, 0, 0, 0);
 
     size_t count = 0, size = 0;
     while (variables && variables[count]) count++;
