@@ -115,7 +115,10 @@ def _is_private_address(address: Any, site: Site, own_sockets: list[socket.socke
     for own in own_sockets:
         with suppress(OSError):  # it is closed
             addresses.append(own.getsockname())
-    if not isinstance(address, tuple):
-        return address in addresses or _is_private_path(address, site)
-    ports = [str(each[1]) for each in addresses if isinstance(each, tuple)]
-    return address[0] in _LOOPBACK and str(address[1]) in ports
+    if isinstance(address, tuple):
+        ports = [str(each[1]) for each in addresses if isinstance(each, tuple)]
+        return address[0] in _LOOPBACK and str(address[1]) in ports
+    name = os.fsencode(address)
+    if name in [os.fsencode(each) for each in addresses if isinstance(each, str | bytes)]:
+        return True
+    return not name.startswith(b"\0") and _is_private_path(name, site)
