@@ -133,7 +133,7 @@ class Captures:
     def _flaw(self, id: RequestId, capture: Capture | None, error: str) -> str:
         operation = self._operations[id]
         if capture is not None and (capture.route, capture.status) == (operation.route, operation.status):
-            return "" if len(capture.rows) == 1 else f"it uses {len(capture.rows)} databases instead of one"
+            return "" if capture.rows else "it used no database when its test ran again"
         if error:
             return f"{id.test} fails on the private {self.site.database.title}, without a network: {error}"
         return f"{id.test} did not send it with the same result on the private {self.site.database.title}"
@@ -208,8 +208,6 @@ def search(order: Watch | Assignment, folder: Path) -> None:
                     stack.enter_context(of_sqlite.pop_all())
                     captures, site, why_sqlite = others, others.site, obstacle
         _tell(Captured(captures.tests, migrated, captures.likeness.notes(), why_sqlite))
-        databases = [name for capture in captures.found.values() for name in capture.rows]
-        site.database.clear(source=databases[-1] if databases else "")
         with closing(Setups(site, captures.found, captures.missing)) as setups:
             for step in BatchSearch(setups, assignment, _tell).steps():
                 _tell(step)

@@ -67,11 +67,11 @@ class Likeness:
         used = sorted({settings for report in self._reports for settings in report.settings})
         if used:
             yield f"The search's database was {_in_words(used)}."
+            sources = {source for report in self._reports for source in report.sources}
+            yield from (sentence for source, sentence in SOURCES.items() if source in sources)
             own = sorted({original.settings[:2] for original in self._originals.databases.values()})
             if others := [" ".join(product) for product in own if product != used[0][:2]]:
                 yield f"The tests used {' and '.join(others)}."
-            sources = {source for report in self._reports for source in report.sources}
-            yield from (sentence for source, sentence in SOURCES.items() if source in sources)
             yield from self._private.remarks
 
     def _differences(self) -> Iterator[str]:

@@ -85,6 +85,7 @@ class Capturer(Numbering):
         self.rerun = rerun
         self._journal = rerun.journal.open("ab")
         self._rows: dict[str, Any] | None = None
+        self._sources: dict[str, str] = {}
         self._connections: set[int] = set()
         self._copies: dict[RequestId, int] = {}
         """The process of each."""
@@ -100,7 +101,7 @@ class Capturer(Numbering):
         for_django.use_database(rerun.site.database)
         reuse_migrations(self._schemas)
         fill_existing(self._schemas)
-        self._redirection = Redirection(rerun.site.database, self._schemas)
+        self._redirection = Redirection(rerun.site, self._schemas)
         clients.watch(self)
         hook.listen(self._listen)
 
@@ -135,12 +136,14 @@ class Capturer(Numbering):
         address, caches = f"{self.rerun.journal}.{next(self._numbers)}", for_django.read_caches()
         call.route  # noqa: B018 -- loads the views, which each worker would otherwise do
         self._copies[id] = leave_copy(call, self.rerun.site, address)
-        self._rows, self._connections = {}, set()
+        self._rows, self._sources, self._connections = {}, {}, set()
         try:
             yield
         finally:
             rows, self._rows = self._rows, None
-            self._keep(id, Capture(address, call.request, call.route, call.status, rows, caches))
+            self._keep(
+                id, Capture(address, call.request, call.route, call.status, rows, caches, self._sources)
+            )
 
     def _keep(self, id: RequestId, capture: Capture) -> None:
         self._append(id, capture)
@@ -163,11 +166,17 @@ class Capturer(Numbering):
             and statement.store.dialect.uses_data(statement.template)
         ):
             self._connections.add(id(connection))
-            if (database := private.name_of(connection)) not in self._rows:
-                self._rows[database] = private.seen_by(connection)
-                self._schemas.inspect(statement)
+            for name, own in self._databases_beside(statement).items():
+                if name not in self._rows:
+                    self._rows[name], self._sources[name] = private.seen_by(own), private.name_of(own)
+            self._schemas.inspect(statement)
         private.act_like_sqlite(statement)
         return nullcontext()
+
+    def _databases_beside(self, statement: hook.Statement) -> dict[str, Any]:
+        if hasattr(statement.owner, "settings_dict"):
+            return for_django.open_databases(statement.owner)
+        return {self._redirection.names.get(statement.owner, ""): statement.connection}
 
     def _append(self, key: object, value: object) -> None:
         self._journal.write(pickles.dumps((key, value)))
@@ -179,9 +188,8 @@ class WatchingCapturer(Capturer):
     gets a copy, and most copies are killed again at once."""
 
     def __init__(self, run: WatchedRun) -> None:
-        self.observer = Observer(
-            copies_databases=False
-        )  # first, because the hooks only call whoever is the last to listen
+        # The observer comes first, because the hooks only call whoever is the last to listen.
+        self.observer = Observer(copies_databases=False)
         super().__init__(Rerun(run.command, run.site, {}, set(), run.journal))
         self._copies_max = run.copies_max
         self._kept: dict[RequestId, Capture] = {}

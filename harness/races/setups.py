@@ -31,6 +31,7 @@ from stormcellar.harness.races.replay.databases.base import (
 from stormcellar.harness.races.replay.messages import Capture, Site
 from stormcellar.harness.races.replay.replays import Execution, Replay, Replays
 from stormcellar.harness.races.replay.side_effects import Effects
+from stormcellar.harness.races.several_databases import Parts, ReplayDatabases
 from stormcellar.harness.search.aim.observations import Observation, Pace, Seen, with_commits
 from stormcellar.harness.statements.datastores.base import State
 from stormcellar.harness.statements.datastores.catalog import Catalog, HasCatalog
@@ -123,15 +124,15 @@ class Setups:
     def __init__(
         self, site: Site, captures: Mapping[RequestId, Capture], missing: Mapping[RequestId, str]
     ) -> None:
+        self._database = ReplayDatabases(site, captures)
         self.replays = Replays(site, is_own_file)
         self.states: dict[str, State[Any]] = {
-            "db": site.database.state(),
+            "db": self._database.state(),
             "effects": self.replays.effects,
         }
-        self._database = site.database
         self.code: dict[RequestId, set[str]] = {}
         self.with_fake_redis: set[RequestId] = set()
-        self._captures, self._missing = captures, dict(missing)
+        self._captures, self._missing = self._database.captures, dict(missing)
         self._schemas: dict[str, str] = {}
         self._catalogs: dict[str, Catalog] = {}
         self._at_home: dict[RequestId, PairSetup] = {}
@@ -323,6 +324,6 @@ def _login_of(request: RecordedRequest) -> list[tuple[str, str]]:
     return [(name, value) for name, value in request.headers if LOGIN.search(name) and value]
 
 
-def _rows_of(capture: Capture) -> object:
+def _rows_of(capture: Capture) -> Parts:
     [rows] = capture.rows.values()
-    return rows
+    return tuple(rows)

@@ -18,7 +18,6 @@ from unittest import mock
 
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.races.replay.databases.base import (
-    REPLAYS,
     PrivateDatabase,
 )
 from stormcellar.harness.races.replay.messages import Mail, Site
@@ -96,6 +95,16 @@ def is_in_use() -> bool:
     return "django.conf" in sys.modules and bool(sys.modules["django.conf"].settings.configured)
 
 
+def open_databases(wrapper: Any) -> dict[str, Any]:
+    """The driver's connection to each database that the test has open, by its name. A replay may also use
+    those that its request has not, for example in a callback of `on_commit`."""
+    databases: dict[str, Any] = {}
+    for each in (*import_module("django.db").connections.all(), wrapper):
+        if each.connection is not None:
+            databases.setdefault(str(each.settings_dict["NAME"]), each.connection)
+    return databases
+
+
 def check_version() -> None:
     """Raises `InvalidInput` for a Django that lacks the methods which `use_database` replaces."""
     if is_in_use() and (version := sys.modules["django"].VERSION) < (3, 2):
@@ -109,7 +118,7 @@ def leave_test(site: Site, on_error: Callable[[BaseException | None], None]) -> 
     """Prepares a worker. Its thread is new, so Django gives it a connection outside of the test's
     transaction: commits are real, and the callbacks of `on_commit` run."""
     for database in import_module("django.db").connections.settings.values():
-        database.update(site.database.django_settings(REPLAYS))
+        database.update(site.database.django_settings(site.replay_database(str(database["NAME"]))))
     import_module("asgiref.sync").SyncToAsync.single_thread_executor = ThreadPoolExecutor(1)
     import_module("django.test.signals").template_rendered.receivers.clear()
     failed = import_module("django.core.signals").got_request_exception

@@ -9,16 +9,13 @@ from importlib import import_module
 from itertools import count
 from pathlib import Path
 from typing import Any
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, WeakSet
 
 from stormcellar.harness.races.replay.calls import event_loop
-from stormcellar.harness.races.replay.databases.base import (
-    REPLAYS,
-    PrivateDatabase,
-)
 from stormcellar.harness.races.replay.databases.copying import file_of, key_of
 from stormcellar.harness.races.replay.databases.translation import model_tables
 from stormcellar.harness.races.replay.hook import Statement, vendor_of
+from stormcellar.harness.races.replay.messages import Site
 from stormcellar.harness.races.replay.schemas import Schemas
 from stormcellar.harness.statements.drivers.imports import after_import
 
@@ -30,9 +27,11 @@ class Redirection:
     """Must be made before SQLAlchemy is imported. Each database gets its contents from `schemas` when the
     tests first connect to it."""
 
-    def __init__(self, database: PrivateDatabase[Any], schemas: Schemas) -> None:
+    def __init__(self, site: Site, schemas: Schemas) -> None:
         self.is_making_tables = False
-        self._private, self._schemas = database, schemas
+        self.names = WeakKeyDictionary[Any, str]()
+        """The name of the database that the engine with each dialect was meant for."""
+        self._site, self._private, self._schemas = site, site.database, schemas
         self._numbers = count(1)
         self._files: dict[str, Path] = {}
         """The file of SQLite for which the name in an engine's URL stands."""
@@ -66,6 +65,8 @@ class Redirection:
         def create_engine(url: Any, **options: Any) -> Any:
             url = import_module("sqlalchemy.engine").make_url(url)
             is_swapped = vendor_of(url.get_backend_name()) != self._private.name
+            is_in_memory = url.get_backend_name() == "sqlite" and url.database in (None, "", ":memory:")
+            name = f"memory {next(self._numbers)}" if is_in_memory else str(file_of(url) or url.database)
             for own_connections in ("creator", "pool"):
                 options.pop(own_connections, None)
             if is_swapped:
@@ -86,6 +87,7 @@ class Redirection:
             if self._private.stands_in:
                 listen(engine, "before_execute", _lock_for_update)
             _engines.add(engine)
+            self.names[engine.dialect] = name
             return engine
 
         module.create_engine = create_engine
@@ -111,7 +113,8 @@ class Redirection:
     ) -> Any:
         """On SQLite, the tests connect as usual, and only the replays are led elsewhere."""
         if Replaying.has_begun:
-            return self._private.connect(dialect, REPLAYS, given, is_swapped)
+            name = self._site.replay_database(self.names[dialect])
+            return self._private.connect(dialect, name, given, is_swapped)
         if self._private.name != "sqlite":
             return self._private.connect(
                 dialect, self._database_for(url, dialect.is_async), given, is_swapped

@@ -42,6 +42,8 @@ class Statement:
     sql: str
     parameters: Any = None
     cursor: Any = None
+    owner: Any = None
+    """Django's wrapper of the connection, or the dialect of SQLAlchemy's engine."""
 
     @property
     def store(self) -> SqlStore:
@@ -198,7 +200,9 @@ def _hook(owner: Any, name: str, statement_of: Callable[..., Statement]) -> None
 
 def _hook_django_cursors(module: Any) -> None:
     def one(wrapper: Any, sql: object, parameters: Any, *_: Any) -> Statement:
-        return Statement(wrapper.db.vendor, wrapper.db.connection, str(sql), parameters, wrapper.cursor)
+        return Statement(
+            wrapper.db.vendor, wrapper.db.connection, str(sql), parameters, wrapper.cursor, wrapper.db
+        )
 
     _hook(module.CursorWrapper, "_execute", one)
     _hook(
@@ -253,7 +257,12 @@ def _hook_engines(module: Any) -> None:
 def _hook_dialect(dialect: Any) -> None:
     def on(pooled: Any, sql: str, parameters: Any = None, cursor: Any = None) -> Statement:
         return Statement(
-            vendor_of(dialect.name), getattr(pooled, "dbapi_connection", pooled), sql, parameters, cursor
+            vendor_of(dialect.name),
+            getattr(pooled, "dbapi_connection", pooled),
+            sql,
+            parameters,
+            cursor,
+            dialect,
         )
 
     def one(cursor: Any, sql: str, parameters: Any, context: Any = None) -> Statement:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.races.replay.databases.base import (
+    REPLAYS,
     PrivateDatabase,
 )
 
@@ -32,6 +35,15 @@ class Site(NamedTuple):
         """See `migrations.py`."""
         return self.folder / "migrated"
 
+    @property
+    def places(self) -> Path:
+        """See `races/several_databases.py`."""
+        return self.folder / "places"
+
+    def replay_database(self, name: str) -> str:
+        """The database to which a replay connects instead of the test's."""
+        return str(json.loads(self.places.read_text()).get(name, REPLAYS))
+
 
 class Capture(NamedTuple):
     """A request at which a copy waits, and what it has found in its test. The copy listens at `address`."""
@@ -41,8 +53,10 @@ class Capture(NamedTuple):
     route: str
     status: int
     rows: dict[str, Any]
-    """The contents of each database that it has used."""
+    """The contents of each database that it may use, by the name that its ORM has for it."""
     caches: bytes
+    sources: Mapping[str, str] = {}
+    """What the private server calls each of these databases."""
 
 
 class Order(NamedTuple):

@@ -53,12 +53,13 @@ class Catalog:
     """The catalog of one server."""
 
     def __init__(self, databases: Iterable[Facts] = ()) -> None:
+        self.databases = tuple(databases)
         self._tables: set[str] = set()
         self._code: dict[str, list[Code]] = {}
         self._references: list[Reference] = []
         self._parts: list[tuple[str, str]] = []
         self._sequences: dict[str, set[str]] | None = {}
-        for facts in databases:
+        for facts in self.databases:
             if facts.sequences is None:
                 self._sequences = None
             elif self._sequences is not None:

@@ -17,11 +17,11 @@ from stormcellar.harness.races.rerun import Command
 
 SET_UP = """
 import pickle, sys
-from stormcellar.harness.races.replay import for_django, migrations
+from stormcellar.harness.races.replay import for_django, migrations, schemas
 
 site = pickle.load(sys.stdin.buffer)
-for_django.use_database(site.database, True)
-migrations.reuse_migrations(site)
+for_django.use_database(site.database)
+migrations.reuse_migrations(schemas.Schemas(site, None, True, False, lambda report: None))
 
 import django
 from django.conf import settings

@@ -15,12 +15,13 @@ from stormcellar.harness.races.replay.databases.originals import Settings
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.statements.datastores.base import DataStore, State
 from stormcellar.harness.statements.datastores.pairing import Keyed
+from stormcellar.harness.statements.datastores.sequences import Shifts
 
 if TYPE_CHECKING:
     from stormcellar.harness.core.interleaving.gate import LockProbe
 
 REPLAYS: Final = "stormcellar_replays"
-"""The one database of all replays."""
+"""The first database of the replays, and usually the only one."""
 
 C = TypeVar("C")
 R = TypeVar("R")
@@ -72,11 +73,16 @@ class PrivateDatabase(ABC, Generic[C]):
         """Raises `Failed`."""
 
     @abstractmethod
-    def clear(self, source: str = "") -> None:
-        """Removes the databases of the tests. That of the replays may begin as the one called `source`."""
+    def clear(self, *sources: str) -> None:
+        """Removes the databases of the tests. Those of the replays may begin as the `sources`."""
 
     @abstractmethod
-    def state(self) -> State[C]: ...
+    def state(self, name: str, shifts: Shifts) -> State[C]:
+        """That of one database of the replays."""
+
+    def moved(self, contents: C, name: str) -> C:
+        """The same contents for the state of this database."""
+        return contents
 
     @abstractmethod
     def watching_locks(self) -> AbstractContextManager[LockProbe]:
@@ -117,13 +123,18 @@ class PrivateDatabase(ABC, Generic[C]):
         can meet."""
         return
 
-    @abstractmethod
-    def name_of(self, connection: Any) -> str: ...
+    def name_of(self, connection: Any) -> str:
+        """The name of the connection's database, if `clear` can use it."""
+        return ""
 
     @abstractmethod
     def seen_by(self, connection: Any) -> C:
         """Most tests never commit, so the rows that a request has found can only be read through its own
         connection."""
+
+
+def replay_name(place: int) -> str:
+    return f"{REPLAYS}_{place + 1}" if place else REPLAYS
 
 
 def fetch(connection: Any, query: str) -> list[Any]:

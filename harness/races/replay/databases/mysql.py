@@ -36,6 +36,7 @@ from stormcellar.harness.statements.datastores.mysql.schema import IS_OWN, Layou
 from stormcellar.harness.statements.datastores.mysql.state import MySQLContents, MySQLState, Stored
 from stormcellar.harness.statements.datastores.mysql.store import MYSQL
 from stormcellar.harness.statements.datastores.pairing import Keyed, key_of
+from stormcellar.harness.statements.datastores.sequences import Shifts
 
 if TYPE_CHECKING:
     from stormcellar.harness.core.interleaving.gate import LockProbe
@@ -53,8 +54,10 @@ _OWN_COLLATION: Final = re.compile(r"\butf8mb4_(?:\w+_)?(?:0900|uca1400)_\w+")
 class _StateWithViews(MySQLState):
     """Also brings back the views and routines, which a journey never loses because its database stays."""
 
-    def __init__(self, login: Login, load: Callable[[str, tuple[Part, ...]], dict[str, str]]) -> None:
-        super().__init__(login)
+    def __init__(
+        self, login: Login, shifts: Shifts, load: Callable[[str, tuple[Part, ...]], dict[str, str]]
+    ) -> None:
+        super().__init__(login, shifts=shifts)
         self._load = load
         self._programs: dict[str, tuple[Part, ...]] = {}
 
@@ -137,7 +140,7 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
 
         return _OWN_COLLATION.sub(known, text)
 
-    def clear(self, source: str = "") -> None:
+    def clear(self, *sources: str) -> None:
         with self._client() as client:
             names = client.texts(
                 f"SELECT schema_name FROM information_schema.schemata WHERE schema_name {IS_OWN}"
@@ -146,8 +149,15 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
                 "SET foreign_key_checks = 0", *(f"DROP DATABASE {identifier(name)}" for [name] in names)
             )
 
-    def state(self) -> MySQLState:
-        return _StateWithViews(self.login, self.load)
+    def state(self, name: str, shifts: Shifts) -> MySQLState:
+        return _StateWithViews(self.login._replace(database=name), shifts, self.load)
+
+    def moved(self, contents: MySQLContents, name: str) -> MySQLContents:
+        return MySQLContents(
+            {name: f"CREATE DATABASE {name}"},
+            {(name, table): stored for (_, table), stored in contents.tables.items()},
+            dict(zip([name], contents.programs.values(), strict=False)),
+        )
 
     @contextmanager
     def watching_locks(self) -> Iterator[LockProbe]:

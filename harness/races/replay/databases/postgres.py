@@ -18,6 +18,7 @@ from stormcellar.harness.races.replay.databases.base import (
     Mixing,
     fetch,
     mixed_rows,
+    replay_name,
 )
 from stormcellar.harness.races.replay.databases.postgres_copy import ICU
 from stormcellar.harness.races.replay.databases.postgres_drivers import lenient_options
@@ -42,7 +43,7 @@ from stormcellar.harness.statements.datastores.postgres.schema import (
 from stormcellar.harness.statements.datastores.postgres.state import PostgresContents, PostgresState
 from stormcellar.harness.statements.datastores.postgres.store import POSTGRES
 from stormcellar.harness.statements.datastores.postgres.tracking import FORMATS
-from stormcellar.harness.statements.datastores.sequences import SequenceState
+from stormcellar.harness.statements.datastores.sequences import SequenceState, Shifts
 
 if TYPE_CHECKING:
     from stormcellar.harness.core.interleaving.gate import LockProbe
@@ -136,21 +137,27 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
                 except ServerError as error:
                     self.remarks.append(f"Their setting {name} could not be applied: {error}.")
 
-    def clear(self, source: str = "") -> None:
+    def clear(self, *sources: str) -> None:
         """Django connects to `postgres` to create its database, so that is there until the replays begin."""
         with self._client() as client:
             existing = [
                 name for [name] in client.texts("SELECT datname FROM pg_database WHERE NOT datistemplate")
             ]
             for database in existing:
-                if database != source:
+                if database not in sources:
                     client.run(f"DROP DATABASE {identifier(database)} WITH (FORCE)")
-            if source in existing:
-                client.run(f"ALTER DATABASE {identifier(source)} RENAME TO {REPLAYS}")
-        self.create(REPLAYS if source else "postgres")
+            for place, source in enumerate(sources):
+                if source in existing and source not in sources[:place]:
+                    client.run(f"ALTER DATABASE {identifier(source)} RENAME TO {replay_name(place)}")
+        for name in list(map(replay_name, range(len(sources)))) or ["postgres"]:
+            self.create(name)
 
-    def state(self) -> PostgresState:
-        return PostgresState(self.login)
+    def state(self, name: str, shifts: Shifts) -> PostgresState:
+        return PostgresState(self.login._replace(database=name), shifts=shifts)
+
+    def moved(self, contents: PostgresContents, name: str) -> PostgresContents:
+        [database] = contents.values()
+        return {name: database}
 
     @contextmanager
     def watching_locks(self) -> Iterator[LockProbe]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any
 
@@ -16,6 +16,7 @@ from stormcellar.harness.races.replay.databases.base import (
 from stormcellar.harness.races.replay.databases.sqlite_locks import HeldLocks
 from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.harness.statements.datastores.pairing import Keyed
+from stormcellar.harness.statements.datastores.sequences import Shifts
 from stormcellar.harness.statements.datastores.sqlite.schema import columns_of, compared_tables, identifier
 from stormcellar.harness.statements.datastores.sqlite.state import (
     SQLiteContents,
@@ -24,6 +25,7 @@ from stormcellar.harness.statements.datastores.sqlite.state import (
     keyed_rows,
 )
 from stormcellar.harness.statements.datastores.sqlite.store import SQLITE
+from stormcellar.harness.statements.step import Step
 from stormcellar.old_names import keep_attributes
 
 if TYPE_CHECKING:
@@ -40,15 +42,21 @@ class PrivateSQLite(PrivateDatabase[SQLiteContents]):
     def running(self) -> AbstractContextManager[None]:
         return nullcontext()
 
-    def clear(self, source: str = "") -> None:
+    def clear(self, *sources: str) -> None:
         for file in self.folder.glob("*.sqlite3*"):
             file.unlink()
 
-    def state(self) -> SQLiteState:
-        return SQLiteState(self._path(REPLAYS))
+    def state(self, name: str, shifts: Shifts) -> SQLiteState:
+        return SQLiteState(self._path(name), shifts=shifts)
 
     def watching_locks(self) -> AbstractContextManager[LockProbe]:
-        return nullcontext(lambda: HeldLocks(self._path(REPLAYS)).block)
+        """A step does not show its file, so the locks of each one count."""
+
+        def probe() -> Callable[[Step], bool]:
+            held = [HeldLocks(str(file)) for file in self.folder.glob(f"{REPLAYS}*.sqlite3")]
+            return lambda step: any(locks.block(step) for locks in held)
+
+        return nullcontext(probe)
 
     def sizes(self, contents: SQLiteContents) -> dict[str, int]:
         with opened(contents.image) as db:
@@ -63,6 +71,8 @@ class PrivateSQLite(PrivateDatabase[SQLiteContents]):
 
     def mixed(self, contents: SQLiteContents, other: SQLiteContents, mixing: Mixing) -> SQLiteContents:
         """The triggers are set aside meanwhile."""
+        if not (contents.image and other.image):
+            return contents
         with opened(contents.image) as db:
             db.execute("ATTACH ':memory:' AS other")
             db.deserialize(other.image, name="other")
@@ -88,12 +98,6 @@ class PrivateSQLite(PrivateDatabase[SQLiteContents]):
 
     def connect(self, dialect: Any, name: str, options: dict[str, Any], is_swapped: bool) -> Any:
         return dialect.connect(self._path(name), **options | {"check_same_thread": False})
-
-    def name_of(self, connection: Any) -> str:
-        """A database in memory has no name, so its tables stand for one."""
-        return str(
-            [fetch(connection, query) for query in ("PRAGMA database_list", "SELECT name FROM sqlite_master")]
-        )
 
     def seen_by(self, connection: Any) -> SQLiteContents:
         if fetch(connection, "PRAGMA page_count") == [(0,)]:

@@ -72,6 +72,12 @@ class Structure(NamedTuple):
     databases: Mapping[str, str] = {}
     layouts: Mapping[Name, Layout] = {}
 
+    def of(self, database: str) -> Structure:
+        return Structure(
+            {name: create for name, create in self.databases.items() if name == database},
+            {name: layout for name, layout in self.layouts.items() if name[0] == database},
+        )
+
 
 def read_structure(client: MySQLClient) -> Structure:
     fields, bounds = defaultdict[Name, list[Field]](list), {}

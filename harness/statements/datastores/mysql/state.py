@@ -70,7 +70,10 @@ class MySQLState:
     """Implements `State` and `HasCatalog`. A table outside the login's database is called
     `database.table`."""
 
-    def __init__(self, login: Login, patience_s: float = PATIENCE_S) -> None:
+    def __init__(self, login: Login, patience_s: float = PATIENCE_S, shifts: Shifts | None = None) -> None:
+        """With `shifts`, it is one of several states that share them, and only covers the login's
+        database."""
+        self._is_one_of_several = shifts is not None
         self._login = login
         self._patience = Patience("MySQL", patience_s, self.close)
         self._connection: MySQLClient | None = None
@@ -79,7 +82,7 @@ class MySQLState:
         """How many statements of DDL the server had counted when `_structure` was right."""
         self._rows: dict[Name, tuple[Row, ...]] = {}
         self._digests: dict[Name, str] = {}
-        self._shifts = Shifts()
+        self._shifts = shifts or Shifts()
 
     def read(self) -> MySQLContents:
         return self._patience.complete(self._read)
@@ -152,6 +155,8 @@ class MySQLState:
         if definitions != self._definitions:
             [[_, running]] = self._client.texts(_DEFINING)
             self._structure, self._rows, self._digests = read_structure(self._client), {}, {}
+            if self._is_one_of_several:
+                self._structure = self._structure.of(self._login.database)
             self._definitions = None if int(running) else definitions
 
     def _read(self) -> MySQLContents:

@@ -27,7 +27,10 @@ class PostgresState:
     """Implements `State`. It connects again after a crash of the server, and waits up to `patience_s` for
     the application's transactions."""
 
-    def __init__(self, login: Login, patience_s: float = PATIENCE_S) -> None:
+    def __init__(self, login: Login, patience_s: float = PATIENCE_S, shifts: Shifts | None = None) -> None:
+        """With `shifts`, it is one of several states that share them, and only covers the login's
+        database."""
+        self._is_one_of_several = shifts is not None
         self._login = login
         self._patience = Patience("PostgreSQL", patience_s, self.close)
         self._main = Reader(login)
@@ -38,7 +41,7 @@ class PostgresState:
         self._contents: PostgresContents = {}
         """What was read when the server had this `_stamp`."""
         self._apart: set[str] = set()
-        self._shifts = Shifts()
+        self._shifts = shifts or Shifts()
         self._homes: dict[str, str] = {}
         """For each name of a table, the first database in which we have seen it."""
 
@@ -94,6 +97,8 @@ class PostgresState:
 
     def _read(self) -> PostgresContents:
         stamp, databases = self._main.poll()
+        if self._is_one_of_several:
+            databases = databases[:1]
         self._in_use = set()
         for name, sessions in databases:
             reader = self._readers.setdefault(name, Reader(self._login._replace(database=name)))

@@ -47,12 +47,14 @@ class _Locked(NotRestorable):
 class SQLiteState:
     """Implements `State` and `HasCatalog`. It can also restore the contents of another file."""
 
-    def __init__(self, path: str | os.PathLike[str], patience_s: float = PATIENCE_S) -> None:
+    def __init__(
+        self, path: str | os.PathLike[str], patience_s: float = PATIENCE_S, shifts: Shifts | None = None
+    ) -> None:
         self._path = Path(path)
         self._patience = Patience("SQLite", patience_s, self.close)
         self._connection: sqlite3.Connection | None = None
         self._latest = SQLiteContents(b"", {})
-        self._shifts = Shifts()
+        self._shifts = shifts or Shifts()
 
     def read(self) -> SQLiteContents:
         return self._complete(self._read)
