@@ -21,6 +21,7 @@ In the sandbox of a batch:
 batch       starts the database, and has the batch's tests run again (`rerun`) to capture their requests
 setups      finds rows on which both requests of a pair work
 moves       gives one of them the other's ids, wherever its request has its own (`mentions`)
+lost_writes tells whether a replay does all the work of its original
 ranking     says where to hold and kill them, and how promising each of these tries is
 tries       makes the tries of all pairs in that order
 proofs      asks the judge about each

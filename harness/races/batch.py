@@ -22,12 +22,15 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.errors import Failed
+from stormcellar.harness.definitions.service.servers import installed
 from stormcellar.harness.races.likeness import Likeness
-from stormcellar.harness.races.operations import RequestId, Suite
+from stormcellar.harness.races.operations import Operation, RequestId, Suite
 from stormcellar.harness.races.pairs import COPIES_MAX, requests_of
 from stormcellar.harness.races.replay import pickles
 from stormcellar.harness.races.replay.databases.choice import KINDS
 from stormcellar.harness.races.replay.messages import Capture, Site
+from stormcellar.harness.races.replay.private_redis import PROGRAMS, PrivateRedis
+from stormcellar.harness.races.replay.redis_hook import KEYS
 from stormcellar.harness.races.replay.schemas import SchemaReport
 from stormcellar.harness.races.rerun import BEGUN, SCHEMA, WATCHED, Command, Rerun, WatchedRun, in_one_line
 from stormcellar.harness.races.results import CONTINUE, PROVE, Assignment, Captured, Message, Watch, Watched
@@ -92,6 +95,7 @@ class Captures:
         assignment, site = self._assignment, self.site
         self._reruns += 1
         self.tests |= tests
+        site.redis.clear()
         journal, log = site.folder / f"run{self._reruns}", site.folder / "tests.log"
         files = {test: file for test, file in assignment.tests.items() if test in tests}
         for_schemas = assignment.originals, assignment.makes_tables, takes_second_way
@@ -132,11 +136,22 @@ class Captures:
 
     def _flaw(self, id: RequestId, capture: Capture | None, error: str) -> str:
         operation = self._operations[id]
+        if reason := self._flaw_of_redis(operation, capture):
+            return reason
         if capture is not None and (capture.route, capture.status) == (operation.route, operation.status):
-            return "" if capture.rows else "it used no database when its test ran again"
+            uses_data = capture.rows or (capture.keys and capture.keys.are_used)
+            return "" if uses_data else "it used no database when its test ran again"
         if error:
             return f"{id.test} fails on the private {self.site.database.title}, without a network: {error}"
         return f"{id.test} did not send it with the same result on the private {self.site.database.title}"
+
+    def _flaw_of_redis(self, operation: Operation, capture: Capture | None) -> str:
+        """Without a private Redis, a request only works if its cache could move into memory."""
+        keys, lack = capture and capture.keys, self.site.redis.lack
+        if keys and keys.are_used:
+            return lack or keys.flaw
+        has_rows = capture is not None and capture.rows
+        return lack if KEYS in operation.reads | operation.writes and not has_rows else ""
 
 
 def _last_error(log: Path) -> str:
@@ -225,15 +240,16 @@ def _on_sqlite(assignment: Assignment, folder: Path, stack: ExitStack) -> Captur
 
 @contextmanager
 def _site(order: Watch | Assignment, folder: Path) -> Iterator[Site]:
-    """Its database stops at the end, and its copies exit."""
+    """Its servers stop at the end, and its copies exit."""
     kind = KINDS[order.database]
     if isinstance(order, Assignment) and order.originals:
         database = kind(folder, order.originals.settings_of(kind.name), stands_in=order.basis == "fallback")
     else:
         database = kind(folder)
     lifeline, other_end = os.pipe()
-    with open(other_end, "wb"), database.running():
-        site = Site(folder, database, lifeline, order.has_sandbox)
+    redis, program = PrivateRedis(folder), next(filter(None, map(installed, PROGRAMS)), None)
+    with open(other_end, "wb"), database.running(), redis.running(program):
+        site = Site(folder, database, lifeline, order.has_sandbox, redis)
         site.migrated.write_bytes(order.migrated)
         yield site
 

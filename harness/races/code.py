@@ -22,7 +22,7 @@ REST: Final = "<module>"
 """The unit for all that lies outside of a file's functions."""
 _NOT_OWN: Final = (os.path.dirname(os.__file__) + os.sep, os.path.dirname(stormcellar.__file__) + os.sep, "<")
 _OTHER_STORES: Final = re.compile(
-    r"^\s*(?:from|import) ((?:aio|django_|flask_)?redis|valkey|pymemcache|pymongo|motor|mongoengine|beanie"
+    r"^\s*(?:from|import) ((?:aio|co)redis|pymemcache|pymongo|motor|mongoengine|beanie"
     r"|elasticsearch|peewee|tortoise|pony|databases|psycopg_pool)\b",
     re.MULTILINE,
 )

@@ -14,7 +14,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
-from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.changes import Change, bare_name
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
 from stormcellar.harness.races.mentions import Mention, RequestText, normal
@@ -56,7 +56,7 @@ class Row(NamedTuple):
 @dataclass
 class Usage:
     """How a request uses the rows of its own test. `read_table` takes one of the `tables`, and `are_linked`
-    says whether there is a foreign key between two."""
+    says whether there is a foreign key between two. The last two fields have names of keys."""
 
     request: RecordedRequest
     route: str
@@ -65,6 +65,8 @@ class Usage:
     tables: Sequence[str]
     read_table: Callable[[str], Iterable[Keyed]]
     are_linked: Callable[[str, str], bool] = lambda table, other: False
+    used_in_redis: Sequence[str] = ()
+    stored_in_redis: Sequence[str] = ()
     _rows: dict[str, list[Row]] = field(default_factory=dict)
 
     @cached_property
@@ -76,6 +78,8 @@ class Usage:
         """The keys that it looks up or refers to, in that order."""
         keys = [key for query in self.queries for key in self._keys_in(query)]
         keys += [key for change in self.changes for key in self._parents_of(change)]
+        in_sql = {key.value for key in keys}
+        keys += [key for name in self.used_in_redis for key, _ in _parts(name) if key.value not in in_sql]
         return [key for key in dict.fromkeys(keys) if key.value not in ("", "true", "false")]
 
     @cached_property
@@ -88,10 +92,19 @@ class Usage:
                     found[mention] = key
         return dict(sorted(found.items(), key=lambda item: (item[0].part, item[0].start)))
 
+    @property
+    def kinds_of_keys(self) -> set[str]:
+        """The patterns of the keys in Redis of which its request has a part."""
+        parts = [key for name in self.used_in_redis for key, _ in _parts(name)]
+        return {key.table for key in parts if self.text.mentions(key.value)}
+
     def rows(self, table: str) -> list[Row]:
         if table not in self._rows:
-            stored = [name for name in self.tables if _plain(name) == table]
+            stored = [name for name in self.tables if bare_name(name) == table]
             self._rows[table] = [_row(*keyed) for name in stored for keyed in self.read_table(name)]
+            for key, part in (each for name in self.stored_in_redis for each in _parts(name)):
+                if key.table == table:
+                    self._rows[table].append(Row({key.column: part}, ()))
         return self._rows[table]
 
     def found_by(self, key: Key) -> list[Row]:
@@ -99,7 +112,7 @@ class Usage:
 
     def changed(self, table: str) -> list[Row]:
         """The old rows that it changes or deletes, as they were."""
-        changes = [change for change in self.changes if _plain(change.table) == table and change.before]
+        changes = [change for change in self.changes if bare_name(change.table) == table and change.before]
         return [_row(change.key, change.before) for change in changes]
 
     def changes_row(self, key: Key) -> bool:
@@ -109,7 +122,7 @@ class Usage:
         """Whether it also reads the key's table without that key, as a count does."""
         for access in (access for query in self.queries for access in query.accesses):
             values = {normal(value) for values in access.rows.values() for value in values}
-            if _plain(access.name) == key.table and not access.changes and key.value not in values:
+            if bare_name(access.name) == key.table and not access.changes and key.value not in values:
                 return True
         return False
 
@@ -123,11 +136,13 @@ class Usage:
             for column, values in access.rows.items():
                 strings -= set(map(normal, values))
                 if access.use != "insert":
-                    yield from (Key(_plain(access.name), column.lower(), normal(value)) for value in values)
+                    yield from (
+                        Key(bare_name(access.name), column.lower(), normal(value)) for value in values
+                    )
         if any(access.changes for access in query.accesses):
             return
         for value in filter(self.text.mentions, sorted(strings)):
-            for table in dict.fromkeys(_plain(access.name) for access in query.accesses):
+            for table in dict.fromkeys(bare_name(access.name) for access in query.accesses):
                 for row in self.rows(table):
                     yield from (Key(table, column, value) for column in row.values if row.has(column, value))
 
@@ -137,8 +152,8 @@ class Usage:
             is_reference = column.lower().endswith("id") and has_written(change, column)
             if not (value and is_reference and self.text.mentions(value)):
                 continue
-            for table in map(_plain, self.tables):
-                if _is_named_after(column.lower(), table) or self.are_linked(_plain(change.table), table):
+            for table in map(bare_name, self.tables):
+                if _is_named_after(column.lower(), table) or self.are_linked(bare_name(change.table), table):
                     for row in self.rows(table):
                         if len(row.primary) == 1 and row.has(row.primary[0], normal(value)):
                             yield Key(table, row.primary[0], normal(value))
@@ -300,6 +315,15 @@ def _effects(usage: Usage) -> set[tuple[str, str, str]]:
     return found
 
 
+def _parts(name: str) -> Iterator[tuple[Key, str]]:
+    """Takes a key of Redis, such as `room:blue:members`. Each part after the first may be an id, whose table
+    consists of the keys that only differ there."""
+    parts = name.split(":")
+    for at in range(1, len(parts)):
+        pattern = ":".join([*parts[:at], "*", *parts[at + 1 :]])
+        yield Key(pattern, "key", normal(parts[at])), parts[at]
+
+
 def _row(key: str, values: Mapping[str, str | None]) -> Row:
     primary = [column.lower() for column in values if re.search(rf"(^|, ){re.escape(column)} = ", key)]
     return Row({column.lower(): value for column, value in values.items() if value is not None}, primary)
@@ -325,7 +349,3 @@ def _stem(name: str) -> str:
     """Is `order` for `orders`, `order_id`, `OrderNode` and `X-Order-Id`, and empty for `id`."""
     thing = re.sub(r"(id|pk|node|type)s?$", "", name.removeprefix("x_").replace("_", ""))
     return re.sub(r"(ies|y|[es]+)$", "", thing)
-
-
-def _plain(table: str) -> str:
-    return table.rpartition(".")[2].lower()

@@ -14,15 +14,17 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from stormcellar.harness.races.code import digest_of, is_own_file
-from stormcellar.harness.races.replay import clients, hook, views
+from stormcellar.harness.races.replay import clients, hook, redis_hook, views
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.databases.originals import Originals
 from stormcellar.harness.races.replay.first_run import Copier
 from stormcellar.harness.races.replay.messages import Frame
+from stormcellar.harness.races.replay.redis_hook import KEYS, REDIS
 from stormcellar.harness.races.replay.worker import application_frames
 from stormcellar.harness.races.senders import Sender, present_sender
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
 from stormcellar.harness.statements.commits import only_appends
+from stormcellar.harness.statements.datastores.redis.accesses import accesses as of_command
 from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.old_names import keep_attributes
 
@@ -31,6 +33,7 @@ keep_attributes(__name__)
 READS: Final = ("GET", "HEAD", "OPTIONS")
 SESSIONS: Final = "django_session"
 _MAKES_TABLES: Final = re.compile(r"CREATE TABLE|create table|alembic_version")
+_EXPIRING: Final = re.compile(r"P?SETEX |SET .* (EX|PX)")
 _CALLS: Final = re.compile(r"(CALL|DO|SELECT)\b", re.IGNORECASE)
 
 
@@ -45,7 +48,8 @@ class RequestId(NamedTuple):
 
 
 class Sql(NamedTuple):
-    """The text of a statement as its driver gets it, without the parameters."""
+    """The text of a statement as its driver gets it, without the parameters, or the shape of a command
+    of Redis."""
 
     vendor: str
     text: str
@@ -204,6 +208,7 @@ class Observer(Numbering):
         self._of_tests = defaultdict[tuple[str, Sender], Counter[Sent]](Counter)
         clients.watch(self)
         hook.listen(self.note)
+        redis_hook.listen(lambda connection, shape: self.note_command(shape))
 
     def begin(self, test: str, phase: str) -> None:
         if test != self.test:
@@ -234,7 +239,7 @@ class Observer(Numbering):
 
     def _writes(self) -> Iterator[SentWrite]:
         for id, (route, status, sent) in self._requests.items():
-            for write in _writes_among(sent, route):
+            for write in _writes_among(_beyond_caching(sent, id, status), route):
                 yield write._replace(request=id, status=status, is_concurrent=id in self._concurrent)
         for (test, sender), sent in self._of_tests.items():
             for write in _writes_among(sent, test):
@@ -245,7 +250,9 @@ class Observer(Numbering):
         if id not in self._requests:
             return None
         route, status, sent = self._requests[id]
-        statements = [hook.Statement(sql.vendor, None, sql.text) for sql, _ in sent]
+        statements = [
+            hook.Statement(sql.vendor, None, sql.text) for sql, _ in _beyond_caching(sent, id, status)
+        ]
         operation = operation_of(id, route, status, statements)
         return operation if operation.writes or id.method not in READS else None
 
@@ -280,6 +287,10 @@ class Observer(Numbering):
                 self.suite.is_async |= hasattr(statement.connection, "run_async")
         return nullcontext()
 
+    def note_command(self, shape: str) -> None:
+        if (statements := self._statements_of_sender()) is not None:
+            statements[Sent(Sql(REDIS, shape), application_frames())] += 1
+
     def _statements_of_sender(self) -> Counter[Sent] | None:
         """Where the present statement belongs, unless it is part of the set-up. Background work counts for
         the test's last request, so a replay that lacks this work cannot pass for that request."""
@@ -292,6 +303,17 @@ class Observer(Numbering):
         if sender == "background" and self._of_request is not None:
             return self._of_request
         return None if sender == "set-up" else self._of_tests[self.test, sender]
+
+
+def _beyond_caching(statements: Counter[Sent], id: RequestId, status: int) -> Counter[Sent]:
+    """Setting a key that expires usually fills a cache or takes a lock. So it only counts as a write of a
+    request that succeeds, is meant to write, and changes no rows."""
+    in_sql = [access for sql, _ in statements if sql.vendor != REDIS for access in _read(sql)[1]]
+    changes_rows = any(access.changes and access.name != SESSIONS for access in in_sql)
+    if status < 400 and id.method not in READS and not changes_rows:
+        return statements
+    caching = [sent for sent in statements if sent.sql.vendor == REDIS and _EXPIRING.match(sent.sql.text)]
+    return Counter({sent: times for sent, times in statements.items() if sent not in caching})
 
 
 def _writes_among(statements: Counter[Sent], sender: str) -> Iterator[SentWrite]:
@@ -323,7 +345,7 @@ def operation_of(id: RequestId, route: str, status: int, statements: list[hook.S
                 inserts.add(access.name)
             if access.use in ("update", "delete", "write"):
                 changes.add(access.name)
-            (writing if access.changes else reading).add(shape)
+            (writing if access.changes and access.name != KEYS else reading).add(shape)
     signature = digest_of(route, status, sorted(writing or reading))
     return Operation(id, route, status, signature, frozenset(reads), frozenset(inserts), frozenset(changes))
 
@@ -331,6 +353,8 @@ def operation_of(id: RequestId, route: str, status: int, statements: list[hook.S
 @cache
 def _read(sql: Sql) -> tuple[str, list[Access]]:
     """The shape of a statement, and its accesses."""
+    if sql.vendor == REDIS:
+        return sql.text, [Access(access.use, KEYS) for access in of_command(sql.text.split())]
     statement = hook.Statement(sql.vendor, None, sql.text)
     if sql_text.is_chatter(statement.template):
         return statement.shape, []

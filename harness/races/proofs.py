@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 
 from stormcellar.checkers.serial.findings import Judged, Undecided
 from stormcellar.harness.races.causes import Blamed, Played
-from stormcellar.harness.races.operations import RequestId
 from stormcellar.harness.races.results import Finding, Message, PairResult, Proof, Symptom
 from stormcellar.harness.races.schedules import ScheduleRunner
 
@@ -18,12 +17,9 @@ class NotJudged(Exception):
 class Prover:
     """`tell` passes a message to the loop, and returns whether that asks for a proof."""
 
-    def __init__(
-        self, tell: Callable[[Message], bool], is_strict: bool, with_fake_redis: Collection[RequestId]
-    ) -> None:
+    def __init__(self, tell: Callable[[Message], bool], is_strict: bool) -> None:
         self._tell = tell
         self._is_strict = is_strict
-        self._with_fake_redis = with_fake_redis
 
     def symptoms(self, runner: ScheduleRunner, played: Played, result: PairResult, id: str) -> list[Symptom]:
         """What is wrong with the runner's last try, which has this `id`. Each symptom is a `Finding` if it
@@ -55,11 +51,6 @@ class Prover:
         if isinstance(answer := runner.prove(), Undecided):
             advice = f"; to compare the rest, add --races-ignore {','.join(answer.ignore)}"
             raise NotJudged(answer.reason + (advice if answer.ignore else ""))
-        if answer.findings and all(solo.operation.id in self._with_fake_redis for solo in played.requests):
-            raise NotJudged(
-                "its replays do not share their fakeredis, in which a lock might prevent this: "
-                + answer.findings[0].sentence
-            )
         result.uncompared.update(answer.uncompared)
         return [blamed.explained() for blamed in self._blamed(answer, played)]
 

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from stormcellar.checkers.serial.findings import Harm
 from stormcellar.harness.races.code import digest_of
 from stormcellar.harness.races.pairs import Pair
+from stormcellar.harness.races.replay.redis_hook import KEYS
 from stormcellar.harness.races.results import Assignment, Novelty, PairResult, Symptom
 from stormcellar.harness.races.setups import SoloRun
 from stormcellar.harness.search.aim.cycles import Hold, Risk, holds_of
@@ -54,7 +55,7 @@ class Try(NamedTuple):
     def held_tables(self) -> set[str]:
         """The tables that the held statement changes."""
         accesses = () if self.is_crash else self.seen.footprint.accesses
-        return {access.name for access in accesses if access.changes}
+        return {KEYS if self.seen.step.uses_keys else access.name for access in accesses if access.changes}
 
     @property
     def is_likely(self) -> bool:

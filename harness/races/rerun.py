@@ -21,13 +21,14 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from stormcellar.harness.races.operations import Numbering, Observer, RequestId
-from stormcellar.harness.races.replay import clients, for_django, hook, pickles
+from stormcellar.harness.races.replay import clients, for_django, hook, pickles, redis_hook
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.copies import leave_copy
 from stormcellar.harness.races.replay.databases.originals import Originals
+from stormcellar.harness.races.replay.for_redis import RedisRedirection
 from stormcellar.harness.races.replay.for_sqlalchemy import Redirection
 from stormcellar.harness.races.replay.guard import guard_tests
-from stormcellar.harness.races.replay.messages import Capture, Site
+from stormcellar.harness.races.replay.messages import Capture, Executed, Site
 from stormcellar.harness.races.replay.migrations import fill_existing, reuse_migrations
 from stormcellar.harness.races.replay.schemas import Schemas
 
@@ -87,6 +88,7 @@ class Capturer(Numbering):
         self._rows: dict[str, Any] | None = None
         self._sources: dict[str, str] = {}
         self._connections: set[int] = set()
+        self._executed: list[Executed] = []
         self._copies: dict[RequestId, int] = {}
         """The process of each."""
         self._numbers = count(1)
@@ -98,14 +100,18 @@ class Capturer(Numbering):
             rerun.takes_second_way,
             partial(self._append, SCHEMA),
         )
-        for_django.use_database(rerun.site.database)
+        for_django.use_database(rerun.site.database, has_redis=not rerun.site.redis.lack)
         reuse_migrations(self._schemas)
         fill_existing(self._schemas)
         self._redirection = Redirection(rerun.site, self._schemas)
+        self._redis = RedisRedirection(rerun.site.redis)
         clients.watch(self)
         hook.listen(self._listen)
+        redis_hook.listen(self._before_command)
 
     def begin(self, test: str, phase: str) -> None:
+        if test != self.test:
+            self._redis.begin_test()
         super().begin(test, phase)
         self._append(BEGUN, test)
 
@@ -136,23 +142,42 @@ class Capturer(Numbering):
         address, caches = f"{self.rerun.journal}.{next(self._numbers)}", for_django.read_caches()
         call.route  # noqa: B018 -- loads the views, which each worker would otherwise do
         self._copies[id] = leave_copy(call, self.rerun.site, address)
-        self._rows, self._sources, self._connections = {}, {}, set()
+        self._redis.begin_request()
+        self._rows, self._sources, self._connections, self._executed = {}, {}, set(), []
         try:
             yield
         finally:
             rows, self._rows = self._rows, None
-            self._keep(
-                id, Capture(address, call.request, call.route, call.status, rows, caches, self._sources)
-            )
+            found = rows, caches, self._sources, self._redis.end_request()
+            self._keep(id, Capture(address, call.request, call.route, call.status, *found, self._executed))
 
     def _keep(self, id: RequestId, capture: Capture) -> None:
         self._append(id, capture)
 
     def _listen(self, statement: hook.Statement) -> AbstractContextManager[None]:
-        return nullcontext() if self._redirection.is_making_tables else self._prepare(statement)
+        return nullcontext() if self._redirection.is_making_tables else self._around(statement)
 
     def _makes_tables(self) -> bool:
         return self.rerun.makes_tables
+
+    @contextmanager
+    def _around(self, statement: hook.Statement) -> Iterator[None]:
+        __tracebackhide__ = True
+        with self._prepare(statement):
+            yield
+        if self._rows is not None and not statement.shape.upper().startswith("SELECT"):
+            outcome = statement.row_count == 0, statement.leaves_transaction_open
+            self._executed.append(
+                Executed(id(statement.connection), statement.store.protocol, statement.template, *outcome)
+            )
+
+    def _before_command(self, connection: Any, shape: str) -> None:
+        if self._redis.note(connection):
+            self._note_command(shape)
+
+    def _note_command(self, shape: str) -> None:
+        if self._rows is not None:
+            self._executed.append(Executed(0, redis_hook.REDIS, shape))
 
     def _prepare(self, statement: hook.Statement) -> AbstractContextManager[None]:
         """The rows are read as late as possible, because `SET TRANSACTION` must come before any query."""
@@ -240,6 +265,10 @@ class WatchingCapturer(Capturer):
 
     def _makes_tables(self) -> bool:
         return self.observer.suite.makes_tables
+
+    def _note_command(self, shape: str) -> None:
+        self.observer.note_command(shape)
+        super()._note_command(shape)
 
     def _prepare(self, statement: hook.Statement) -> AbstractContextManager[None]:
         self.observer.note(statement)

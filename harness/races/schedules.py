@@ -40,7 +40,8 @@ class ScheduleRunner:
         self.requests = [setup.host] if setup.host is setup.guest else [setup.host, setup.guest]
         self._replays = setups.replays
         transport = _ReplayTransport(setups.replays, self.requests)
-        stage = Stage(transport, setups.states, list(setups.states), steer=self._steer, compares_pages=False)
+        states = setups.states_for(setup)
+        stage = Stage(transport, states, list(states), steer=self._steer, compares_pages=False)
         recording = _as_journey(self.requests, setup.contents, logs)
         experiments = _SteadyExperiments(stage, recording, transport)
         self._setting = Setting(

@@ -8,7 +8,7 @@ the two can meet in production.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from itertools import zip_longest
 from typing import Any, NamedTuple
@@ -16,11 +16,11 @@ from typing import Any, NamedTuple
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.excuses import SESSIONS
-from stormcellar.checkers.serial.facts import READS
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
 from stormcellar.harness.definitions.journey.stage import Contents
 from stormcellar.harness.races.code import is_own_file, unit_of
+from stormcellar.harness.races.lost_writes import lost_tables, tables_among, tables_written
 from stormcellar.harness.races.mentions import LOGIN
 from stormcellar.harness.races.moves import Query, Usage, moved_requests
 from stormcellar.harness.races.operations import Operation, RequestId
@@ -29,6 +29,8 @@ from stormcellar.harness.races.replay.databases.base import (
     Mixing,
 )
 from stormcellar.harness.races.replay.messages import Capture, Site
+from stormcellar.harness.races.replay.private_redis import Keys, is_expiring, is_of_redis
+from stormcellar.harness.races.replay.redis_hook import REDIS
 from stormcellar.harness.races.replay.replays import Execution, Replay, Replays
 from stormcellar.harness.races.replay.side_effects import Effects
 from stormcellar.harness.races.several_databases import Parts, ReplayDatabases
@@ -94,6 +96,14 @@ class SoloRun:
     def tables(self) -> frozenset[str]:
         return frozenset(change.table for change in self.changes)
 
+    @property
+    def changes_rows(self) -> bool:
+        return not all(map(is_of_redis, self.changes))
+
+    def without_expiring_keys(self) -> SoloRun:
+        kept = [change for change in self.changes if not is_expiring(change)]
+        return self if len(kept) == len(self.changes) else replace(self, changes=kept)
+
     @cached_property
     def commits(self) -> bool:
         """Whether any of its writes has lasted, even if it has only written the old values."""
@@ -110,11 +120,19 @@ class SoloRun:
 
 
 class PairSetup(NamedTuple):
-    """Each of the two requests works by itself on these `contents`."""
+    """Each of the two requests works by itself on these `contents`. The setup `is_complete` unless the guest
+    leaves out some of its usual writes there. Such a pair still gets its tries, but never counts as
+    covered."""
 
     contents: Contents
     host: SoloRun
     guest: SoloRun
+    is_complete: bool = True
+
+    @property
+    def changes_rows(self) -> bool:
+        """If so, the keys of Redis that expire are taken for caches and locks, which are not compared."""
+        return self.host.changes_rows or self.guest.changes_rows
 
 
 class Setups:
@@ -130,8 +148,11 @@ class Setups:
             "db": self._database.state(),
             "effects": self.replays.effects,
         }
+        self._keys, self._lasting_keys = Keys(site.redis), Keys(site.redis, compares_expiring=False)
+        if not site.redis.lack and any(capture.keys for capture in captures.values()):
+            self.states[REDIS] = self._keys
+        self._only_in_redis = {id for id, capture in captures.items() if not capture.rows}
         self.code: dict[RequestId, set[str]] = {}
-        self.with_fake_redis: set[RequestId] = set()
         self._captures, self._missing = self._database.captures, dict(missing)
         self._schemas: dict[str, str] = {}
         self._catalogs: dict[str, Catalog] = {}
@@ -140,7 +161,13 @@ class Setups:
 
     def close(self) -> None:
         self.replays.close()
-        self.states["db"].close()
+        for state in (*self.states.values(), self._lasting_keys):
+            state.close()
+
+    def states_for(self, setup: PairSetup) -> Mapping[str, State[Any]]:
+        if REDIS in self.states and setup.changes_rows:
+            return self.states | {REDIS: self._lasting_keys}
+        return self.states
 
     def at_home(self, operation: Operation) -> PairSetup:
         """The setup for a request with itself, on the rows of its own test."""
@@ -155,14 +182,21 @@ class Setups:
         if pair.kind == "itself":
             return self.at_home(pair.first)
         first, second = self.at_home(pair.first).host, self.at_home(pair.second).host
-        if pair.kind == "follower":
-            return self._visit(first, second, second.execution.replay.request) or self._before_refusal(
-                first, second
-            )
-        for host, guest, request in self._visits(first, second):
-            if setup := self._visit(host, guest, request):
-                return setup
-        return None
+        setup = (
+            self._of_follower(first, second) if pair.kind == "follower" else self._of_two_tests(first, second)
+        )
+        if setup is None or not setup.changes_rows:
+            return setup
+        return setup._replace(
+            host=setup.host.without_expiring_keys(), guest=setup.guest.without_expiring_keys()
+        )
+
+    def may_share_keys(self, one: SoloRun, two: SoloRun) -> bool:
+        """Whether both name keys of one kind in Redis, such as `room:blue` and `room:red`. Their commands
+        then only conflict once one of them has moved."""
+        if not all(any(step.uses_keys for step in solo.execution.steps) for solo in (one, two)):
+            return False
+        return not self._usage(one).kinds_of_keys.isdisjoint(self._usage(two).kinds_of_keys)
 
     def use_fresh_workers(self, operation: Operation) -> bool:
         """Gives a request a new worker for each replay from now on. Returns whether that is a change."""
@@ -180,24 +214,31 @@ class Setups:
         capture = self._captures[operation.id]
         replay, contents = Replay(capture, capture.request), self._load(_rows_of(capture), capture)
         first = self._run_solo(operation, replay, contents)
-        ended = first.execution.ended
-        assert ended is not None
-        if first.execution.status != operation.status:
-            error = f" ({ended.error})" if ended.error else ""
-            return f"its replay got {first.execution.status} instead of {operation.status}{error}"
-        if (
-            operation.writes
-            and operation.status < 400
-            and operation.id.method not in READS
-            and not first.commits
-        ):
-            return "its replay committed none of its writes"
+        if flaw := _flaw(first):
+            return flaw
         second = self._run_solo(operation, replay, contents)
-        if (second.execution.status, second.effects) != (first.execution.status, first.effects):
+        if _flaw(second) or second.effects != first.effects:
             self.use_fresh_workers(operation)
-            second = first
+            second = self._run_solo(operation, replay, contents)
+            if flaw := _flaw(second):  # the first replay has used up something that is not restored
+                return flaw
         self._at_home[operation.id] = PairSetup(contents, second, second)
         return ""
+
+    def _of_follower(self, first: SoloRun, second: SoloRun) -> PairSetup | None:
+        """A follower that only changes Redis there may still be refused, and merely count its attempt."""
+        setup = self._visit(first, second, second.execution.replay.request)
+        if setup and (setup.guest.changes_rows or not first.changes_rows):
+            return setup
+        return self._before_refusal(first, second) or setup
+
+    def _of_two_tests(self, first: SoloRun, second: SoloRun) -> PairSetup | None:
+        incomplete = None
+        for host, guest, request in self._visits(first, second):
+            if (setup := self._visit(host, guest, request)) and setup.is_complete:
+                return setup
+            incomplete = incomplete or setup
+        return incomplete
 
     def _visits(self, first: SoloRun, second: SoloRun) -> Iterator[tuple[SoloRun, SoloRun, RecordedRequest]]:
         """The ways in which one request can be sent to the rows of the other. Each form of a guest's request
@@ -220,14 +261,23 @@ class Setups:
         if solo.operation.id not in self._usages:
             capture, steps = solo.execution.replay.capture, solo.observation.own
             catalog = next((seen.step.catalog for seen in steps if seen.step.catalog), Catalog())
+            in_redis = [
+                access.name for seen in steps if seen.step.uses_keys for access in seen.footprint.accesses
+            ]
+            stored = self.at_home(solo.operation).contents.get(REDIS, ())
             self._usages[solo.operation.id] = Usage(
                 capture.request,
                 solo.operation.route,
-                [Query(seen.step.text, seen.footprint.accesses) for seen in steps],
+                [
+                    Query(seen.step.text, seen.footprint.accesses if seen.step.uses_tables else ())
+                    for seen in steps
+                ],
                 solo.changes,
                 list(self._sizes(solo)),
                 partial(self._database.rows, _rows_of(capture)),
                 catalog.are_linked,
+                used_in_redis=in_redis,
+                stored_in_redis=[key.decode(errors="replace") for _, key in stored],
             )
         return self._usages[solo.operation.id]
 
@@ -237,6 +287,8 @@ class Setups:
         ours, theirs = host.execution.replay.capture, guest.execution.replay.capture
         if self._sizes(host).keys() != self._sizes(guest).keys():
             return None
+        if host.operation.id in self._only_in_redis and guest.operation.id not in self._only_in_redis:
+            return None  # we do not know which rows went with the host's keys
         contents = self._load(self._database.mixed(_rows_of(ours), _rows_of(theirs), {SESSIONS: "add"}), ours)
         visitor = self._run_solo(guest.operation, Replay(theirs, request, is_guest=True), contents)
         if visitor.execution.status in (429, 500):  # its worker may have used up a rate limit or a mock
@@ -251,14 +303,22 @@ class Setups:
                     guest.operation,
                     f"a later replay got {again.execution.status} instead of {guest.execution.status}",
                 )
-        does_its_work = guest.tables <= visitor.tables or visitor.execution.status == guest.execution.status
-        return PairSetup(contents, host, visitor) if visitor.works and does_its_work else None
+        written = tables_written(visitor.execution.steps, visitor.changes)
+        usual = [guest, host] if guest.operation.route == host.operation.route else [guest]
+        is_complete = any(tables_among(solo.changes) <= written for solo in usual)
+        if not (visitor.works and (is_complete or visitor.execution.status == guest.execution.status)):
+            return None
+        return PairSetup(contents, host, visitor, is_complete)
 
     def _before_refusal(self, winner: SoloRun, refused: SoloRun) -> PairSetup | None:
         """Makes rows on which a refused request works, too. A test may create its second user only after the
         first one has taken the last seat. They then meet on the later rows, without what the first request
         has done."""
-        if refused.changes or refused.operation.route != winner.operation.route:
+        if (
+            refused.changes_rows
+            or not winner.changes_rows
+            or refused.operation.route != winner.operation.route
+        ):
             return None
         earlier, later = (_rows_of(solo.execution.replay.capture) for solo in (winner, refused))
         if self._sizes(winner).keys() != self._sizes(refused).keys():
@@ -276,7 +336,7 @@ class Setups:
         host, guest = (
             self._run_solo(solo.operation, solo.execution.replay, contents) for solo in (winner, refused)
         )
-        return PairSetup(contents, host, guest) if host.works and guest.works else None
+        return PairSetup(contents, host, guest) if host.works and guest.works and guest.changes_rows else None
 
     def _has_rows(self, host: SoloRun, guest: SoloRun) -> bool:
         """Whether the host has any rows in the tables that the guest updates, which saves most useless
@@ -289,7 +349,11 @@ class Setups:
 
     def _load(self, rows: object, capture: Capture) -> Contents:
         self.states["db"].restore(rows)
-        return {"db": self.states["db"].read(), "effects": Effects(capture.caches)}
+        contents = {"db": self.states["db"].read(), "effects": Effects(capture.caches)}
+        if REDIS in self.states:
+            self._keys.load(capture.keys.commands if capture.keys else ())
+            contents[REDIS] = self._keys.read()
+        return contents
 
     def _catalog_of(self, capture: Capture) -> Catalog | None:
         """The catalog of the capture's schema. The database must have the capture's schema at the first call,
@@ -311,13 +375,30 @@ class Setups:
         assert execution.ended is not None
         own = [unit_of(file, function) for file, function in execution.ended.code if is_own_file(file)]
         self.code.setdefault(operation.id, set()).update(own)
-        if any("/fakeredis/" in file for file, _ in execution.ended.code):
-            self.with_fake_redis.add(operation.id)
         catalog = self._catalog_of(replay.capture)
         for step in execution.steps:
-            step.catalog = catalog
-        changes = self.states["db"].changes(contents["db"], self.states["db"].read())
-        return SoloRun(operation, execution, [change for change in changes if change.table != SESSIONS])
+            step.catalog = catalog if step.uses_tables else None
+        changes = []
+        for name, state in self.states.items():
+            if state is not self.replays.effects:
+                changes += state.changes(contents[name], state.read())
+        solo = SoloRun(operation, execution, [change for change in changes if change.table != SESSIONS])
+        return solo.without_expiring_keys() if solo.changes_rows else solo
+
+
+def _flaw(solo: SoloRun) -> str:
+    """Why a replay on the rows of its own test cannot stand for its request, if so."""
+    operation, execution = solo.operation, solo.execution
+    assert execution.ended is not None
+    if execution.status != operation.status:
+        error = f" ({execution.ended.error})" if execution.ended.error else ""
+        return f"its replay got {execution.status} instead of {operation.status}{error}"
+    if lost := lost_tables(operation, execution.replay.capture.executed, execution.steps, solo.changes):
+        return (
+            f"its replay does not change {', '.join(sorted(lost))}, as the request of the test did, so a "
+            "session, a file or a background task is probably missing"
+        )
+    return ""
 
 
 def _login_of(request: RecordedRequest) -> list[tuple[str, str]]:

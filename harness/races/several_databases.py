@@ -25,7 +25,7 @@ Parts = tuple[Any, ...]
 
 def assign_places(seen: Sequence[Mapping[str, Collection[str]]]) -> dict[str, int]:
     """Takes the databases of each request with their tables, and returns the place of each database."""
-    if all(len(databases) == 1 for databases in seen):
+    if all(len(databases) <= 1 for databases in seen):
         return {name: 0 for databases in seen for name in databases}
     places: dict[str, int] = {}
     tables: list[set[str]] = []
@@ -59,7 +59,7 @@ class ReplayDatabases:
         else:
             seen = [{name: {} for name in capture.rows} for capture in captures.values()]
         places = assign_places(seen)
-        self._count = 1 + max(places.values(), default=0)
+        self._count = 1 + max(places.values(), default=-1)
         site.places.write_text(json.dumps({name: replay_name(place) for name, place in places.items()}))
         sources = {
             places[name]: source for each in captures.values() for name, source in each.sources.items()

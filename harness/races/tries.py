@@ -35,7 +35,7 @@ class BatchSearch:
 
     def __init__(self, setups: Setups, assignment: Assignment, tell: Callable[[Message], bool]) -> None:
         self._setups = setups
-        prover = Prover(tell, assignment.is_strict, setups.with_fake_redis)
+        prover = Prover(tell, assignment.is_strict)
         ranking = Ranking(assignment)
         self._queue = TryQueue(PairSearch.priority)
         for pair in assignment.pairs:
@@ -169,9 +169,10 @@ class PairSearch:
         pair = self.pair
         one, two = (self._setups.at_home(operation).host for operation in (pair.first, pair.second))
         is_begun = self.result.done or self.result.again
+        is_refused = pair.kind == "follower" and not two.commits
         if not (one.commits or two.commits):
             self._tries = []
-        elif pair.kind == "itself" or is_begun or (pair.kind == "follower" and not two.commits):
+        elif pair.kind == "itself" or is_begun or is_refused or self._setups.may_share_keys(one, two):
             self._set_up()
         else:
             self._tries = tries_of(pair, [one, two])
@@ -183,6 +184,7 @@ class PairSearch:
             if due is not None:
                 self._ranking.note_turn(due)
             return
+        self.result.is_apart = not setup.is_complete
         self._runner = ScheduleRunner(self._setups, setup, self._ignored, self._logs)
         planned = tries_of(self.pair, self._runner.requests)
         self._tries = [each for each in planned if each.id not in self.result.done]

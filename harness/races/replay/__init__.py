@@ -7,6 +7,7 @@ In the process of the tests:
 calls, clients, views   a request of a test client, the hooks that catch it, and the application's routes
 hook                    sees and holds each statement of Django or SQLAlchemy
 for_django, for_sqlalchemy   what leads each ORM to the private server, and out of the test's transaction
+redis_hook, for_redis   what sees the commands to Redis, and leads them to the private server
 migrations              loads a dump of Django's test database instead of migrating it again
 copies, worker          a fork that stops at a request, and its forks that replay it
 guard, guarded_drivers  what protects the machine if there is no sandbox
@@ -15,6 +16,7 @@ sockets                 our own connections, in a suite that forbids sockets
 In the process of the search:
 
 databases/              the private database, and the rows that a request has found
+private_redis           the private Redis, and the keys that a request has found
 replays, alarms         the sending of requests, and the way of their statements through the gate
 messages, side_effects  what both sides share: the protocol, and the mails and caches
 sandbox                 the namespaces around all of this

@@ -42,9 +42,9 @@ _ENGINES: Final = {
 """The words by which we recognize the backends of each kind of database."""
 
 
-def use_database(private: PrivateDatabase[Any]) -> None:
+def use_database(private: PrivateDatabase[Any], has_redis: bool = False) -> None:
     """Must be called before Django reads its databases. Caches move into memory, because the sandbox has no
-    Redis or Memcached."""
+    Memcached. Those in Redis stay there if the sandbox `has_redis`."""
 
     def redirect(module: Any) -> None:
         usual = module.ConnectionHandler.configure_settings
@@ -64,7 +64,9 @@ def use_database(private: PrivateDatabase[Any]) -> None:
         usual = module.CacheHandler.create_connection
 
         def create_connection(handler: Any, alias: str) -> Any:
-            if handler.settings[alias]["BACKEND"].endswith(("LocMemCache", "DummyCache")):
+            backend = handler.settings[alias]["BACKEND"].lower()
+            is_in_redis = has_redis and ("redis" in backend or "valkey" in backend)
+            if is_in_redis or backend.endswith(("locmemcache", "dummycache")):
                 return usual(handler, alias)
             return import_module(_LOCMEM).LocMemCache(alias, handler.settings[alias])
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -12,6 +12,8 @@ from stormcellar.harness.races.replay.databases.base import (
     REPLAYS,
     PrivateDatabase,
 )
+from stormcellar.harness.races.replay.private_redis import Commands, PrivateRedis
+from stormcellar.harness.statements.wire import ProtocolName
 
 Frame = tuple[str, int, str]
 """A file, a line and a function."""
@@ -25,6 +27,7 @@ class Site(NamedTuple):
     database: PrivateDatabase[Any]
     lifeline: int
     has_sandbox: bool
+    redis: PrivateRedis
 
     @property
     def caches(self) -> Path:
@@ -45,6 +48,26 @@ class Site(NamedTuple):
         return str(json.loads(self.places.read_text()).get(name, REPLAYS))
 
 
+class FoundKeys(NamedTuple):
+    """The keys of Redis that a request has found, as the `commands` that make them. `flaw` says why they are
+    incomplete."""
+
+    commands: Commands = ()
+    are_used: bool = False
+    flaw: str = ""
+
+
+class Executed(NamedTuple):
+    """A statement with standard quotes and without its parameters, or the shape of a command of Redis. It
+    `is_empty` if it has changed no row."""
+
+    connection: int
+    protocol: ProtocolName
+    text: str
+    is_empty: bool = False
+    is_in_transaction: bool = False
+
+
 class Capture(NamedTuple):
     """A request at which a copy waits, and what it has found in its test. The copy listens at `address`."""
 
@@ -57,6 +80,10 @@ class Capture(NamedTuple):
     caches: bytes
     sources: Mapping[str, str] = {}
     """What the private server calls each of these databases."""
+    keys: FoundKeys | None = None
+    """Is None if its process has no client of Redis."""
+    executed: Sequence[Executed] = ()
+    """Its statements and commands, apart from the queries."""
 
 
 class Order(NamedTuple):
@@ -84,6 +111,19 @@ class Answered(NamedTuple):
     error: str
     is_empty: bool
     is_in_transaction: bool
+
+
+class Commanded(NamedTuple):
+    """These bytes are about to be sent to Redis."""
+
+    connection: int
+    data: bytes
+    frames: tuple[Frame, ...]
+
+
+class Replied(NamedTuple):
+    connection: int
+    data: bytes
 
 
 class Ended(NamedTuple):

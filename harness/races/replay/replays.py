@@ -16,28 +16,46 @@ from multiprocessing.connection import Client, Connection
 from select import select
 from typing import Final, NamedTuple
 
-from stormcellar.harness.core.interleaving.gate import Gate
+from stormcellar.harness.core.interleaving.gate import Gate, WaitsForLock
 from stormcellar.harness.core.interleaving.naming import Names
 from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.core.interleaving.turns import Turn
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.races.replay.alarms import Alarms
-from stormcellar.harness.races.replay.messages import Answered, Capture, Ended, Order, Sent, Site
+from stormcellar.harness.races.replay.messages import (
+    Answered,
+    Capture,
+    Commanded,
+    Ended,
+    Order,
+    Replied,
+    Sent,
+    Site,
+)
+from stormcellar.harness.races.replay.redis_hook import REDIS
 from stormcellar.harness.races.replay.side_effects import SideEffects
+from stormcellar.harness.statements.accesses import EVERYTHING
+from stormcellar.harness.statements.datastores.base import Role
+from stormcellar.harness.statements.datastores.redis.store import REDIS as REDIS_STORE
+from stormcellar.harness.statements.datastores.redis.wire import RedisWire
+from stormcellar.harness.statements.footprints import footprint
 from stormcellar.harness.statements.helpers import is_wrapper, skip_helpers
 from stormcellar.harness.statements.recording import Decoded
 from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.harness.statements.step import Origin, Step
+from stormcellar.harness.statements.wire import Content
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
 APP: Final = "app"
 DB: Final = "db"
-"""The sender and the receiver of all steps."""
+"""The sender of all steps, and the receiver of those in SQL."""
 PATIENCE_S: Final = 60.0
 POLL_S: Final = 1.0
 IDLE_MAX: Final = 64
+ATTEMPTS_OF_WAITER: Final = 2
+"""A request that has failed this often to take a lock in Redis, and tries again, is waiting for it."""
 
 OnEnd = Callable[[Response | None], None]
 """Gets the response to a request, or None if its worker was killed."""
@@ -85,6 +103,7 @@ class Execution:
     ended_ns: int = 0
     steps: list[Step] = field(default_factory=list)
     models: dict[Step, str] = field(default_factory=dict)
+    wires: dict[int, RedisWire] = field(default_factory=dict)
     held: Step | None = None
     ended: Ended | None = None
 
@@ -107,10 +126,10 @@ class Replays:
         self._is_own_file = is_own_file
         self._database = site.database
         self._open = ExitStack()
-        self._waits_for_lock = self._open.enter_context(site.database.watching_locks())
+        self._probe_database = self._open.enter_context(site.database.watching_locks())
         self._clock = Alarms()
         self.traffic = Traffic(self._clock)
-        self.traffic.watch(workers=(), stores=(DB,))
+        self.traffic.watch(workers=(), stores=(DB, REDIS))
         self._gate = Gate()
         self._idle: list[_Worker] = []
         self._running: list[Execution] = []
@@ -158,8 +177,13 @@ class Replays:
     def _begin(self, turns: Sequence[Turn] = ()) -> Gate:
         self._clock.clear()
         self._gate = Gate(turns)
-        self._gate.begin(self._clock, self._waits_for_lock)
+        self._gate.begin(self._clock, self._probe)
         return self._gate
+
+    def _probe(self) -> WaitsForLock:
+        """Some locks in Redis make their waiters block in a command such as `BLPOP`."""
+        waits_in_database = self._probe_database()
+        return lambda step: Role.WAITS in step.roles if step.uses_keys else waits_in_database(step)
 
     def _run_alone(self, replay: Replay, is_watched: bool = True, lists_code: bool = False) -> Execution:
         self._begin()
@@ -225,6 +249,10 @@ class Replays:
             self._note_sent(execution, message)
         elif isinstance(message, Answered):
             _note_answer(execution, message)
+        elif isinstance(message, Commanded):
+            self._note_commands(execution, message)
+        elif isinstance(message, Replied):
+            _note_replies(execution, message)
         else:
             self._note_end(execution, message)
 
@@ -232,24 +260,55 @@ class Replays:
         text = sent.text
         content = Decoded(sql_text.masked(text), sql_text.shape(text))
         content.is_chatter = sql_text.is_chatter(text)
-        lines = [line for line in map(Origin._make, sent.frames) if not is_wrapper(line)]
-        lines = [line for line in lines if self._is_own_file(line.file)] or lines
-        who = APP, DB, _connection(execution, sent), self._database.store.protocol, execution.operation
-        step = Step(*who, next(iter(lines), None), content, time.monotonic_ns(), callers=lines[1:])
-        execution.steps.append(step)
+        step = self._add_step(execution, sent, content)
         if sent.model:
             execution.models[step] = sent.model
-        if not self.traffic.holds([step], partial(self._meet_gate, execution, step)):
-            self._meet_gate(execution, step)
+        self._carry(execution, [step])
 
-    def _meet_gate(self, execution: Execution, step: Step) -> None:
-        if self._gate.holds_request([step], partial(self._let_pass, execution, step)):
-            execution.held = execution.held or step
+    def _note_commands(self, execution: Execution, sent: Commanded) -> None:
+        """The commands of a pipeline are sent together, so they are also held together."""
+        try:
+            commands = execution.wires.setdefault(sent.connection, RedisWire()).request(sent.data)
+        except ValueError:
+            raise Stuck("it sent Redis something that is no command") from None
+        steps = [self._add_step(execution, sent, command) for command in commands]
+        if any(self._polls_for_lock(execution, step) for step in steps):
+            self._gate.end()
+        self._carry(execution, steps)
+
+    def _polls_for_lock(self, execution: Execution, step: Step) -> bool:
+        """Whether the step tries again to take a key that the held request has written. The hold must then
+        end, because it would otherwise last until that lock expires."""
+        keys = _written_keys(step)
+        holders = [other for other in self._running if other.held and other is not execution]
+        if not any(keys & _written_keys(its) for other in holders for its in other.steps if its.answered_ns):
+            return False
+        attempts = [own for own in execution.steps if own.shape == step.shape and _written_keys(own) == keys]
+        return sum(own.is_empty or own.result == "0" for own in attempts) >= ATTEMPTS_OF_WAITER
+
+    def _add_step(self, execution: Execution, sent: Sent | Commanded, content: Content) -> Step:
+        lines = [line for line in map(Origin._make, sent.frames) if not is_wrapper(line)]
+        lines = [line for line in lines if self._is_own_file(line.file)] or lines
+        receiver, store = (DB, self._database.store) if isinstance(sent, Sent) else (REDIS, REDIS_STORE)
+        who = APP, receiver, _connection(execution, sent), store.protocol, execution.operation
+        step = Step(*who, next(iter(lines), None), content, time.monotonic_ns(), callers=lines[1:])
+        execution.steps.append(step)
+        return step
+
+    def _carry(self, execution: Execution, steps: Sequence[Step]) -> None:
+        if not self.traffic.holds(steps, partial(self._meet_gate, execution, steps)):
+            self._meet_gate(execution, steps)
+
+    def _meet_gate(self, execution: Execution, steps: Sequence[Step]) -> None:
+        if self._gate.holds_request(steps, partial(self._let_pass, execution, steps)):
+            named = [step for step in steps if step in execution.names.of_requests]
+            execution.held = execution.held or named[0]
         else:
-            self._let_pass(execution, step)
+            self._let_pass(execution, steps)
 
-    def _let_pass(self, execution: Execution, step: Step) -> None:
-        step.arrived_ns = time.monotonic_ns()
+    def _let_pass(self, execution: Execution, steps: Sequence[Step]) -> None:
+        for step in steps:
+            step.arrived_ns = time.monotonic_ns()
         with suppress(OSError):  # the next read reports a crash
             execution.worker.channel.send(None)
 
@@ -275,7 +334,7 @@ class Replays:
             self._idle.pop(0).kill()
 
 
-def _connection(execution: Execution, message: Sent | Answered) -> int:
+def _connection(execution: Execution, message: Sent | Answered | Commanded | Replied) -> int:
     """Two forks may give their connections the same number."""
     return 2 * message.connection + execution.operation
 
@@ -287,3 +346,16 @@ def _note_answer(execution: Execution, answer: Answered) -> None:
             outcome = answer.result, answer.error, step.is_chatter, answer.is_empty, answer.is_in_transaction
             step.content = Decoded(step.text, step.shape, *outcome)
             return
+
+
+def _note_replies(execution: Execution, replied: Replied) -> None:
+    """A connection that has sent nothing during this request only gets published messages."""
+    if wire := execution.wires.get(replied.connection):
+        answered = wire.response(replied.data)
+        for step in execution.steps:
+            if step.content in answered:
+                step.answered_ns = step.delivered_ns = time.monotonic_ns()
+
+
+def _written_keys(step: Step) -> set[str]:
+    return {access.name for access in footprint(step).writes} - {EVERYTHING} if step.uses_keys else set()

@@ -1,7 +1,7 @@
 """Our own sockets in the process of a test.
 
 Many suites forbid sockets, as with pytest-socket, by replacing names in the module `socket`. That should
-still stop the application, but it must not keep us from the private database. This module is imported before
+still stop the application, but it must not keep us from the private servers. This module is imported before
 any test runs, so it has the real class.
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import _socket
 import asyncio
+from pathlib import Path
 from socket import socket
 from unittest.mock import patch
 
@@ -16,10 +17,17 @@ from stormcellar.harness.statements.datastores.base import Login
 
 
 def connect(login: Login, timeout_s: float | None) -> socket:
-    connection = socket()
+    return _connected(socket(), (login.host, login.port), timeout_s)
+
+
+def connect_unix(path: Path, timeout_s: float | None) -> socket:
+    return _connected(socket(_socket.AF_UNIX), str(path), timeout_s)
+
+
+def _connected(connection: socket, address: str | tuple[str, int], timeout_s: float | None) -> socket:
     try:
         _socket.socket.settimeout(connection, timeout_s)
-        _socket.socket.connect(connection, (login.host, login.port))
+        _socket.socket.connect(connection, address)
     except OSError:
         connection.close()
         raise

@@ -14,11 +14,20 @@ from types import CodeType, FrameType
 from typing import Final
 
 from stormcellar.harness.definitions.journey.messages import Response
-from stormcellar.harness.races.replay import clients, for_django, guard, hook
+from stormcellar.harness.races.replay import clients, for_django, for_redis, guard, hook
 from stormcellar.harness.races.replay.assignments import Assignments
 from stormcellar.harness.races.replay.calls import Call, event_loop
 from stormcellar.harness.races.replay.for_sqlalchemy import Replaying
-from stormcellar.harness.races.replay.messages import Answered, Ended, Frame, Order, Sent, Site
+from stormcellar.harness.races.replay.messages import (
+    Answered,
+    Commanded,
+    Ended,
+    Frame,
+    Order,
+    Replied,
+    Sent,
+    Site,
+)
 from stormcellar.harness.simulator.inside.origins import origins
 
 BACKGROUND_S: Final = 1.0
@@ -49,6 +58,7 @@ class Worker:
         self._assignments = Assignments(application_frames)
         if for_django.is_in_use():
             for_django.leave_test(site, self._errors.append)
+        self._inherited = for_redis.leave_test(self)
         clients.watch(clients.Watcher())
         hook.listen(self._around)
 
@@ -117,6 +127,17 @@ class Worker:
             self._answer(statement, f"ERROR: {error}".splitlines()[0], _sqlstate(error))
             raise
         self._answer(statement, statement.result, is_empty=statement.row_count == 0)
+
+    def before_commands(self, connection: int, data: bytes) -> None:
+        with self._lock:
+            if self._order.is_watched:
+                self._channel.send(Commanded(connection, data, application_frames()))
+                self._channel.recv()
+
+    def after_replies(self, connection: int, data: bytes) -> None:
+        with self._lock:
+            if self._order.is_watched:
+                self._channel.send(Replied(connection, data))
 
     def _answer(
         self, statement: hook.Statement, result: str, error: str = "", is_empty: bool = False

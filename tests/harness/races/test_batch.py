@@ -8,6 +8,7 @@ from stormcellar.harness.races.operations import RequestId, Suite, operation_of
 from stormcellar.harness.races.pairs import pairs_of
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.races.replay.messages import Site
+from stormcellar.harness.races.replay.private_redis import PrivateRedis
 from stormcellar.harness.races.rerun import BEGUN, Command
 from stormcellar.harness.races.results import Assignment
 
@@ -29,7 +30,7 @@ def reasons_after_timeout(monkeypatch, folder, *tests):
         raise subprocess.TimeoutExpired("pytest", timeout)
 
     monkeypatch.setattr(subprocess, "run", run)
-    captures = batch.Captures(ASSIGNMENT, Site(folder, Database(), 0, True))
+    captures = batch.Captures(ASSIGNMENT, Site(folder, Database(), 0, True, PrivateRedis(folder)))
     captures.collect()
     assert not captures.found
     return {id.test: reason for id, reason in captures.missing.items()}

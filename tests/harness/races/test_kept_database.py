@@ -13,6 +13,7 @@ from stormcellar.harness.races.kept_database import KeptDatabase
 from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.replay.databases.choice import KINDS
 from stormcellar.harness.races.replay.messages import Site
+from stormcellar.harness.races.replay.private_redis import PrivateRedis
 from stormcellar.harness.races.rerun import Command
 
 SET_UP = """
@@ -108,7 +109,7 @@ def test_disk_space_is_bounded(project: Path, monkeypatch: pytest.MonkeyPatch) -
     ],
 )
 def test_django_loads_the_dump(tmp_path: Path, kind: str) -> None:
-    site = Site(tmp_path, KINDS[kind](tmp_path), 0, True)
+    site = Site(tmp_path, KINDS[kind](tmp_path), 0, True, PrivateRedis(tmp_path))
 
     def set_up(site_id: int) -> list[str]:
         words = [sys.executable, "-c", SET_UP, str(site_id)]

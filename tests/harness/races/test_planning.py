@@ -234,7 +234,8 @@ def test_ledger_forgets_only_searched_findings(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("code", "libraries"),
     [
-        ("from redis.asyncio import Redis", ["redis"]),
+        ("from redis.asyncio import Redis", []),
+        ("from pymongo import MongoClient", ["pymongo"]),
         ("db = sqlite3.connect(path)", ["sqlite3"]),
         ("from asyncpg import Record, create_pool", ["asyncpg"]),
         ("from psycopg2.errors import UniqueViolation", []),

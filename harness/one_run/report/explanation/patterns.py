@@ -205,7 +205,7 @@ def _lost_update(scene: Scene, read: Touch, other: Touch, write: Touch) -> Patte
     if is_whole_row:
         remedy = remedy_choice.for_written_back(scene, read, write)
     else:
-        remedy = remedy_choice.for_stale_read(scene, read, other) if is_sql else remedies.IN_ONE_SCRIPT
+        remedy = remedy_choice.for_stale_read(scene, read, other)
     is_django = remedies.framework_of((read.step, write.step)) == "Django"
     is_save = is_whole_row and is_django and remedy_choice.saves_whole_row(read, write)
     how = ", because save() writes the whole row" if is_save else ""

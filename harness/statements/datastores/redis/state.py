@@ -53,6 +53,11 @@ class Value(NamedTuple):
     ttl_ms: int
     text: str
 
+    @property
+    def is_sequence(self) -> bool:
+        """Whether it is a list or a stream. Only the dump of a string begins with a zero."""
+        return self.text.startswith("[") and not self.dump.startswith(b"\0")
+
 
 RedisContents = Mapping[tuple[int, bytes], Value]
 """The values by the number of their database and their key."""
@@ -131,10 +136,13 @@ class RedisState:
         except OSError as error:
             raise NotRestorable(f"Redis cannot be reached: {error}") from None
 
+    def _connect(self) -> socket.socket:
+        return socket.create_connection(self._address, TIMEOUT_S)
+
     def _exchange(self, commands: Sequence[Sequence[bytes | int]]) -> list[Any]:
         try:
             if self._stream is None:
-                with socket.create_connection(self._address, TIMEOUT_S) as server:
+                with self._connect() as server:
                     self._stream = server.makefile("rwb")  # which keeps the connection open
             self._stream.write(b"".join(map(_encoded, commands)))
             self._stream.flush()
