@@ -137,8 +137,17 @@ def _compared(result: Result, again: Result) -> Result:
     return replace(result, failures=(*result.failures, f"a second run differs: {difference}"))
 
 
+def _is_in_trio() -> bool:
+    """Trio only has a function for this since version 0.29."""
+    try:
+        trio.lowlevel.current_trio_token()
+    except RuntimeError:
+        return False
+    return True
+
+
 def _check_thread() -> None:
-    if trio.lowlevel.in_trio_run():
+    if _is_in_trio():
         raise PlanError("it runs its own trio loop, so it cannot be called from within one")
     if threading.current_thread() is not threading.main_thread():
         raise PlanError("it must be called in the main thread, which gets ctrl-C")

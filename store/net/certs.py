@@ -96,10 +96,18 @@ def check(certificate: Path, node: str) -> int:
     if own not in uris:
         raise SecurityError(f"{certificate} is not for {own}, but for {', '.join(uris) or 'no node'}")
     now = datetime.now(UTC)
-    if not found.not_valid_before_utc <= now <= found.not_valid_after_utc:
-        valid = f"{found.not_valid_before_utc:%Y-%m-%d} to {found.not_valid_after_utc:%Y-%m-%d}"
+    begins, ends = validity_of(found)
+    if not begins <= now <= ends:
+        valid = f"{begins:%Y-%m-%d} to {ends:%Y-%m-%d}"
         raise SecurityError(f"{certificate} is valid from {valid}, and today is {now:%Y-%m-%d}")
-    return (found.not_valid_after_utc - now).days
+    return (ends - now).days
+
+
+def validity_of(certificate: x509.Certificate) -> tuple[datetime, datetime]:
+    """Its first and its last moment. Before version 42, cryptography gives them without their time zone."""
+    if hasattr(certificate, "not_valid_after_utc"):
+        return certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    return certificate.not_valid_before.replace(tzinfo=UTC), certificate.not_valid_after.replace(tzinfo=UTC)
 
 
 def _checked(
@@ -149,7 +157,7 @@ def _issued(subject: str, days: int, issuer: Certified | None, *identity: x509.E
     now = datetime.now(UTC)
     ends = now + timedelta(days=days)
     if issuer is not None:
-        ends = min(ends, issuer.certificate.not_valid_after_utc)
+        ends = min(ends, validity_of(issuer.certificate)[1])
         identity += (x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer.key.public_key()),)
     own_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     constraints = x509.BasicConstraints(ca=issuer is None, path_length=0 if issuer is None else None)

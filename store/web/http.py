@@ -37,6 +37,9 @@ PROBES: Final = ("/healthz", "/metrics", "/status")
 HEAD_BYTES_MAX: Final = 16 << 10
 """For a request's target and headers."""
 BODY_BYTES_MAX: Final = VALUE_BYTES_MAX
+CHECKS_CHUNKS: Final = not h11.__version__.startswith(("0.14", "0.15"))
+"""The older versions skip the end of a chunk unread, so they may see another request than a proxy does. We
+allow them because a project that installs Stormcellar for its tests may be bound to one."""
 IDLE_S: Final = 60.0
 """A connection without a request for this time is closed."""
 READ_S: Final = 30.0
@@ -308,6 +311,8 @@ class _HttpConnection:
                 body += event.data
         if refused:
             raise overloaded()
+        if not CHECKS_CHUNKS and b"transfer-encoding" in dict(head.headers):
+            raise Refusal(400, "this node only takes chunks with h11 0.16 or later; send a Content-Length")
         return bytes(body)
 
     async def _next_event(self) -> object:

@@ -100,7 +100,9 @@ def _read_private(path: Path) -> tuple[paramiko.PKey | None, str]:
         return None, f"it cannot be read: {error.strerror}"
     except TypeError:  # how cryptography asks for a passphrase
         return None, _LOCKED
-    except Exception:  # paramiko and cryptography raise many kinds, some without a message
+    except Exception as error:  # paramiko and cryptography raise many kinds, some without a message
+        if "password-protected" in str(error):  # how it asked before version 45
+            return None, _LOCKED
         return None, "the file has no usable private key"
 
 

@@ -128,7 +128,8 @@ class Live(Observer):
     def __exit__(self, *error: object) -> None:
         self._ended.set()
         self._unfollow()
-        self.display.stop()
+        if not self.display.disable:  # before version 14.3, Rich would still print an empty line
+            self.display.stop()
 
     def restore_terminal(self) -> None:
         self._console.show_cursor()

@@ -60,7 +60,7 @@ def test_more_certificates_of_existing_authority(tmp_path: Path) -> None:
     ] == ["n2.pem", "n2.key"]
     later = x509.load_pem_x509_certificate((tmp_path / "n2.pem").read_bytes())
     later.verify_directly_issued_by(x509.load_pem_x509_certificate((tmp_path / "ca.pem").read_bytes()))
-    assert later.not_valid_after_utc <= datetime.now(UTC) + timedelta(days=10)
+    assert certs.validity_of(later)[1] <= datetime.now(UTC) + timedelta(days=10)
 
 
 def test_make_over_existing_files(tmp_path: Path) -> None:

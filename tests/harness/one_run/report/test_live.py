@@ -200,7 +200,7 @@ def test_display_ends_after_error():
     except RuntimeError:
         pass
     assert "\x1b[?25h" in console.file.getvalue()
-    assert not console._live_stack
+    assert not live.display.live.is_started
 
 
 def stale_read():
