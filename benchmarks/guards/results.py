@@ -98,13 +98,13 @@ def outcome_of(case: Case, version: Version) -> Outcome:
 
 
 def _new_names(removed: set[str], unchanged: set[str]) -> list[str]:
-    """A name that has only moved is not new, because two searches may blame different views for one race."""
+    """A name that has only moved is not new, because two searches may blame different functions for one race."""
 
-    def without_view(name: str) -> str:
+    def without_function(name: str) -> str:
         return name.rpartition(" in ")[0]
 
-    gone = set(map(without_view, unchanged - removed))
-    return sorted(name for name in removed - unchanged if without_view(name) not in gone)
+    gone = set(map(without_function, unchanged - removed))
+    return sorted(name for name in removed - unchanged if without_function(name) not in gone)
 
 
 def _why_nothing(search: Search) -> str:

@@ -94,6 +94,11 @@ def names_of(differences: Iterable[Difference]) -> list[str]:
     return sorted({name for difference in differences for name in difference.names})
 
 
+def table_of(name: str) -> str:
+    """Takes one of `Difference.names`."""
+    return name.partition(" row in ")[2] or name.rpartition(".")[0]
+
+
 def about_rows(
     family: str,
     claim: str,
@@ -158,6 +163,8 @@ def describe(found: Difference, generated: Collection[tuple[str, str]] = ()) -> 
 
 
 def describe_mismatches(mismatches: Sequence[Mismatch]) -> str:
+    """A timestamp that only differs tells least, so it comes last."""
+    mismatches = sorted(mismatches, key=lambda each: all(map(TIME.fullmatch, (each.got, each.expected))))
     told = [
         f"{'.'.join(mismatch.path[1:])} is {_short(mismatch.got)} instead of {_short(mismatch.expected)}"
         for mismatch in mismatches[:SHOWN_MAX]

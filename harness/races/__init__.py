@@ -26,6 +26,6 @@ ranking     says where to hold and kill them, and how promising each of these tr
 tries       makes the tries of all pairs in that order
 proofs      asks the judge about each
 schedules   plays each try and each serial order
-causes      names the statement that is to blame
+causes      names the statement that is to blame, and its `functions`
 replay/     the copies of the tests' processes, the private database, and the sandbox itself
 """

@@ -13,7 +13,7 @@ from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.facts import Facts
-from stormcellar.checkers.serial.findings import Harm, SerialAnomaly
+from stormcellar.checkers.serial.findings import Harm, SerialAnomaly, table_of
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.times import TIME, seconds_of
 from stormcellar.harness.definitions.journey.names import Name, as_line
@@ -148,7 +148,13 @@ class Blamed:
             return [(self._subject(), self._subject())]
         changes = [change for solo in self._played.requests for change in solo.changes]
         stamps = {name for change in changes for name in _timestamps(change)}
-        return [(column, error) for column, error in finding.errors if column not in stamps] or finding.errors
+        errors = [(column, error) for column, error in finding.errors if column not in stamps]
+        return sorted(errors or finding.errors, key=lambda each: self._rank_of(table_of(each[0])))
+
+    def _rank_of(self, table: str) -> tuple[bool, bool]:
+        """The table that is to blame tells most, and one to which the requests only append tells least."""
+        accesses = [access for step in self._played.steps for access in footprint(step).accesses]
+        return table != self._table, {access.use for access in accesses if access.name == table} == {"insert"}
 
     def _subject(self) -> str:
         """What is wrong if no column is."""
@@ -169,17 +175,14 @@ class Blamed:
         return f"stale read of {self._table} at {place_of(self._stale.read.step)} for {self._functions[0]}"
 
     def _difference(self) -> str:
-        """The most telling one. That is in the table that is to blame, or else in another one that the
-        requests do more with than to append to it."""
+        """The most telling one."""
         ended = self._played.executions[self._at].ended
         if self.kind == "error" and ended and ended.error:
             return ended.error
         differences = self._finding.differences
         if not differences:
             return "; ".join(self._finding.lines)
-        accesses = [access for step in self._played.steps for access in footprint(step).accesses]
-        logs = {access.name for access in accesses} - {each.name for each in accesses if each.use != "insert"}
-        telling = min(differences, key=lambda each: (each.table != self._table, each.table in logs))
+        telling = min(differences, key=lambda difference: self._rank_of(difference.table))
         text = f"{telling.description}, among other differences" if differences[1:] else telling.description
         if telling.table != self._table and (both := self._contradiction()):
             return f"{both}; {text}"

@@ -20,7 +20,7 @@ def deciding_functions(read: Step | None, write: Step | None, route: str) -> lis
     may write through one setter. If no function knows the write, the route has to tell the views apart."""
     if write is None or not is_decided_at_origin(write):
         lines = [step.origin for step in (read, write) if step and step.origin]
-        return [f"the view of {route}", *_names(lines)]
+        return [f"{' and '.join(_names(lines)) or 'the view'} of {route}"]
     writers = stack_of(write)
     readers = set(map(function_of, stack_of(read or write)))
     shared = [depth for depth, line in enumerate(writers) if function_of(line) in readers]

@@ -15,7 +15,7 @@ from stormcellar.checkers.history import Op, pair
 from stormcellar.checkers.notes import LesserDifference, NotCompared, NotJudged, RunNote
 from stormcellar.checkers.operations import operation_details
 from stormcellar.checkers.serial.facts import Facts
-from stormcellar.checkers.serial.findings import Harm, Judged, Needs, SerialAnomaly, Undecided
+from stormcellar.checkers.serial.findings import Harm, Judged, Needs, SerialAnomaly, Undecided, table_of
 from stormcellar.checkers.serial.judge import judge
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.definitions.journey.names import Name, as_line, comparable
@@ -113,11 +113,7 @@ def is_old_name(name: str, found: SerialAnomaly) -> bool:
     if not (was_cut and is_same_family and len(named) == OLD_COLUMNS_MAX):
         return False
     columns = {column.lower() for column in found.columns}
-    return set(named) <= columns and set(map(_table_of, columns)) <= set(map(_table_of, named))
-
-
-def _table_of(column: str) -> str:
-    return column.partition(" row in ")[2] or column.rpartition(".")[0]
+    return set(named) <= columns and set(map(table_of, columns)) <= set(map(table_of, named))
 
 
 def survey_in(history: Sequence[Op]) -> Survey | None:

@@ -301,8 +301,15 @@ def _write_skews(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pattern]:
             write.access, other_write.access
         )
         crossed = ((read, other_write), (other_read, write))
-        if are_apart and all(_affects(it, seen) and scene.misses(seen.step, it.step) for seen, it in crossed):
+        is_blind = are_apart and all(
+            _affects(it, seen) and scene.misses(seen.step, it.step) for seen, it in crossed
+        )
+        if is_blind and not any(own is read and _updates_same_row(it, other_write) for own, it in pairs):
             yield _write_skew(scene, read, write, other_read, other_write)
+
+
+def _updates_same_row(first: Touch, second: Touch) -> bool:
+    return first.access.use == second.access.use == "update" and first.is_same(second)
 
 
 def _affects(write: Touch, read: Touch) -> bool:
@@ -334,7 +341,7 @@ def _write_skew(scene: Scene, read: Touch, write: Touch, other_read: Touch, othe
             f"{_both(name, read.step, other_read.step)} both read {subject}. Each of them then wrote another "
             "row, which would have changed what the other one had read."
         ),
-        remedy_choice.for_shared_row(scene, read),
+        remedy_choice.for_stale_read(scene, read, other_write),
         write.access.name,
         _winner_first(scene, read, write, other_read, other_write),
     )

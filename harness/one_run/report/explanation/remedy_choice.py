@@ -31,7 +31,7 @@ def for_stale_read(scene: Scene, read: Touch, change: Touch) -> str:
     steps = [touch.step for touch in own]
     writes = [touch for touch in own if touch.changes and touch.access.name == read.access.name]
     if not _can_lock(read, change, writes):
-        return for_shared_row(scene, read)
+        return _of_shared_row(scene, read)
     if late := [lock for lock in _later_locks(scene, read) if lock.is_same(change)]:
         return _of_late_lock(read, late[0])
     details = []
@@ -40,17 +40,6 @@ def for_stale_read(scene: Scene, read: Touch, change: Touch) -> str:
     if "LEFT " in read.step.shape.upper():
         details.append(remedies.WITHOUT_JOIN)
     return in_users_words(remedies.LOCK_ROW, steps, details)
-
-
-def for_shared_row(scene: Scene, read: Touch) -> str:
-    """Takes a read whose own rows cannot be locked."""
-    locks = [touch for touch in _touches_of_actor(scene, read) if touch.access.use == "lock"]
-    theirs = [touch for touch in scene.touches if touch.access.use == "lock" and touch not in locks]
-    for lock in _later_locks(scene, read):
-        if any(map(lock.is_same, theirs)):
-            return _of_late_lock(read, lock)
-    remedy = remedies.LOCK_SAME_ROW if locks else remedies.LOCK_SHARED_ROW
-    return in_users_words(remedy, _steps_of_actor(scene, read))
 
 
 def for_written_back(scene: Scene, read: Touch, write: Touch) -> str:
@@ -70,7 +59,7 @@ def for_second_insert(scene: Scene, check: Touch, insert: Touch) -> str:
     if insert.step.has_failed:
         return in_users_words(remedies.HANDLE_DUPLICATE, steps)
     if not _is_check_of_equality(check, insert):
-        return for_shared_row(scene, check)
+        return _of_shared_row(scene, check)
     return in_users_words(remedies.ADD_INDEX, steps).format(columns=", ".join(sorted(check.access.rows)))
 
 
@@ -97,6 +86,17 @@ def _can_lock(read: Touch, change: Touch, writes: list[Touch]) -> bool:
     updates = [write for write in writes if write.access.use != "insert"]
     covers_own = not updates or any(map(read.is_same, updates))
     return has_rows and change.access.use != "insert" and read.is_same(change) and covers_own
+
+
+def _of_shared_row(scene: Scene, read: Touch) -> str:
+    """Takes a read whose own rows cannot be locked."""
+    locks = [touch for touch in _touches_of_actor(scene, read) if touch.access.use == "lock"]
+    theirs = [touch for touch in scene.touches if touch.access.use == "lock" and touch not in locks]
+    for lock in _later_locks(scene, read):
+        if any(map(lock.is_same, theirs)):
+            return _of_late_lock(read, lock)
+    remedy = remedies.LOCK_SAME_ROW if locks else remedies.LOCK_SHARED_ROW
+    return in_users_words(remedy, _steps_of_actor(scene, read))
 
 
 def _of_late_lock(read: Touch, lock: Touch) -> str:

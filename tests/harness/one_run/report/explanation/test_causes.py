@@ -170,6 +170,15 @@ def test_lock_fits_the_read(reads, words):
     assert "compute" not in remedy
 
 
+def test_transfer_is_no_write_skew():
+    """Each request writes another row than the other one does, but also the same."""
+    reads = [f"{who} SELECT id, n FROM t WHERE id IN (1, 2) => (1, 5), (2, 5)" for who in "AB"]
+    writes = [f"{who} UPDATE t SET n = n + 1 WHERE id = {id} => 1 row" for who in "BA" for id in (1, 2)]
+    diagnosis = explained("\n".join(reads + writes), spoiled=["t"]).diagnosis
+    assert diagnosis.name == "stale read"
+    assert "order of their ids" in diagnosis.remedy
+
+
 def test_update_fields_is_not_advised_twice():
     read = DJANGO.replace('"t"."n"', '"t"."n", "t"."note"')
     script = saved_by_id(read, other=("renamed", 2)).replace("2)\nB", "2, 'x')\nB")
