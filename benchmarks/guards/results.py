@@ -98,7 +98,7 @@ def outcome_of(case: Case, version: Version) -> Outcome:
 
 
 def _new_names(removed: set[str], unchanged: set[str]) -> list[str]:
-    """A name that has only moved is not new, because two searches may blame different functions for one race."""
+    """A name that has only moved is not new, because two searches may blame different code for a race."""
 
     def without_function(name: str) -> str:
         return name.rpartition(" in ")[0]
