@@ -11,10 +11,11 @@ import socket
 import sys
 from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
+from typing import Final
 
 from stormcellar.harness.races.replay.tracing.kernel import failure
 
-_HOSTS = {socket.AF_INET: slice(4, 8), socket.AF_INET6: slice(8, 24)}
+_HOSTS: Final[dict[int, slice]] = {socket.AF_INET: slice(4, 8), socket.AF_INET6: slice(8, 24)}
 """Where each kind of `struct sockaddr` has its host. Both have their port in the bytes 2 and 3."""
 
 
@@ -68,7 +69,7 @@ def _with_port(address: bytes, port: int) -> bytes:
 
 def _is_local(address: bytes) -> bool:
     try:
-        host = ip_address(address[_HOSTS[socket.AddressFamily(family_of(address))]])
+        host = ip_address(address[_HOSTS[family_of(address)]])
     except ValueError:
         raise failure(errno.EINVAL) from None
     if isinstance(host, IPv6Address) and host.ipv4_mapped:

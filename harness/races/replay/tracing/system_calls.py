@@ -8,6 +8,7 @@ import socket
 import struct
 import tempfile
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from stormcellar.harness.races.replay.tracing.kernel import Processor, failure
@@ -46,7 +47,8 @@ class SystemCall(NamedTuple):
 # Files -------------------------------------------------------------------------------------------------
 
 
-class PathArgument(NamedTuple):
+@dataclass(frozen=True)
+class PathArgument:
     """A handler for the path in the argument `at`. If it `is_relative`, the argument before it is a
     directory. `flags` is the argument that may reverse whether the call `follows` a symbolic link."""
 
