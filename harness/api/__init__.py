@@ -9,6 +9,7 @@ caller       the test or program that calls it: where its runs are kept, and how
 request      the arguments that concern a search, as budgets
 search       the phases of a test's search, and its result
 examiner     shrinks and records its failures
+collision    the finding that programs collide at their start
 search_page  the one page for all of its findings
 memory       what it leaves for the next command
 handover     gives `harness replay` and `harness shrink` the objects of a test

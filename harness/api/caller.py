@@ -40,12 +40,10 @@ class Caller:
     """Returns the command that repeats the run in a directory, if that is not `harness replay`."""
 
     def progress(self) -> Progress:
-        """Outside of pytest, it uses stderr if that is a terminal or the log of a CI job."""
+        """Outside of pytest, it uses stderr."""
         if self.write is not None:
             return Progress(self.write, self.is_terminal, self.width)
-        is_terminal = sys.stderr.isatty()
-        is_read = is_terminal or bool(os.environ.get("CI"))
-        return Progress(_to_stderr if is_read else lambda _: None, is_terminal, self.width)
+        return Progress(_to_stderr, sys.stderr.isatty(), self.width)
 
     def name_for(self, plan: Plan) -> str:
         """The name of the test, or else of the workload, for a directory."""

@@ -32,6 +32,7 @@ from stormcellar.harness.search.shrink.smallest import (
     smallest_script,
 )
 from stormcellar.harness.search.suspects import FailedRun
+from stormcellar.harness.search.time_limit import TimeLimit
 
 REPEATS_IN_REAL_TIME: Final = 3
 """The further chances of a run to end as it did in the search, where its seed does not decide the timing."""
@@ -43,7 +44,8 @@ Record = Callable[[Plan, bool], Result]
 @dataclass
 class RecordingExaminer:
     """An `Examiner`. Each cause is shrunk for up to `shrink_s`, unless that is None. `recorded` has the
-    suspects that were a recorded run in the first place, and so need no repetition."""
+    suspects that were a recorded run in the first place, and so need no repetition. Nothing is shrunk
+    at the expense of the `limit`."""
 
     definition: Definition
     caller: Caller
@@ -51,6 +53,7 @@ class RecordingExaminer:
     shrink_s: float | None
     name_of: Callable[[Cause], str] = str
     recorded: dict[FailedRun, Result] = field(default_factory=dict)
+    limit: TimeLimit = field(default_factory=TimeLimit)
     _tested: dict[FailedRun, list[PatternTested] | None] = field(default_factory=dict)
 
     def announce(self, suspect: FailedRun) -> None:
@@ -78,8 +81,11 @@ class RecordingExaminer:
             trial.status == "invalid" or has_crashed(trial.evidence.notes)
         ):
             suspect.smallest = smallest_script(
-                case, Reason.of(trial), tries, self._how, lambda: abandonment.is_requested
+                case, Reason.of(trial), tries, self._how, self._must_stop_shrinking
             )
+
+    def _must_stop_shrinking(self) -> bool:
+        return abandonment.is_requested or self.limit.spare_s <= 0
 
     def confirm(self, suspect: FailedRun, shared: Tries | None) -> Result | None:
         """One of several findings is printed at once, because the command may be stopped before the last."""
@@ -149,6 +155,7 @@ class RecordingExaminer:
         return None
 
     def _repeat_case(self, suspect: FailedRun, case: Case, shared: Tries | None = None) -> Result | None:
+        self.limit.allow_repetition(needs_start=shared is None or not shared.is_running)
         reason = Reason.of(suspect.trial)._replace(family=suspect.family)
         summary = record_case(case, reason, self._how, self._tested.pop(suspect, None), shared)
         abandonment.check()
@@ -160,7 +167,8 @@ class RecordingExaminer:
         )
         if case is suspect.smallest:
             return replace(result, smallest=replace(result, _is_smallest=True))
-        return shrunk(result, self.shrink_s)
+        spare_s = self.limit.spare_s
+        return shrunk(result, min(self.shrink_s, spare_s) if self.shrink_s and spare_s > 0 else None)
 
     @property
     def _how(self) -> Shrinking:

@@ -16,6 +16,7 @@ import trio
 
 from stormcellar.harness.api import handover
 from stormcellar.harness.api.caller import Caller, current_caller
+from stormcellar.harness.api.collision import with_collision
 from stormcellar.harness.api.examiner import RecordingExaminer, shrunk
 from stormcellar.harness.api.options import Operations, RunKeywords, System, read_arguments, seconds_of
 from stormcellar.harness.api.request import OF_SEARCH, request_of
@@ -84,6 +85,7 @@ def _run(system: System | None, operations: Operations | None, options: dict[str
             result = record(plan, not options.get("plan"))
             result = shrunk(searched_near(result, examiner), shrink_s)
             result = with_notes(result, *_never_chosen(result))
+            result = with_collision(result, plan, result.typed_notes)
         else:
             with TemporaryDirectory(prefix="stormcellar-") as folder:
                 fixed = {**given, "cluster": plan.cluster}

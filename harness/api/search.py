@@ -20,13 +20,16 @@ from stormcellar.checkers.notes import LeftScript, Note, first_of
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Cause, Status, Verdict, worst
 from stormcellar.errors import InvalidInput
+from stormcellar.harness.api import collision
 from stormcellar.harness.api.examiner import RecordingExaminer
 from stormcellar.harness.api.memory import SearchMemory
 from stormcellar.harness.api.request import SearchRequest
 from stormcellar.harness.api.result import Result, with_notes
 from stormcellar.harness.api.search_page import with_search_page
+from stormcellar.harness.cluster.first_start import COLLISION
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.definitions.journey.accepted import Addition
 from stormcellar.harness.one_run.analysis.acceptance import needless
 from stormcellar.harness.one_run.analysis.evidence import NAME
 from stormcellar.harness.one_run.analysis.notes import in_words
@@ -45,6 +48,7 @@ from stormcellar.harness.search.phase import Budget, Job, Phase
 from stormcellar.harness.search.player import Player
 from stormcellar.harness.search.reuse import Reuse
 from stormcellar.harness.search.suspects import FailedRun
+from stormcellar.harness.search.time_limit import TimeLimit
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -101,6 +105,9 @@ class OwnRun(Phase[Result]):
     def progress(self) -> str:
         return "a run with the test's own settings"
 
+    def owes_runs(self) -> bool:
+        return True
+
 
 class RecordedSearch:
     """`own` has the test's settings, of which those in `given` are not varied. The random runs keep their
@@ -118,7 +125,8 @@ class RecordedSearch:
         definition, caller = examiner.definition, examiner.caller
         self._own = own = msgspec.structs.replace(own, test=caller.test, call=caller.calls)
         self._request = request
-        self._examiner = replace(examiner, name_of=self._name_of)
+        limit = TimeLimit(request.aimed.seconds) if request.random is None else TimeLimit()
+        self._examiner = replace(examiner, name_of=self._name_of, limit=limit)
         self._memory = SearchMemory(caller, own, given, definition)
         self._planner = planner_for(own, definition, "faults" in given)
         self._check_request()
@@ -148,7 +156,9 @@ class RecordedSearch:
             self._own_run,
             longer,
         ]
-        self._search = Search(list(filter(None, phases)), player, self._examiner, self._most_findings())
+        self._search = Search(
+            list(filter(None, phases)), player, self._examiner, self._most_findings(), limit=limit
+        )
 
     def run(self) -> Result:
         """Returns the worst finding, or the verdict on the whole search. Raises KeyboardInterrupt, after it
@@ -163,13 +173,16 @@ class RecordedSearch:
         made_all_tries = self._aimed is None or (self._aimed.is_finished and not self._aimed.unjudged)
         is_judged = result.status in ("valid", "invalid") and not self._search.has_enough
         self._remember(is_whole=made_all_tries and is_judged and not self._request.only_earlier)
+        result = collision.with_collision(result, self._own, remarks := self._remarks())
         result = with_notes(
             result, *self._earlier(), *dict.fromkeys(self._memory.notes), *self._on_accepting()
         )
-        if self._aimed is None or not (requests := self._aimed.planner.requests()):
+        requests = self._aimed.planner.requests() if self._aimed else []
+        if not (requests or result.cause == COLLISION):
             return result
         sources = {finding.suspect.source for finding in self._search.findings}
-        notes = dict.fromkeys([*_sentences(self._aimed.notes()), *result.notes])
+        sources.update(remark.text for remark in collision.collisions_in(remarks))
+        notes = dict.fromkeys([*_sentences(self._aimed.notes() if self._aimed else ()), *result.notes])
         return with_search_page(
             result, requests, [note for note in notes if note not in sources], self._name_of
         )
@@ -216,7 +229,9 @@ class RecordedSearch:
     def _failed(self) -> Result:
         first, *others = [finding.record for finding in self._search.findings]
         notes = self._aimed.notes() if self._aimed and self._most_findings() > 1 else []
-        if unshown := self._search.worst_suspects():
+        if self._search.is_out_of_time:
+            notes += self._unconfirmed()
+        elif unshown := self._search.worst_suspects():
             notes.append(Unshown(len(unshown)))
         return with_notes(replace(first, others=tuple(others), runs=first.runs or self._runs()), *notes)
 
@@ -226,9 +241,9 @@ class RecordedSearch:
         if result.valid and (lack := self._lack()) is not None:
             result = replace(result, verdict=_joined(lack, result.verdict))
         trials = self._random.trials if self._random else []
-        remarks = [*result.typed_notes, *(note for trial in trials for note in trial.evidence.notes)]
+        remarks = [*result.typed_notes, *self._remarks()]
+        remarks += collision.acceptances(self._own, remarks)
         for aimed in filter(None, (self._aimed, self._steps)):
-            remarks += aimed.remarks
             result = with_notes(result, *_on_exceptions(aimed, trials), *aimed.notes())
         made_all_tries = self._aimed is None or self._aimed.is_finished
         if result.valid and not self._request.only_earlier:
@@ -258,6 +273,8 @@ class RecordedSearch:
     def _lack(self) -> Verdict | None:
         """Why a search without a finding does not pass. Random runs make up for a try that went wrong."""
         aimed = self._aimed
+        if unconfirmed := self._unconfirmed():
+            return Verdict(NAME, Status.UNKNOWN, "; ".join(unconfirmed))
         if self._request.only_earlier:
             untried = [in_words(note) for note in self._earlier() if note.fate in ("untried", "outdated")]
             advice = "only a whole search can say more"
@@ -281,6 +298,24 @@ class RecordedSearch:
         if self._random is None and not aimed.is_finished and not aimed.planner.covered:
             return Verdict(NAME, Status.VACUOUS, "the search ended before it had tried any race or crash")
         return None
+
+    def _unconfirmed(self) -> list[str]:
+        return [
+            f"the search time ended before {self._name_of(suspect.cause)!r} was confirmed, so the next "
+            f"command without a seed tries it first: {suspect.trial.summary}"
+            for suspect in self._search.worst_suspects()
+            if self._search.is_out_of_time
+        ]
+
+    def _remarks(self) -> list[Note]:
+        """The notes of the runs and tries so far."""
+        recorded = [self._own_run.result, *(finding.record for finding in self._search.findings)]
+        notes = [note for result in recorded if result is not None for note in result.typed_notes]
+        for trial in self._random.trials if self._random else ():
+            notes += trial.evidence.notes
+        for aimed in filter(None, (self._aimed, self._steps)):
+            notes += aimed.remarks
+        return notes
 
     def _runs(self) -> Counter[str]:
         runs = Counter([trial.status for trial in self._random.trials] if self._random else [])
@@ -308,6 +343,10 @@ class RecordedSearch:
         shown = [(each.record.history, each.record.cause) for each in findings if each.record.cause]
         tries = [suspect.tried for each in findings for suspect in (each.suspect, *each.alike)]
         lacking = planner.additions(shown, [tried.history for tried in tries if tried is not None])
+        if collision.collisions_in(remarks := self._remarks()) and not collision.acceptances(
+            self._own, remarks
+        ):
+            lacking.append(Addition([collision.NAME]))
         if not (self._request.accept_all and lacking and planner.accepted_file):
             return planner.advice(lacking)
         append_names(planner.accepted_file, [name for addition in lacking for name in addition.names])

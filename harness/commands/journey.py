@@ -12,10 +12,12 @@ from pathlib import Path
 from typing import Any, Final
 
 import stormcellar
+from stormcellar.checkers.verdict import Cause
 from stormcellar.escape import one_line
 from stormcellar.harness.api.caller import Caller, calling
 from stormcellar.harness.api.result import Result, reason_of
 from stormcellar.harness.api.search_page import findings_of
+from stormcellar.harness.cluster.first_start import COLLISION
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED
 from stormcellar.harness.commands.journey_settings import ACCEPTED_FILE, DATABASES, Settings, read_settings
 from stormcellar.harness.commands.output import EXIT, print_json, print_line
@@ -68,7 +70,11 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     add("--strict", action="store_true", help="let lesser differences fail, too")
 
     add = parser.add_argument_group("the search").add_argument
-    add("--search-time", metavar="TIME", help="stop after this long (default: make all aimed tries)")
+    add(
+        "--search-time",
+        metavar="TIME",
+        help="stop after this long, confirmations included (default: make all aimed tries)",
+    )
     add("--only-earlier", action="store_true", help="only try the findings of earlier searches")
     add("--accept-all", action="store_true", help="add all findings to the file of accepted ones")
     add("--replay", metavar="RUN", help="repeat the finding in this directory, instead of searching")
@@ -101,7 +107,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         result = stormcellar.run(service, shell.as_journey(name, options), cluster="local", **keywords)
     shown = result.smallest or result
     point_latest(ROOT, RunDir(shown.path))
-    findings = findings_of(result, lambda cause: ", ".join(cause.kinds) or cause.checker)
+    findings = findings_of(result, _name_of)
     if args.json:
         print_json(_as_json(result, findings))
     elif result.valid:
@@ -111,6 +117,10 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     if ci.is_requested(args):
         ci.publish(args, [_suite(name, result, findings, time.monotonic() - began_s)])
     return EXIT_FAILED if result.failures else EXIT[result.verdict.status]
+
+
+def _name_of(cause: Cause) -> str:
+    return str(cause) if cause == COLLISION else ", ".join(cause.kinds) or cause.checker
 
 
 def _of_replay(run_dir: RunDir) -> dict[str, Any]:

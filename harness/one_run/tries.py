@@ -78,6 +78,11 @@ class Tries:
         """Whether tries share clusters. That is only known after the first try."""
         return self.restores and self._has_kept
 
+    @property
+    def is_running(self) -> bool:
+        """Whether it has a cluster that the next try may use."""
+        return self._kept is not None
+
     def __enter__(self) -> Self:
         return self
 

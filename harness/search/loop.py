@@ -21,6 +21,7 @@ from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.phase import Job, Phase
 from stormcellar.harness.search.player import Played, Player
 from stormcellar.harness.search.suspects import Suspect
+from stormcellar.harness.search.time_limit import OutOfTime, TimeLimit
 
 POLL_S: Final = 0.2
 
@@ -41,7 +42,8 @@ class Examiner(Protocol[S_contra, R_co]):
 
     def confirm(self, suspect: S_contra, shared: Tries | None) -> R_co | None:
         """Repeats it from a fresh start, and returns the record of that, or None if it did not fail again.
-        Suspects that are examined together may share one fresh start, by using the `shared` tries."""
+        Suspects that are examined together may share one fresh start, by using the `shared` tries. Raises
+        `OutOfTime`."""
 
 
 @dataclass
@@ -55,7 +57,8 @@ class Finding(Generic[S, R]):
 
 class Search(Generic[S, R]):
     """Looks for at `most` this many findings. The phases give the kind of suspect that the `examiner` takes.
-    Without one, failures are left to the phases, and do not end the search."""
+    Without one, failures are left to the phases, and do not end the search. The phases end early enough for
+    the `limit`, and suspects for which the examiner has no time stay among the `suspects`."""
 
     def __init__(
         self,
@@ -64,12 +67,14 @@ class Search(Generic[S, R]):
         examiner: Examiner[S, R] | None = None,
         most: int = 1,
         clock: Callable[[], float] = time.monotonic,
+        limit: TimeLimit | None = None,
     ) -> None:
         self.findings: list[Finding[S, R]] = []
         """The worst is first."""
         self.suspects: list[S] = []
         """Those that have been neither confirmed nor refuted."""
-        self.was_interrupted = False
+        self.was_interrupted = self.is_out_of_time = False
+        self._limit = limit or TimeLimit()
         self._phases = phases
         self._player = player
         self._examiner = examiner
@@ -120,7 +125,7 @@ class Search(Generic[S, R]):
             if phase.hands_over:
                 return
             waiting = self.worst_suspects()[: self._most - len(self.findings)]
-            if not waiting:
+            if not waiting or self.is_out_of_time:
                 break
             self._examine(waiting)
         self._player.stop_cluster()
@@ -150,7 +155,8 @@ class Search(Generic[S, R]):
             return False
         if self._clock() - self._began_s >= budget.seconds:
             return False
-        return phase.spent.processor_s < budget.processor_s or phase.owes_runs()
+        has_time = phase.spent.processor_s < budget.processor_s and self._limit.spare_s > 0
+        return has_time or phase.owes_runs()
 
     def _observe(self, phase: Phase[Any], job: Job[Any], future: Future[Played[Any]]) -> Any:
         if job.if_fatal is not None and type(future.exception()).__name__ == "KilledWorker":
@@ -159,6 +165,7 @@ class Search(Generic[S, R]):
             played = future.result()
         spent = phase.spent
         spent.jobs += 1
+        self._limit.note_job(played.seconds, bool(played.starts))
         spent.starts += played.starts
         if played.starts:
             spent.longest_start_s = max(spent.longest_start_s, played.seconds)
@@ -169,6 +176,7 @@ class Search(Generic[S, R]):
             self._add(cast("S", suspect))
         elif played.result is not None:
             self._has_passed = True
+        self._limit.suspects = len(self.worst_suspects())
         return played.result
 
     def _add(self, suspect: S) -> None:
@@ -204,7 +212,12 @@ class Search(Generic[S, R]):
         shared = self._player.tries if len(suspects) > 1 else None
         for suspect in suspects:
             abandonment.check()
-            if (record := self._examiner.confirm(suspect, shared)) is None:
+            try:
+                record = self._examiner.confirm(suspect, shared)
+            except OutOfTime:
+                self.is_out_of_time = True
+                continue
+            if record is None:
                 self._refute(suspect)
             else:
                 self._keep(suspect, record)
@@ -217,6 +230,7 @@ class Search(Generic[S, R]):
             other.on_refuted()
 
     def _keep(self, suspect: S, record: R) -> None:
+        self._limit.owes_start = False
         self.suspects.remove(suspect)
         alike = [other for other in self.suspects if other.is_like(suspect) and other.rank >= suspect.rank]
         self.suspects = [other for other in self.suspects if other not in alike]

@@ -84,5 +84,5 @@ class Phase(ABC, Generic[T]):
         return self.spent.jobs
 
     def owes_runs(self) -> bool:
-        """Whether it must continue beyond its processor time."""
+        """Whether it must continue beyond its processor time, and beyond the search's `TimeLimit`."""
         return False

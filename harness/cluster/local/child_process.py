@@ -250,6 +250,14 @@ def process_state(pid: int) -> str:
     return subprocess.run(words, capture_output=True, text=True, check=False).stdout.strip()[:1]
 
 
+def is_working(pid: int) -> bool:
+    """Whether it needs a processor or the disk at this moment."""
+    try:
+        return process_state(pid) in ("R", "D", "U")
+    except ProcessLookupError:
+        return False
+
+
 def _facts(pid: int) -> tuple[int, list[str]] | None:
     """The parent and the command line of a process, or None if it has exited."""
     if sys.platform != "linux":

@@ -21,8 +21,9 @@ from typing import Final
 
 import trio
 
+from stormcellar.harness.cluster.first_start import FirstStart
 from stormcellar.harness.cluster.interference import CLIENTS, ConnectionFaults, Interference
-from stormcellar.harness.cluster.local.child_process import NodePrograms, Program, comes_true
+from stormcellar.harness.cluster.local.child_process import NodePrograms, Program, comes_true, is_working
 from stormcellar.harness.cluster.local.loopback import Place, fixed_ports, own_ports
 from stormcellar.harness.cluster.local.outside_servers import ServerGuard
 from stormcellar.harness.cluster.local.process_cluster import ProcessCluster
@@ -80,6 +81,8 @@ SERVE_LIMIT_S: Final = 3.0
 """For a node to serve after a later start. This may fail, as it may be cut off from all others."""
 ACCEPT_SHARE: Final = 0.95
 """The part of a node's time to start for its first `accept`. That wait must not make the start fail."""
+EXIT_LIMIT_S: Final = 2.0
+"""For a worker that is still busy when all other nodes serve, because it may be about to exit."""
 CUT_PROBE_S: Final = 0.5
 """For the first message that a partition holds back."""
 APART_PROBE_S: Final = 2.0
@@ -89,7 +92,7 @@ OF_LINKS: Final = frozenset({Partition, ClientPartition, Distances, Packets, Res
 """Of the output of a failed command."""
 
 
-class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults, WorkerFaults):
+class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults, WorkerFaults, FirstStart):
     """Implements `Cluster`, `Kill`, `Stop`, `Pause`, `Partition`, `Talking`, `ClientPartition`, `Distances`,
     `Packets`, `Resets`, `Slowness`, `Disconnects`, `Cancellation`, `Stress`, `Workers` and `Roles`, and
     `Membership` for systems that offer it. Its nodes die with the thread that starts them."""
@@ -158,14 +161,10 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
                 await self._relay.open()
             if self.fakes:
                 await self._serve_fakes(places)
-            await self._running_database.prepare_all(
-                lambda node: self._prepare(self._places[node.name].own), self._start, self.sleep
-            )
+            await self._prepare_all()
         except (OSError, LookupError) as error:  # or there is no such user
             raise ClusterError(f"the cluster {self.name} cannot be prepared: {error}") from None
-        self._unused = UnusedServers(self.database, [it.own for it in self._places.values()], self._logs)
-        await self._unused.begin(self._processes)
-        await self._start(self.nodes)
+        await self._start_all()
         began = trio.current_time()
         if waiting := await self.until_serving(self.nodes, self._ready_s):
             raise self._running_database.late(waiting, self._ready_s)
@@ -175,6 +174,31 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             env = self._running_database.describe(self.database.client_environment, nodes[0])
             self._orms = OrmGuard(nodes, env, self._cwd)
         await self._running_database.once()
+
+    async def _prepare_all(self) -> None:
+        await self._running_database.prepare_all(
+            lambda node: self._prepare(self._places[node.name].own), self._start, self.sleep
+        )
+        self._unused = UnusedServers(self.database, [it.own for it in self._places.values()], self._logs)
+        await self._unused.begin(self._processes)
+
+    async def _start_first(self, nodes: tuple[str, ...]) -> None:
+        """Does not ask whether they are healthy, because that may need the other nodes."""
+        await self._start(nodes)
+        if not self._rivals():
+            return
+        workers = [name for name in nodes if not self.database.listens(self._places[name].node)]
+        pids = [pid for name in workers for pid in self._launched[name].all_pids()]
+        await comes_true(lambda: not any(map(is_working, pids)), EXIT_LIMIT_S)
+        if deaths := self.unexpected_deaths():
+            raise ClusterError(deaths[0])
+
+    async def _start_over(self) -> None:
+        await self._terminate(list(self._processes.values()), 0.0)
+        self._deaths.clear()
+        for place in self._places.values():
+            rmtree(place.own.home)
+        await self._prepare_all()
 
     def _open_guard(self, places: Collection[Place]) -> None:
         if not self.database.queried or sys.platform != "linux":

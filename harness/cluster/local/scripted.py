@@ -8,7 +8,7 @@ from typing import Final
 import trio
 
 from stormcellar.checkers.history import Op
-from stormcellar.harness.cluster.local.child_process import NodePrograms, process_state
+from stormcellar.harness.cluster.local.child_process import NodePrograms, is_working
 from stormcellar.harness.cluster.local.cluster import ACCEPT_SHARE, LocalCluster
 from stormcellar.harness.cluster.local.relay import Watcher
 from stormcellar.harness.cluster.local.tap import Tap
@@ -46,6 +46,9 @@ class ScriptedCluster(LocalCluster):
         if self._workload is not None:
             self._workload.close()
 
+    def has_walked(self) -> bool:
+        return self._tap.traffic.has_walked
+
     def follow(self, gate: Gate) -> None:
         self._tap.gate = gate
         gate.begin(self._tap)
@@ -77,7 +80,7 @@ class ScriptedCluster(LocalCluster):
             if process.status() is not None:
                 raise ClusterError(process.exit_reason())
             await trio.sleep(LOOK_S)
-            asleep_s = 0.0 if any(map(_is_working, process.all_pids())) else asleep_s + LOOK_S
+            asleep_s = 0.0 if any(map(is_working, process.all_pids())) else asleep_s + LOOK_S
 
 
 class AttributedClients(ClientThreads):
@@ -96,10 +99,3 @@ class AttributedClients(ClientThreads):
             return await super().perform(thread, op, timeout_s)
         finally:
             attribution.ended(op.index)
-
-
-def _is_working(pid: int) -> bool:
-    try:
-        return process_state(pid) in ("R", "D", "U")
-    except ProcessLookupError:
-        return False

@@ -28,6 +28,8 @@ class Traffic:
     `steer`, because it may live in another thread or process."""
 
     def __init__(self, clock: Clock) -> None:
+        self.has_walked = False
+        """Whether the journey's function has returned, so that a worker has all that it may need."""
         self._clock = clock
         self._workers: Collection[str] = ()
         self._stores: Collection[str] = ()
@@ -76,6 +78,9 @@ class Traffic:
         """Only the steps of these workers to these stores are ever held, so a worker can still take a job
         from its queue."""
         self._workers, self._stores, self._began_ns = workers, stores, self._clock.now
+
+    def end_walk(self) -> None:
+        self.has_walked = True
 
     def longest_rest_s(self) -> float:
         """The longest time for which a worker has neither sent nor awaited a step, as between two polls."""

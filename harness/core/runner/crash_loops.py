@@ -15,9 +15,12 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.escape import without_colours
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Timed
 
-EXITS_MAX: Final = 4
+EXITS_MAX: Final = 3
+LATE_EXITS_MAX: Final = 4
+"""The exits after the run. A queue may give a job three attempts, each of which ends its worker."""
 STABLE_S: Final = 3.0
 """A program runs again if it has not exited for this time, plus as long as it ran before. This includes the
 supervisor's delay of a second."""
@@ -29,7 +32,12 @@ LINES: Final = 5
 OF_THE_CODE: Final = ("ModuleNotFoundError", "ImportError", "SyntaxError", "IndentationError")
 """The errors that no fault explains."""
 _EXIT: Final = re.compile(r"stormcellar: the program exited with status (-?\d+) after ([\d.]+) s, .*\n")
-_ERROR: Final = re.compile(r"^\S*(?:Error|Exception)\b.*", re.MULTILINE)
+_ERROR: Final = re.compile(
+    r'^ +File ".*\n(?: .*\n)*([A-Za-z_][\w.]*(?::.*)?)$|^(\S*(?:Error|Exception)\b.*)', re.MULTILINE
+)
+"""The line after the frames of a Python traceback, or one that begins like an exception of any language."""
+_PARTICULAR: Final = re.compile(r"0x[0-9a-f]+|[\d:.-]{4,}")
+"""The addresses, ports and times in a message, which differ between two starts."""
 
 
 class Exit(NamedTuple):
@@ -42,19 +50,29 @@ class Exit(NamedTuple):
     @property
     def error(self) -> str:
         """The exception with which the program has failed soon after its start, if it has."""
-        errors = _ERROR.findall(self.output)
+        errors = exceptions_in(self.output)
         return errors[-1] if errors and self.status and self.after_s <= LIFETIME_MAX_S else ""
 
     def describe(self, node: str) -> str:
         """The frames of a traceback are left to the log."""
         lines = [line.strip() for line in self.output.splitlines() if line.strip(" ^~")][-LINES:]
-        if self.error and lines[-1] == self.error.strip():
-            lines = lines[-1:]
-        said = f"its log ends with: {' / '.join(lines)}" if lines else "it writes nothing"
+        if not lines:
+            said = "it writes nothing"
+        elif not self.error:
+            said = f"its log ends with: {' / '.join(lines)}"
+        elif lines[-1] == self.error.strip():
+            said = f"its log ends with: {lines[-1]}"
+        else:
+            said = f"its last exception was {self.error}"
         return (
             f"the supervised node {node} exits at every start, with status {self.status} after "
             f"{self.after_s:.1f} s; {said}"
         )
+
+
+def exceptions_in(output: str) -> list[str]:
+    """The first line of each."""
+    return [after_frames or by_name for after_frames, by_name in _ERROR.findall(without_colours(output))]
 
 
 def exits_in(log: Path) -> list[Exit]:
@@ -65,30 +83,40 @@ def exits_in(log: Path) -> list[Exit]:
 
 
 class StartWatch:
-    """Watches the `logs` of supervised nodes during a run with this `history`. Exits before now do not count,
-    because a program may need another node or the set-up. Neither do the errors that are `allowed`."""
+    """Watches the `logs` of supervised nodes from the start of a run with this `history`. A program may need
+    another node or the set-up, so until `begin` is called, only the errors `OF_THE_CODE` count. Those that
+    are `allowed` never do."""
 
     def __init__(self, logs: Mapping[str, Path], history: Sequence[Op], allowed: Sequence[str] = ()) -> None:
         self._logs = dict(logs)
         self._history = history
         self._allowed = allowed
-        self._before = {node: len(exits_in(log)) for node, log in logs.items()}
+        self._before: dict[str, int] | None = None
+        """The number of exits before `begin`."""
+
+    def begin(self) -> None:
+        """Called when the programs have all that they need. Further calls change nothing."""
+        if self._before is None:
+            self._before = {node: len(exits_in(log)) for node, log in self._logs.items()}
 
     def check(self) -> None:
-        """Raises `ClusterError` if a program has failed several times, and always with the same error."""
+        """Raises `ClusterError` if a program has failed `EXITS_MAX` times, and always with the same error."""
         for node, log in list(self._logs.items()):
-            exits = exits_in(log)[self._before[node] :]
-            errors = {exit.error for exit in exits}
-            if len(exits) < EXITS_MAX:
-                if log.exists() and log.stat().st_size > WATCHED_BYTES_MAX:
-                    del self._logs[node]
-                continue
-            del self._logs[node]
-            is_allowed = any(text in exits[-1].output for text in self._allowed)
-            has_fault = any(op.process == NEMESIS for op in self._history)
-            is_excused = is_allowed or (has_fault and not exits[-1].error.startswith(OF_THE_CODE))
-            if len(errors) == 1 and all(errors) and not is_excused:
+            exits = exits_in(log)
+            if self._is_hopeless(exits, node):
                 raise ClusterError(exits[-1].describe(node))
+            if self._before is not None and log.exists() and log.stat().st_size > WATCHED_BYTES_MAX:
+                del self._logs[node]
+
+    def _is_hopeless(self, exits: Sequence[Exit], node: str) -> bool:
+        if not exits or any(text in exits[-1].output for text in self._allowed):
+            return False
+        if not exits[-1].error.startswith(OF_THE_CODE):
+            if self._before is None or any(op.process == NEMESIS for op in self._history):
+                return False
+            exits = exits[self._before[node] :]
+        errors = {_PARTICULAR.sub("", exit.error) for exit in exits}
+        return len(exits) >= EXITS_MAX and len(errors) == 1 and all(errors)
 
 
 async def crash_loop(log: Path, clock: Timed, first_s: float) -> Exit | None:
@@ -100,7 +128,7 @@ async def crash_loop(log: Path, clock: Timed, first_s: float) -> Exit | None:
     while clock.now_s() - since_s < (STABLE_S + min(exits[-1].after_s, LIFETIME_MAX_S) if exits else first_s):
         await clock.sleep(POLL_S)
         exits = exits_in(log)
-        if len(exits) >= at_first + EXITS_MAX:
+        if len(exits) >= at_first + LATE_EXITS_MAX:
             return exits[-1]
         if len(exits) > seen:
             seen, since_s = len(exits), clock.now_s()

@@ -9,13 +9,20 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Protocol, runtime_checkable
 
-from stormcellar.checkers.notes import NodeExited
+from stormcellar.checkers.notes import NodeExited, Remark
 
 
 @runtime_checkable
 class NotesExits(Protocol):
     def exits(self) -> list[NodeExited]:
         """The cluster's `unexpected_deaths`, each with its node."""
+
+
+@runtime_checkable
+class NotesCollision(Protocol):
+    may_start_again: bool
+    collision: Remark | None
+    """What happened when the programs started at the same time, if they had to be started one by one."""
 
 
 class Deaths(dict[str, str]):

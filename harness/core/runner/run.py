@@ -47,7 +47,7 @@ from stormcellar.harness.core.records.run_dir import RunDir, append_lines
 from stormcellar.harness.core.runner.backlog import DRAIN_MAX_NS
 from stormcellar.harness.core.runner.client_threads import ClientThreads
 from stormcellar.harness.core.runner.crash_loops import STABLE_S, StartWatch, crash_loop, exits_in
-from stormcellar.harness.core.runner.deaths import NotesExits
+from stormcellar.harness.core.runner.deaths import NotesCollision, NotesExits
 from stormcellar.harness.core.runner.followers import is_for_cluster
 from stormcellar.harness.core.runner.interpreter import interpret
 from stormcellar.harness.core.runner.interpreter_sim import simulate
@@ -105,6 +105,12 @@ class SetsUpClients(Protocol):
 
     async def clients(self, workload: Workload) -> ClientThreads:
         """Returns them once the workload's set-up has run. Raises `ClusterError`."""
+
+
+@runtime_checkable
+class WalksJourneys(Protocol):
+    def has_walked(self) -> bool:
+        """Whether a journey's function has returned. The rest of its set-up gives the nodes nothing new."""
 
 
 class Pieces(NamedTuple):
@@ -210,7 +216,8 @@ def execute(
     except* (ClusterError, RecorderError) as errors:
         recorded.failures.append(str(_first(errors)))
         for node in () if recorder.history else pieces.supervised:  # this may be why it did not start
-            if len(exits := exits_in(run_dir.nodes / f"{node}.log")) > 1:
+            exits = exits_in(run_dir.nodes / f"{node}.log")
+            if len(exits) > 1 and exits[-1].describe(node) not in recorded.failures:
                 recorded.failures.append(exits[-1].describe(node))
     finally:
         traced_run.reset(before)
@@ -258,6 +265,11 @@ class _Run:
     scheduler: Scheduler
     recorded: RecordedRun
     traces: TraceRecorder | None = None
+    starts: StartWatch = field(init=False)
+
+    def __post_init__(self) -> None:
+        logs = {node: self.run_dir.nodes / f"{node}.log" for node in self.pieces.supervised}
+        self.starts = StartWatch(logs, self.recorded.history, self.plan.allow_errors)
 
     def simulated(self, cluster: VirtualCluster) -> None:
         world, own_clients = cluster.world, None
@@ -268,7 +280,7 @@ class _Run:
                 self.traces.begin(SIMULATED_EPOCH_NS, world.now - now)
             abandonment.check()
             progress.tick()
-            starts.check()
+            self.starts.check()
             self.recorder.tick()
             samples.read(cluster, now / 1e9)
             self.observer.tick(now / 1e9, cluster.states())
@@ -278,7 +290,7 @@ class _Run:
             was_up = True
             if isinstance(cluster, HasClients):
                 with self._noting_other_data():
-                    own_clients = world.complete(cluster.performer(self.pieces.workload))
+                    own_clients = world.complete(cluster.performer(self.pieces.workload), self._check_starts)
         except ClusterError as error:
             if was_up:  # a node that has exited may be why the set-up failed
                 world.complete(self._show_stacks_after(error))
@@ -289,7 +301,8 @@ class _Run:
             world.complete(cluster.teardown())
             raise
         self._begin_node_steps()
-        start, starts = world.now, self._watch_starts()
+        self.starts.begin()
+        start = world.now
         samples = StatusRecorder(self.run_dir.status_samples, self.plan.time_limit_s)
         self.observer.phase(RUNNING)
         try:
@@ -338,6 +351,7 @@ class _Run:
             nursery.start_soon(self._watch_start, processors, nursery.cancel_scope)
             try:
                 await self.pieces.cluster.setup(self.run_dir.path)
+                nursery.start_soon(self._watch_starts)
                 with self._noting_other_data():
                     clients = await self._clients()
                 self._check_refusals()
@@ -396,7 +410,8 @@ class _Run:
     async def _interpreted(self, clients: ClientThreads) -> None:
         cluster = self.pieces.cluster
         self._begin_node_steps()
-        start, starts = trio.current_time(), self._watch_starts()
+        self.starts.begin()
+        start = trio.current_time()
         if self.traces is not None:
             self.traces.begin(now := time.time_ns(), now)
         stalls = StallDetector(self.run_dir.stalls)
@@ -411,7 +426,7 @@ class _Run:
             return bool(cluster.unexpected_deaths()) or self._is_stopped(elapsed_s())
 
         def tick() -> None:
-            starts.check()
+            self.starts.check()
             stalls.tick(elapsed_s())
             self._measure(processors, elapsed_s())
             self.recorder.tick()
@@ -464,9 +479,16 @@ class _Run:
                 while not cluster.unexpected_deaths():  # noqa: ASYNC110 -- clusters have no event for it
                     await trio.sleep(EXIT_S / 50)
 
-    def _watch_starts(self) -> StartWatch:
-        logs = {node: self.run_dir.nodes / f"{node}.log" for node in self.pieces.supervised}
-        return StartWatch(logs, self.recorded.history, self.plan.allow_errors)
+    def _check_starts(self) -> None:
+        """Called during the set-up, which takes minutes for a journey. Raises `ClusterError`."""
+        if isinstance(self.pieces.cluster, WalksJourneys) and self.pieces.cluster.has_walked():
+            self.starts.begin()
+        self.starts.check()
+
+    async def _watch_starts(self) -> None:
+        while self.pieces.supervised:
+            self._check_starts()
+            await trio.sleep(STOP_POLL_S)
 
     async def _look_inside(self, cluster: Cluster) -> None:
         """Notes where the logs end, since errors during the shutdown are no findings. If the system has not
@@ -510,6 +532,8 @@ class _Run:
         self.recorded.failures += cluster.unexpected_deaths()
         if isinstance(cluster, NotesExits):
             self.recorded.typed_notes += cluster.exits()
+        if isinstance(cluster, NotesCollision) and cluster.collision is not None:
+            self.recorded.typed_notes.append(cluster.collision)
         self.recorded.typed_notes += left_script(self.recorded.gate.missed())
         if isinstance(cluster, Noting):
             self.recorded.notes += cluster.notes()

@@ -67,14 +67,19 @@ class World:
         simulation."""
         _Task(coroutine, on_done).resume()
 
-    def complete(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Runs the simulation until `coroutine` has returned."""
+    def complete(self, coroutine: Coroutine[Any, Any, T], check: Callable[[], None] | None = None) -> T:
+        """Runs the simulation until `coroutine` has returned. `check` is called once in each virtual second
+        that has events, and changes no history."""
+        checked_s = self.now // SECOND
         results: list[T] = []
         self.spawn(coroutine, results.append)
         while not results:
             if not self._heap:
                 raise SimulationError(f"{_name(coroutine)} waits for an event that can never happen")
             self.run_until(self._heap[0][0], results)
+            if check is not None and self.now // SECOND > checked_s:
+                checked_s = self.now // SECOND
+                check()
         return results[0]
 
     def run_until(self, time: int | None, done: Sized = (), events_max: int = FOR_EVER) -> bool:

@@ -34,9 +34,12 @@ from stormcellar.harness.definitions.journey.messages import (
     without,
 )
 from stormcellar.harness.definitions.journey.transports import CHUNK_BYTES, HEAD_BYTES_MAX, SocketTransport
+from stormcellar.harness.definitions.scenario.set_up import UnusableStep
 
 OF_CONNECTION: Final = ("connection", "keep-alive", "expect")
 """The headers of a request that are meant for the proxy itself."""
+WARM_UP_S: Final = 300.0
+"""The time for the first requests, at which an application may run all its migrations."""
 
 
 class Proxy:
@@ -100,15 +103,18 @@ class Proxy:
 
 
 def _refuses_host(service: Node, host: str) -> bool:
-    """Whether the application treats this `Host` differently from its real address."""
+    """Whether the application treats this `Host` differently from its real address. These requests also warm
+    it up, so the journey must not begin while one of them is under way. Raises `UnusableStep`."""
 
     def status_for(address: str) -> int | None:
+        request = RecordedRequest("GET", NO_PAGE, (("Host", address),), b"")
         try:
-            return (
-                SocketTransport(service)
-                .send(RecordedRequest("GET", NO_PAGE, (("Host", address),), b""))
-                .status
-            )
+            return SocketTransport(service, WARM_UP_S).send(request).status
+        except TimeoutError as error:
+            raise UnusableStep(
+                f"{service.name} did not respond to its first request, for a missing page, within "
+                f"{WARM_UP_S:g} s; if it migrates then, run the migration in `prepare` instead"
+            ) from error
         except OSError:
             return None
 

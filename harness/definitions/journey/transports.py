@@ -34,11 +34,12 @@ class SocketTransport:
     """Gives each request a connection of its own, so several threads can send at once."""
 
     node: Node
+    timeout_s: float = TIMEOUT_S
 
     def send(self, request: RecordedRequest) -> Response:
         parser = h11.Connection(h11.CLIENT, HEAD_BYTES_MAX)
         data = self._serialize(request, parser)
-        with socket.create_connection((self.node.host, self.node.port), TIMEOUT_S) as connection:
+        with socket.create_connection((self.node.host, self.node.port), self.timeout_s) as connection:
             with suppress(ConnectionError):  # a server can refuse a request without reading all of it
                 connection.sendall(data)
             try:

@@ -39,7 +39,7 @@ from stormcellar.harness.definitions.journey.checker import NAME, OWN, PROBE, Li
 from stormcellar.harness.definitions.journey.declaration import OWN_PARAMETERS, Journey
 from stormcellar.harness.definitions.journey.experiments import NEXT_SECOND_S, Experiments
 from stormcellar.harness.definitions.journey.messages import NO_PAGE, RecordedRequest
-from stormcellar.harness.definitions.journey.proxy import Proxy
+from stormcellar.harness.definitions.journey.proxy import WARM_UP_S, Proxy
 from stormcellar.harness.definitions.journey.recording import Recorder
 from stormcellar.harness.definitions.journey.session import JITTER_S, Session, Setting
 from stormcellar.harness.definitions.journey.stage import Stage
@@ -113,7 +113,9 @@ class JourneyWorkload(Workload):
         if self._rules:
             await self._rules.set_up(on_client)
         run = partial(run_function, f"the journey {self.name}", on_client=partial(on_client, 0))
+        self.set_up_s = 2 * WARM_UP_S + Workload.set_up_s
         await run(self._prepare)
+        self.set_up_s = Workload.set_up_s
         await run(self._walk)
         self.set_up_s = SURVEY_S
         await run(self._survey)
@@ -126,9 +128,9 @@ class JourneyWorkload(Workload):
         compared = (*parts.compared, *parts.mails, *parts.calls)
         stage = Stage(SocketTransport(node), states, compared, node.is_simulated, parts.workers, self.steer)
         self._stage = stage
-        _check_ignored(self.journey.options.ignore, stage)
         self._recorder = Recorder(stage, self.journey.options.skips_idle_reads)
         self._proxy = Proxy(node, self._recorder.forward)
+        _check_ignored(self.journey.options.ignore, stage)  # only now are its tables sure to exist
         self.steer(Traffic.watch, parts.workers, parts.compared)
         if parts.workers:  # nothing shows when a worker is ready
             stage.sleep(WATCH_S[True, node.is_simulated])
@@ -141,6 +143,7 @@ class JourneyWorkload(Workload):
 
     def _survey(self, node: Node) -> None:
         """Ends with a pause, so that a try's timestamps differ from those of the recording."""
+        self.steer(Traffic.end_walk)
         self._proxy.close()
         for error in self._proxy.errors:
             raise error

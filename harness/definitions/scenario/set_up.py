@@ -44,11 +44,11 @@ async def run_step(
     The step's exceptions travel as results, because the client would repeat a call whose connection was
     refused, although the step's earlier requests may have had an effect."""
     incidents: list[Incident] = []
+    is_too_slow = False
 
-    def failure(error: Exception) -> ClusterError:
-        return TooSlow(account(error)) if _is_timeout(error) else ClusterError(account(error))
-
-    def account(error: Exception) -> str:
+    def failure(error: Exception) -> str:
+        nonlocal is_too_slow
+        is_too_slow = _is_timeout(error)
         if isinstance(error, UnusableStep):
             return f"{title} failed: {error}"
         lines = [line for each in incidents if each.kind != "http-500" for line in each.lines]
@@ -57,7 +57,7 @@ async def run_step(
         place = f" at {incidents[-1].place}" if incidents[-1].place else ""
         return "\n    ".join([f"{title} failed{place}: {incidents[-1].message}", *lines])
 
-    async def later(result: Awaitable[Any]) -> ClusterError | None:
+    async def later(result: Awaitable[Any]) -> str | None:
         try:
             await result
         except Exception as error:
@@ -66,7 +66,7 @@ async def run_step(
             return failure(error)
         return None
 
-    def work(node: Node) -> Awaitable[ClusterError | None] | ClusterError | None:
+    def work(node: Node) -> Awaitable[str | None] | str | None:
         incidents.clear()
         try:
             result = call(node, Context(list, lambda _: None, incidents.append))
@@ -80,14 +80,13 @@ async def run_step(
         except OtherLoop:  # at its first `await`
             failed = await on_client(work)
     except Lost as error:
-        if is_op_timeout(error):
-            failed = TooSlow(f"{title} did not finish: it was still running after {SET_UP_S:g} s")
-        else:
-            failed = ClusterError(f"{title} did not finish: {error}")
+        is_too_slow = is_op_timeout(error)
+        why = f"it was still running after {SET_UP_S:g} s" if is_too_slow else error
+        failed = f"{title} did not finish: {why}"
     except Exception as error:
         failed = failure(error)
     if failed:
-        raise failed
+        raise TooSlow(failed) if is_too_slow else ClusterError(failed)
 
 
 def _is_timeout(error: BaseException | None) -> bool:

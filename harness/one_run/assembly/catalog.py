@@ -27,6 +27,7 @@ from stormcellar.harness.core.interfaces.store_rules import Replicas, StoreRules
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.interleaving.turns import Turn, split_turns
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.core.runner.deaths import NotesCollision
 from stormcellar.harness.core.runner.run import Pieces
 from stormcellar.harness.core.runner.virtual import FollowsScripts
 from stormcellar.harness.core.world.conditions import parse_conditions
@@ -176,6 +177,8 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
         pieces = pieces._replace(recorded=None, fault_schedule=recorded)
     if not isinstance(system, Service):
         return pieces
+    if isinstance(cluster, NotesCollision):
+        cluster.may_start_again = bool(plan.objects)  # so `stormcellar.run` will report the collision
     supervised = [name for name in system.supervised if name in plan.nodes]
     return pieces._replace(supervised=supervised, awaits_work=_awaits_work(definition, system))
 

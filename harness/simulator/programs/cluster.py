@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from copy import copy
 from functools import partial
 from pathlib import Path
+from shutil import rmtree
 from tempfile import mkdtemp
 from typing import Final, cast
 
@@ -16,6 +17,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import NodeExited
+from stormcellar.harness.cluster.first_start import FirstStart
 from stormcellar.harness.cluster.interference import ConnectionFaults, Interference
 from stormcellar.harness.cluster.workers import starts_workers
 from stormcellar.harness.core.interfaces import progress
@@ -91,7 +93,9 @@ LINES_EXPONENT: Final = 14
 """A doomed process is killed after at most 2 to this power of lines of Python."""
 
 
-class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, SimulatedWorkers, StepFaults):
+class ProgramCluster(
+    HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, SimulatedWorkers, StepFaults, FirstStart
+):
     """Implements `Cluster`, `Kill`, `Stop`, `Pause`, `Partition`, `ClientPartition`, `Packets`, `Distances`,
     `Resets`, `Slowness`, `Disconnects`, `Cancellation`, `Clock`, `Strobe`, `Drift`, `Disk`, `Power`,
     `Workers` and `Roles`."""
@@ -164,8 +168,7 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
                 host.keep_files()
         else:
             await self._running_database.prepare_all(self._prepare, self._start_first, self.sleep)
-        for group in self._running_database.starting_order(self.nodes):
-            await self._start_first(group)
+        await self._start_all()
         await self._clients.ask("once", timeout_s=PREPARE_S)
 
     def _open(self, logs: Path, homes: Path, scratch: Path | None = None) -> None:
@@ -232,6 +235,16 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
             lacks = await self._clients.ask("not_serving", waiting)
             await self.show_stacks()
             raise ClusterError(f"nodes do not serve after {self._ready_s:g} s: {lacks}")
+
+    async def _start_over(self) -> None:
+        for node in self._running_database.nodes:
+            self._hosts[node.name].kill()
+            rmtree(node.home)
+        self._deaths = Deaths()
+        copy_prepared(self._starts, self._make_template)
+        for node in self._running_database.nodes:
+            self._running_database.write_files(node)
+            self._hosts[node.name].keep_files()
 
     def _make_hosts(self, nodes: Sequence[Node], addresses: Mapping[str, str]) -> None:
         stations = {name: Station(name, address, name == CLIENTS) for name, address in addresses.items()}
@@ -302,6 +315,9 @@ class ProgramCluster(HostFaults[ProgramHost], NetworkFaults, ConnectionFaults, S
     def is_calm(self) -> bool:
         """Whether threads only stop where a script says so."""
         return self._conditions.preemption == "off"
+
+    def has_walked(self) -> bool:
+        return self._wires.traffic.has_walked
 
     def follow(self, gate: Gate) -> None:
         self._wires.gate, gate.on_start = gate, self._order_stops

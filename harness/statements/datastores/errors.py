@@ -6,3 +6,5 @@ class NotRestorable(Exception):
 
     is_contention = False
     """Whether another transaction was in the way, so that it may work later."""
+    may_be_migration = False
+    """Whether a table or a column was not as expected, as while the application changes its schema."""

@@ -12,6 +12,7 @@ from stormcellar.harness.statements.datastores.errors import NotRestorable
 PATIENCE_S: Final = 20.0
 SIMULATED_PATIENCE_S: Final = 120.0
 FIRST_PAUSE_S: Final = 0.005
+MIGRATION_TRIES: Final = 20
 
 T = TypeVar("T")
 
@@ -27,8 +28,9 @@ class Patience:
         """The transactions for which we have waited in vain, such as one that holds a leader's lock."""
 
     def complete(self, work: Callable[[], T]) -> T:
-        """Repeats the work while locks are in its way. It is also repeated once after any other error,
-        because the server may have restarted, or a table may have been dropped just then."""
+        """Repeats the work while locks are in its way, and several times while the schema changes. It is also
+        repeated once after any other error, because the server may have restarted."""
+        migration_tries = 0
         end_s, pause_s, has_failed = time.monotonic() + self._limit_s, FIRST_PAUSE_S, False
         while True:
             try:
@@ -41,6 +43,10 @@ class Patience:
                             f"a transaction of the application has kept its locks for {self._limit_s:g} s; "
                             "let it commit or roll back, even if it has only read"
                         ) from None
+                    time.sleep(pause_s)
+                    pause_s = min(2 * pause_s, self._limit_s / 40)
+                elif getattr(error, "may_be_migration", False) and migration_tries < MIGRATION_TRIES:
+                    migration_tries += 1
                     time.sleep(pause_s)
                     pause_s = min(2 * pause_s, self._limit_s / 40)
                 elif not has_failed:

@@ -16,6 +16,7 @@ from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget, Job, Phase
 from stormcellar.harness.search.player import Played, Player
 from stormcellar.harness.search.suspects import FailedRun
+from stormcellar.harness.search.time_limit import OutOfTime, TimeLimit
 from tests.support.scripted_tries import ScriptedExaminer, ScriptedTries, trial
 from tests.support.seeds import seeds
 
@@ -176,3 +177,39 @@ def test_signal_abandons_the_job(number):
     search = searched(phase)
     assert (search.was_interrupted, search.suspects, phase.items) == (True, [found], [3])
     assert not abandonment.is_requested
+
+
+class Timed(ScriptedExaminer):
+    """Each confirmation needs a fresh start, which takes 3 s."""
+
+    def __init__(self, player, limit):
+        super().__init__()
+        self.player, self.limit = player, limit
+
+    def confirm(self, suspect, shared):
+        self.limit.allow_repetition(needs_start=True)
+        self.player.now_s += 3
+        return super().confirm(suspect, shared)
+
+
+@pytest.mark.parametrize("seconds", [4, 9, 15, 99])
+def test_limit_includes_confirmations(seconds):
+    player = Costly(ScriptedTries())
+    limit = TimeLimit(seconds, lambda: player.now_s)
+    limit.note_job(3, has_started=True)
+    phase = Listed(*[waiting(name, name, 1) for name in "abcd"])
+    search = Search([phase], player, Timed(player, limit), 10, limit=limit)
+    search.run()
+    assert player.now_s <= seconds
+    assert len(search.findings) + len(search.suspects) == len(phase.seen)
+    assert search.is_out_of_time == bool(search.suspects)
+    assert search.findings
+
+
+def test_only_one_start_may_be_late():
+    limit = TimeLimit(1, lambda: 0)
+    limit.note_job(3, has_started=True)
+    limit.allow_repetition(needs_start=True)
+    limit.allow_repetition(needs_start=False)
+    with pytest.raises(OutOfTime):
+        limit.allow_repetition(needs_start=True)

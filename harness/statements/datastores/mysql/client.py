@@ -26,6 +26,7 @@ class MySQLError(NotRestorable):
     def __init__(self, message: str, number: int = 0) -> None:
         super().__init__(message)
         self.is_contention = number in (1205, 1213)
+        self.may_be_migration = number in (1049, 1054, 1146, 1360, 1412, 1932)
 
 
 class MySQLClient:

@@ -80,6 +80,12 @@ class Structure(NamedTuple):
 
 
 def read_structure(client: MySQLClient) -> Structure:
+    """The tables are listed first, because one that a migration creates meanwhile would seem to have no
+    columns."""
+    tables = client.texts(
+        "SELECT table_schema, table_name, table_type FROM information_schema.tables "
+        f"WHERE table_schema {IS_OWN} AND table_type NOT IN ('VIEW', 'TEMPORARY') ORDER BY 1, 2"
+    )
     fields, bounds = defaultdict[Name, list[Field]](list), {}
     for database, table, column, kind, key, extra in client.texts(
         "SELECT table_schema, table_name, column_name, data_type, column_key, extra "
@@ -90,10 +96,7 @@ def read_structure(client: MySQLClient) -> Structure:
         if "auto_increment" in extra:
             bounds[database, table] = Bounds(1, 2 ** (_INTEGER_BITS.get(kind, 24) - 1) - 1, 1, cycles=False)
     layouts, triggers = {}, _triggers(client)
-    for database, table, kind in client.texts(
-        "SELECT table_schema, table_name, table_type FROM information_schema.tables "
-        f"WHERE table_schema {IS_OWN} AND table_type NOT IN ('VIEW', 'TEMPORARY') ORDER BY 1, 2"
-    ):
+    for database, table, kind in tables:
         name = database, table
         if kind == "SEQUENCE":
             layouts[name] = _sequence(client, identifier(*name))

@@ -42,6 +42,7 @@ class ServerError(NotRestorable):
         super().__init__(message)
         self.code = code
         self.is_contention = code in ("55P03", "40P01", "40001")
+        self.may_be_migration = code in ("3D000", "3F000", "42703", "42704", "42P01", "XX000")
 
 
 class PostgresClient:
