@@ -56,12 +56,14 @@ class Captures:
         self._reruns = 0
         self._unguarded: set[RequestId] = set()
 
-    def collect(self, kept: Mapping[RequestId, Capture] = {}) -> None:
+    def collect(self, kept: Mapping[RequestId, Capture] = {}, of_kept: SchemaReport | None = None) -> None:
         """Only the tests with wanted requests run, unless an earlier run has `kept` their copies. If that is
         not enough, a test may need the earlier ones of its file, or a schema that is made in the second
         way."""
-        for id in kept.keys() & self._operations.keys():
-            self._take(id, kept[id], error="", report=SchemaReport())
+        if of_kept:
+            self.likeness.add(of_kept)
+            for id in kept.keys() & self._operations.keys():
+                self._take(id, kept[id], error="", report=of_kept)
         if not (wanted := self._operations.keys() - kept.keys()):
             return
         if kept:
@@ -203,7 +205,7 @@ def search(order: Watch | Assignment, folder: Path) -> None:
     with ExitStack() as stack:
         site = stack.enter_context(_site(order, folder))
         kept: dict[RequestId, Capture] = {}
-        report = SchemaReport()
+        report = None
         if isinstance(order, Watch):
             suite, kept, report = _watch(order.command, site)
             if not (line := _answer_to(Watched(suite, set(kept), site.migrated.read_bytes()))):
@@ -212,8 +214,7 @@ def search(order: Watch | Assignment, folder: Path) -> None:
         else:
             assignment = order
         captures = Captures(assignment, site)
-        captures.likeness.add(report)
-        captures.collect(kept)
+        captures.collect(kept, report)
         migrated, why_sqlite = site.migrated.read_bytes(), ""
         if assignment.may_fall_back and (obstacle := captures.obstacle):
             with ExitStack() as of_sqlite:

@@ -52,16 +52,20 @@ class Likeness:
         notes = [" ".join(self._description()), *self._differences()]
         return list(dict.fromkeys(filter(None, notes)))
 
+    def _expected(self, report: SchemaReport) -> set[Guard]:
+        """Without an ordinary run, we only know the guards of the files that we have translated."""
+        return self._originals.guards or report.of_files
+
     def _is_comparable(self, report: SchemaReport) -> bool:
         """A whole copy needs no comparison, and the tests may change it just as they did in their first
         run."""
         is_copy = self._is_same_kind and not report.losses and report.sources <= {"copy"}
-        return bool(self._originals.guards and report.guards) and not is_copy
+        return bool(self._expected(report) and report.guards) and not is_copy
 
     def _lost(self, report: SchemaReport) -> list[Guard]:
         if not self._is_comparable(report):
             return []
-        return lacking(self._originals.guards, report.guards, has_same_names=self._is_same_kind)
+        return lacking(self._expected(report), report.guards, has_same_names=self._is_same_kind)
 
     def _description(self) -> Iterator[str]:
         used = sorted({settings for report in self._reports for settings in report.settings})
@@ -83,7 +87,7 @@ class Likeness:
                 yield f"Not copied: {_some([f'{name} ({why})' for name, why in report.losses.items()])}."
             if lost := self._lost(report):
                 yield f"The schemas differ: the private {title} lacks {_some(lost)}."
-            if self._is_comparable(report) and (added := lacking(report.guards, self._originals.guards)):
+            if self._is_comparable(report) and (added := lacking(report.guards, self._expected(report))):
                 yield f"The schemas differ: only the private {title} has {_some(added)}."
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from stormcellar.harness.races.replay.databases import copying
+from stormcellar.harness.races.replay.databases.guards import read_guards
 from stormcellar.harness.races.replay.databases.originals import Guard, Original, Originals, Part, Settings
 from stormcellar.harness.races.replay.databases.server import PrivateServer
 from stormcellar.harness.races.replay.databases.sqlite import opened
@@ -33,6 +34,8 @@ class SchemaReport:
     """The error for each part of an original that the private database lacks."""
     has_second_way: bool = False
     """Whether a run that takes the second way would get another schema."""
+    of_files: set[Guard] = field(default_factory=set)
+    """The guards of the files that were translated."""
     guards: set[Guard] = field(default_factory=set)
     settings: set[Settings] = field(default_factory=set)
     """These two are what the captured requests have met."""
@@ -102,6 +105,7 @@ class Schemas:
         if original.image and self._translates:
             with opened(original.image) as source:
                 parts = tuple(Translation(source, self._private.name).parts())
+                self._report.of_files |= read_guards("sqlite", copying.asking(source))
             self._load(name, parts, "translation")
         return bool(original.image) or self._originals is not None
 
