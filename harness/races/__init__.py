@@ -19,6 +19,8 @@ output, coverage   the words for the findings, and for what was covered
 In the sandbox of a batch:
 
 batch       starts the database, and has the batch's tests run again (`rerun`) to capture their requests
+likeness    compares that database with the tests' own, and says how they differ
+several_databases   lets the search treat the databases of an application as one
 setups      finds rows on which both requests of a pair work
 moves       gives one of them the other's ids, wherever its request has its own (`mentions`)
 lost_writes tells whether a replay does all the work of its original

@@ -278,7 +278,7 @@ class WatchingCapturer(Capturer):
 def in_one_line(error: str) -> str:
     """The whole of an error, whose later lines often have its reason or its statement. If it is pytest's
     report, only the lines of the last exception count."""
-    reported = re.findall(r"(?m)(?:^E(?: .*)?\n?)+", error)
+    reported = re.findall(r"(?m)(?:^E(?: .*)?$\n?)+", error)
     lines = [line[1:] for line in reported[-1].splitlines()] if reported else error.splitlines()
     text = " ".join(" ".join(line for line in lines if "(Background on this error" not in line).split())
     return text if len(text) <= ERROR_LENGTH_MAX else f"{text[:ERROR_LENGTH_MAX]}..."

@@ -137,7 +137,13 @@ def _noting_failure(result: SuiteResult) -> Iterator[None]:
 
 def _fingerprint(result: SuiteResult) -> Fingerprint | None:
     options = result.options
-    settings = result.database.kind, options.ignored, options.is_strict, _other_arguments(result)
+    settings = (
+        result.database.kind,
+        options.database,
+        options.ignored,
+        options.is_strict,
+        _other_arguments(result),
+    )
     return project_fingerprint(options, (settings, result.suite.originals.digest), result.suite.files)
 
 

@@ -8,7 +8,9 @@ calls, clients, views   a request of a test client, the hooks that catch it, and
 hook                    sees and holds each statement of Django or SQLAlchemy
 for_django, for_sqlalchemy   what leads each ORM to the private server, and out of the test's transaction
 redis_hook, for_redis   what sees the commands to Redis, and leads them to the private server
-migrations              loads a dump of Django's test database instead of migrating it again
+versions                refuses the ORMs that are too old
+first_run               copies the tests' own databases during their ordinary run
+schemas, migrations     give each private database its copy, also in the place of Django's migrations
 copies, worker          a fork that stops at a request, and its forks that replay it
 guard, guarded_drivers  what protects the machine if there is no sandbox
 sockets                 our own connections, in a suite that forbids sockets

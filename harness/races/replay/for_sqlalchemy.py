@@ -111,7 +111,9 @@ class Redirection:
     def _connect(
         self, dialect: Any, url: Any, file: Path | None, given: dict[str, Any], is_swapped: bool
     ) -> Any:
-        """On SQLite, the tests connect as usual, and only the replays are led elsewhere."""
+        """On SQLite, the tests connect as usual, and only the replays are led elsewhere. But if we have
+        fallen back on SQLite and have no sandbox, the tests get a copy of their file, because the user has
+        not asked for them to write to it again."""
         if Replaying.has_begun:
             name = self._site.replay_database(self.names[dialect])
             return self._private.connect(dialect, name, given, is_swapped)
@@ -121,6 +123,11 @@ class Redirection:
             )
         if is_swapped:
             self._database_for(url, dialect.is_async)
+        elif file and self._private.stands_in and not self._site.has_sandbox:
+            self._files[url.database] = file
+            return self._private.connect(
+                dialect, self._database_for(url, dialect.is_async), given, is_swapped
+            )
         elif file:
             self._schemas.restore_file(file)
         return None

@@ -96,9 +96,12 @@ class Schemas:
         """Returns whether we know what the tests expect in this file."""
         try:
             original = self._original_of_file(file) or copying.copy_of_file(file)
-        except (sqlite3.Error, ValueError) as error:
+        except (sqlite3.Error, OSError, ValueError) as error:
             self._report.losses[str(file)] = str(error)
             return False
+        if self._private.name == "sqlite":
+            _write_file(self._private.django_settings(name)["NAME"], original)
+            return True
         if original.image:
             self._report.has_second_way = True
             self._on_change(self._report)
@@ -113,8 +116,7 @@ class Schemas:
         """Undoes what the first run has left in a file of SQLite. That is only safe in the sandbox, where the
         tests change a copy of it."""
         if self._site.has_sandbox and (original := self._original_of_file(file)):
-            with opened(original.image) as source, closing(sqlite3.connect(file)) as target:
-                source.backup(target)
+            _write_file(file, original)
 
     def migrate(self, wrapper: Any, run_migrations: Callable[[], None], key: Callable[[], bytes]) -> None:
         """Takes the place of Django's migrations. On another kind of database than in the first run, they
@@ -150,7 +152,6 @@ class Schemas:
             self._site.migrated.write_bytes(key + b"\n" + pickle.dumps(copy))
 
     def _load_migrated(self, wrapper: Any, original: Original, source: Source) -> None:
-        """Django remembers the types of extensions, which it could not find in the empty database."""
         if wrapper.vendor == "sqlite":
             wrapper.ensure_connection()
             with opened(original.image) as copy:
@@ -184,7 +185,13 @@ class Schemas:
         return self._original(copying.key_of(file))
 
 
+def _write_file(file: str | Path, original: Original) -> None:
+    with opened(original.image) as source, closing(sqlite3.connect(file)) as target:
+        source.backup(target)
+
+
 def _forget_types() -> None:
+    """Django remembers the types of extensions, which it could not find in the empty database."""
     if signals := sys.modules.get("django.contrib.postgres.signals"):
         signals.get_hstore_oids.cache_clear()
         signals.get_citext_oids.cache_clear()

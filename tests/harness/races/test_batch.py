@@ -3,6 +3,8 @@
 import pickle
 import subprocess
 
+import pytest
+
 from stormcellar.harness.races import batch
 from stormcellar.harness.races.operations import RequestId, Suite, operation_of
 from stormcellar.harness.races.pairs import pairs_of
@@ -41,6 +43,19 @@ class Database:
 
     def clear(self):
         pass
+
+
+@pytest.mark.parametrize(
+    "log",
+    [
+        "loading conftest\nE   Cause\n\nconftest.py:3: in <module>\nE   Error: no f\nE   [SQL: SELECT f()]\n"
+        "E   (Background on this error at: https://sqlalche.me/e/20/e3q8)\n",
+        'Traceback (most recent call last):\n  File "a.py"\n    f()\nError: no f\n[SQL: SELECT f()]\n',
+    ],
+)
+def test_error_is_shown_whole(tmp_path, log):
+    (tmp_path / "log").write_text(log)
+    assert batch._last_error(tmp_path / "log") == "Error: no f [SQL: SELECT f()]"
 
 
 def test_waiting_test_is_named(monkeypatch, tmp_path):

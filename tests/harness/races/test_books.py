@@ -145,7 +145,9 @@ def test_books_balance_against_the_log(tmp_path, observer, seed):
         shop.view1()
     result = result_of(tmp_path, observer.finish(), lambda pair: chance.choice(OUTCOMES))
 
-    writes = [sql for sql in logged if not sql.startswith(("SELECT", "BEGIN", "COMMIT", "ROLLBACK"))]
+    of_schema = "\nWITH own AS", "-- PRAGMA"
+    others = "SELECT", "BEGIN", "COMMIT", "ROLLBACK", *of_schema
+    writes = [sql for sql in logged if not sql.startswith(others)]
     kept = books.books_of(result)
     lines = Counter(write.place.rpartition("shop.py:")[2] for write in kept.writes.elements())
     assert lines == Counter(re.search(r"\d+", sql)[0] for sql in writes)

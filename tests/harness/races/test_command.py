@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import shutil
+import sqlite3
 import subprocess
 import sys
 from contextlib import closing
@@ -219,6 +220,38 @@ def test_word(name, word):
     execute(f"INSERT INTO {name} VALUES (1, 0, '{word}')")
     apps.flask.test_client().post(f"/{name}")
     execute(f"DROP TABLE {name}")
+"""
+MIGRATION = """
+CREATE TABLE counters (id INTEGER PRIMARY KEY, value INT);
+CREATE TABLE guests (id INTEGER PRIMARY KEY);
+CREATE TRIGGER only_one BEFORE INSERT ON guests WHEN (SELECT count(*) FROM guests)
+BEGIN SELECT RAISE(ABORT, 'full'); END;
+INSERT INTO counters VALUES (1, 0);
+"""
+GUARDED_ELSEWHERE = """
+import apps
+from sqlalchemy import exc, text
+from sqlalchemy.orm import Session
+
+@apps.flask.post("/enter")
+def enter():
+    try:
+        with apps.engine.begin() as connection:
+            if connection.scalar(text("SELECT count(*) FROM guests")):
+                return "", 409
+            connection.execute(text("INSERT INTO guests DEFAULT VALUES"))
+    except exc.IntegrityError:
+        return "", 409
+    return ""
+
+@apps.flask.post("/count")
+def count():
+    with Session(apps.engine) as session, session.begin():
+        session.get(apps.Counter, 1, with_for_update=True).value += 1
+    return ""
+
+def test_both():
+    assert [apps.flask.test_client().post(path).status_code for path in ("/enter", "/count")] == [200, 200]
 """
 ONLY_PSYCOPG2 = """
 import sys
@@ -517,11 +550,27 @@ def test_nothing_tried_does_not_pass() -> None:
 def test_rejected_fixtures_do_not_pass() -> None:
     copy("counters")
     Path("test_words.py").write_text(ONLY_FOR_SQLITE)
-    output = run("python -m pytest --races --junitxml junit.xml", 5)
+    output = run("python -m pytest --races-db postgres --junitxml junit.xml", 5)
     assert "add --races-db sqlite" in output
     assert "2 of the 3 writing views" in output
     assert len(ElementTree.parse("junit.xml").findall(".//failure")) == 1
-    assert "3 need no try" in run("python -m pytest --races-db sqlite", 0)
+    output = run("python -m pytest --races", 0)
+    assert "3 need no try" in output
+    assert re.search(r"fell back on the tests' own SQLite.*value too long.*INSERT INTO b", output)
+    assert "replays on SQLite. That includes earlier commands" in run("python -m pytest --races", 0)
+
+
+def test_lost_trigger_gives_no_race() -> None:
+    """The trigger cannot be translated, and SQLite lacks the row lock, but either one prevents a race."""
+    copy("counters")
+    Path("test_guarded.py").write_text(GUARDED_ELSEWHERE)
+    with closing(sqlite3.connect("developer.sqlite3")) as developers:
+        developers.executescript(MIGRATION)
+        output = run("python -m pytest --races", 0, BUG="")
+        assert developers.execute("SELECT value FROM counters").fetchall() == [(1,)]
+    assert "the private PostgreSQL lacks the trigger only_one on guests" in output
+    assert "replays on SQLite" in output
+    assert "Not searched" not in output
 
 
 def test_uncollected_django_tests_have_remedy() -> None:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from stormcellar.errors import InvalidInput
-from stormcellar.harness.races.replay import clients, for_django, views
+from stormcellar.harness.races.replay import clients, for_django, versions, views
 
 
 def pretend(monkeypatch, version=(5, 2), **settings):
@@ -22,6 +22,16 @@ def test_old_django_is_refused(monkeypatch):
     pretend(monkeypatch, (3, 1, 14))
     with pytest.raises(InvalidInput, match=r"Django 3\.2 or later, but this is 3\.1"):
         for_django.check_version()
+
+
+def test_old_sqlalchemy_is_refused(monkeypatch):
+    """Unless the project is one of Django."""
+    monkeypatch.setitem(sys.modules, "sqlalchemy", SimpleNamespace(__version__="1.4.54"))
+    monkeypatch.delitem(sys.modules, "django.conf", raising=False)
+    with pytest.raises(InvalidInput, match=r"SQLAlchemy 2\.0 or later, but this is 1\.4\.54"):
+        versions.check_versions()
+    pretend(monkeypatch)
+    versions.check_versions()
 
 
 def test_old_client_is_watched():

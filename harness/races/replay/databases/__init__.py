@@ -7,4 +7,8 @@ postgres, mysql, sqlite   one kind each
 postgres_drivers          lets an application that expects SQLite use them
 spare_driver              reaches PostgreSQL for a project that has no driver
 choice                    which kind a suite gets
+originals                 what we know of the tests' own databases
+copying, postgres_copy, mysql_copy   read their settings, their schemas and their rows
+guards                    reads the constraints, triggers and views of any kind, for a comparison
+translation               turns a database of SQLite into one of a server
 """

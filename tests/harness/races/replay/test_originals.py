@@ -14,6 +14,7 @@ from stormcellar.harness.races.replay.databases.mysql import PrivateMySQL
 from stormcellar.harness.races.replay.databases.originals import Original, Originals, Part, Settings
 from stormcellar.harness.races.replay.databases.postgres import PrivatePostgres
 from stormcellar.harness.races.replay.databases.translation import Translation
+from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.statements.datastores.sequences import Shifts
 
 IN_SQLITE = """
@@ -154,6 +155,18 @@ def test_postgres_gets_the_settings(postgres):
     assert (settings.isolation, settings.collation) == ("serializable", "C")
     assert ("search_path", "hotel, public") in settings.others
     assert not postgres.remarks
+
+
+@pytest.mark.real
+@pytest.mark.needs("postgres")
+def test_only_blocking_readers_are_ended(postgres):
+    with connect(postgres, "idle") as migrator, connect(postgres, "idle") as reader:
+        migrator.execute("CREATE TABLE old (n int); CREATE TABLE kept (n int); COMMIT")
+        for table, is_ended in (("kept", False), ("old", True)):
+            reader.execute(f"SELECT FROM {table}")
+            migrator.rollback()
+            postgres.act_like_sqlite(Statement("postgresql", migrator, "DROP TABLE IF EXISTS old"))
+            assert postgres.has_ended_sessions == is_ended
 
 
 @pytest.mark.real
