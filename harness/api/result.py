@@ -24,6 +24,7 @@ from stormcellar.harness.one_run.analysis.notes import in_words
 from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.one_run.assembly.catalog import has_random_runs
 from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.report.books import Books
 from stormcellar.harness.one_run.report.checked_file import render_check
 from stormcellar.harness.one_run.report.counterexample import counterexamples
 from stormcellar.harness.one_run.report.explanation.of_run import explanation_of, is_users
@@ -73,6 +74,8 @@ class Result:
     """None unless the run is invalid, and has recorded the steps of its programs."""
     _untested: RunSummary | None = None
     """The run, while its explanation is still to be tested. That is needless if it gets shrunk."""
+    _books: Books | None = None
+    """What has become of each write of a journey."""
     _is_smallest: bool = False
     _of_call: tuple[str, ...] = ()
     """Those of the notes that concern the whole call of `run`, so that they are shown with the shrunk run."""
@@ -211,6 +214,7 @@ class Result:
             *dict.fromkeys((*shown.notes, *self._of_call)),
             f"seed {shown.seed}",
             f"kept in {shown.path}; see report.html",
+            *books_line(self),
         )
         assert isinstance(console.file, StringIO)
         return console.file.getvalue()
@@ -245,6 +249,11 @@ def reason_of(result: Result) -> str:
     shown = _unseen(result.smallest or result)
     reason = shown.verdict.summary if shown._explanation is None else shown._explanation.headline
     return f"{result.status}: {'; '.join(result.failures or shown.failures or (reason,))}"
+
+
+def books_line(result: Result) -> list[str]:
+    """The numbers of a journey's writes, with which its output ends. Other tests have no such line."""
+    return [] if result._books is None else [result._books.summary()]
 
 
 def is_ignored(result: Result) -> bool:

@@ -38,6 +38,7 @@ from stormcellar.harness.one_run.report.search_notes import EarlierFinding, Unsh
 from stormcellar.harness.one_run.trial import FAILURES, NOT_COMPLETED, Trial
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.search.accepted_names import append_names
+from stormcellar.harness.search.aim.journey_books import notes_on
 from stormcellar.harness.search.aim.planners import planner_for
 from stormcellar.harness.search.aim.search import AimedTries
 from stormcellar.harness.search.fuzz.campaign import Campaign
@@ -180,6 +181,10 @@ class RecordedSearch:
         requests = self._aimed.planner.requests() if self._aimed else []
         if not (requests or result.cause == COLLISION):
             return result
+        if (books := self._aimed.planner.books()) is not None:
+            notes_by_reason = notes_on(books).items()
+            new = [note for reason, note in notes_by_reason if reason not in result.verdict.summary]
+            result = with_notes(replace(result, _books=books), *new)
         sources = {finding.suspect.source for finding in self._search.findings}
         sources.update(remark.text for remark in collision.collisions_in(remarks))
         notes = dict.fromkeys([*_sentences(self._aimed.notes() if self._aimed else ()), *result.notes])

@@ -18,7 +18,7 @@ def with_search_page(
     findings = findings_of(result, name_of)
     title = result.plan.workload.rpartition(":")[2]
     reason = result.summary if result.valid else result.verdict.summary
-    page = findings_page(title, result.status, findings, requests, notes, reason)
+    page = findings_page(title, result.status, findings, requests, notes, reason, result._books)
     try:
         for report in {result.report, (result.smallest or result).report}:
             write_atomically(report, page.encode())

@@ -7,6 +7,7 @@ import shlex
 import time
 from collections.abc import Sequence
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -15,7 +16,7 @@ import stormcellar
 from stormcellar.checkers.verdict import Cause
 from stormcellar.escape import one_line
 from stormcellar.harness.api.caller import Caller, calling
-from stormcellar.harness.api.result import Result, reason_of
+from stormcellar.harness.api.result import Result, books_line, reason_of
 from stormcellar.harness.api.search_page import findings_of
 from stormcellar.harness.cluster.first_start import COLLISION
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED
@@ -27,6 +28,7 @@ from stormcellar.harness.core.records.run_dir import ROOT, RunDir, find_run_dir,
 from stormcellar.harness.definitions.journey.shell import ShellJourney
 from stormcellar.harness.definitions.service.description import READY_S
 from stormcellar.harness.one_run.report import ci
+from stormcellar.harness.one_run.report.books import STATE_WORDS
 from stormcellar.harness.one_run.report.explanation.text import as_text
 from stormcellar.harness.one_run.report.html.findings import Listed
 from stormcellar.harness.one_run.report.suites import Case, Suite
@@ -111,9 +113,12 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     if args.json:
         print_json(_as_json(result, findings))
     elif result.valid:
-        print_line("\n".join([*map(one_line, result.notes), f"valid: see {result.report}"]))
+        print_line(
+            "\n".join([*map(one_line, result.notes), f"valid: see {result.report}", *books_line(result)])
+        )
     else:
-        print_line(f"{result.text}{shown.command}\n\n{one_line(reason_of(result))}")
+        text = replace(result, _books=None).text
+        print_line("\n".join([f"{text}{shown.command}\n", one_line(reason_of(result)), *books_line(result)]))
     if ci.is_requested(args):
         ci.publish(args, [_suite(name, result, findings, time.monotonic() - began_s)])
     return EXIT_FAILED if result.failures else EXIT[result.verdict.status]
@@ -155,6 +160,7 @@ def _as_json(result: Result, findings: Sequence[Listed]) -> dict[str, Any]:
         "failures": list(result.failures),
         "notes": list(result.notes),
         "report": str(result.report),
+        "writes": result._books and {state: result._books.count(state) for state in STATE_WORDS},
     }
 
 

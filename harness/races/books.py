@@ -7,22 +7,13 @@ can make a write disappear. Whatever no rule shows to be searched counts as not 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from stormcellar.checkers.serial.excuses import SESSIONS
-from stormcellar.harness.one_run.report.books import Books, Write, WriteState
+from stormcellar.harness.one_run.report.books import Books, Entry, Write
 from stormcellar.harness.races.operations import RequestId, SentWrite
 from stormcellar.harness.races.results import PairResult
 from stormcellar.harness.races.verdict import SuiteResult
-
-
-class Entry(NamedTuple):
-    """The part of a `Write` that this module decides."""
-
-    state: WriteState
-    reason: str = ""
-    remedy: str = ""
-
 
 SEARCHED: Final = Entry("searched")
 NOT_COMMITTED: Final = Entry("needless", "its request commits nothing")

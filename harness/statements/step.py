@@ -75,6 +75,8 @@ class Step:
     """The lines of the application that led to `origin`, from the inside out. They are not stored."""
     catalog: Catalog | None = None
     """The catalog of its receiver, if a search has read it. It is not stored."""
+    unreadable: str = ""
+    """Why the reader of its connection has given up, if it has. It is not stored."""
 
     def suffer(self, mishap: StepMishap) -> None:
         """Notes what a random fault did to it."""
@@ -157,6 +159,8 @@ class Dialogue:
     wire: Wire | None = None
     waiting: dict[Content, Step] = field(default_factory=dict)
     """The steps that have no complete response yet, the oldest first."""
+    unreadable: str = ""
+    """Why its first reader has given up."""
 
 
 class Steps:
@@ -206,14 +210,14 @@ class Steps:
             dialogue.wire = _wire_for(data)
         try:
             contents = dialogue.wire.request(data)
-        except (ValueError, RecursionError):
-            contents = _give_up(dialogue).request(data)
+        except (ValueError, RecursionError) as error:
+            contents = _give_up(dialogue, error).request(data)
         steps, origin = [], next(iter(origins), None)
         for content in contents:
             if (step := dialogue.waiting.get(content)) is None:
                 who = sender, receiver, dialogue.number, dialogue.wire.protocol, self.operation_of(cause)
                 step = dialogue.waiting[content] = Step(*who, origin, content, now_ns, callers=origins[1:])
-                step.catalog = self.catalogs.get(receiver)
+                step.catalog, step.unreadable = self.catalogs.get(receiver), dialogue.unreadable
                 if origin is None and (place := content.place):
                     step.origin = Origin(str(self._cwd / place[0]), *place[1:])
                 self.recorded.append(step)
@@ -227,8 +231,8 @@ class Steps:
             dialogue.wire = _wire_for_greeting(data)
         try:
             contents = dialogue.wire.response(data) if data else dialogue.wire.end()
-        except (ValueError, RecursionError):
-            _give_up(dialogue)
+        except (ValueError, RecursionError) as error:
+            _give_up(dialogue, error)
             return []
         steps = [dialogue.waiting.pop(content) for content in contents if content in dialogue.waiting]
         for step in steps:
@@ -259,8 +263,11 @@ def _wire_for_greeting(first_bytes: bytes) -> Wire:
     return OtherWire()
 
 
-def _give_up(dialogue: Dialogue) -> Wire:
+def _give_up(dialogue: Dialogue, error: Exception) -> Wire:
     """Stops reading a connection that only began like a known protocol, or that is encrypted from now on."""
+    dialogue.unreadable = str(error) or type(error).__name__
+    for step in dialogue.waiting.values():
+        step.unreadable = dialogue.unreadable
     dialogue.waiting.clear()
     dialogue.wire = OtherWire()
     return dialogue.wire

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import pytest
 
-from stormcellar.harness.api.result import Result
+from stormcellar.harness.api.result import Result, books_line
 
 RUNS: Final = pytest.StashKey[list[Result]]()
 """The runs of a test."""
@@ -59,9 +59,13 @@ def pytest_runtest_makereport(item: pytest.Item) -> Yields[None, pytest.TestRepo
     report = yield
     if report.when == "teardown":
         runs = item.stash.get(RUNS, [])
-        carried = [(run.status, run.summary, run.notes if run.valid else ()) for run in runs]
+        carried = [(run.status, run.summary, _lines_of(run)) for run in runs]
         vars(report)["chaos_runs"] = carried  # pytest-xdist sends all attributes
     return report
+
+
+def _lines_of(run: Result) -> list[str]:
+    return [*(run.notes if run.valid else ()), *books_line(run)]
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from stormcellar.harness.core.interleaving.gate import Clock
 from stormcellar.harness.statements.commits import committed_tables, logs_among, logs_of_deliveries
@@ -48,6 +48,8 @@ class Traffic:
         self._request: Step | None = None
         self._waits: dict[str, int] = {}
         self._repeated: dict[str, int] = {}
+        self._unlabelled: list[Step] | None = None
+        self._labels: dict[Step, Any] = {}
 
     def holds(self, steps: Sequence[Step], release: Callable[[], None]) -> bool:
         """Takes the steps of one write. If it returns True, the write must wait until `release` is called."""
@@ -57,6 +59,8 @@ class Traffic:
             if steps[0].store is None:
                 self._request = steps[0]
             return False
+        if self._unlabelled is not None:
+            self._unlabelled += steps
         if steps[0].receiver in self._workers:  # so it serves requests, which must not wait
             self._workers = [name for name in self._workers if name != steps[0].receiver]
         if steps[0].sender in self._workers:
@@ -81,6 +85,22 @@ class Traffic:
 
     def end_walk(self) -> None:
         self.has_walked = True
+
+    def begin_noting(self) -> None:
+        """Keeps all steps of nodes from now on."""
+        self._unlabelled, self._labels = [], {}
+
+    def label_noted(self, label: object) -> None:
+        """Gives the label to the steps that have none yet."""
+        if self._unlabelled:
+            for step in self._unlabelled:
+                self._labels.setdefault(step, label)
+            self._unlabelled = []
+
+    def end_noting(self) -> dict[Step, Any]:
+        """Returns the labelled steps in the order in which they were sent."""
+        labels, self._labels, self._unlabelled = self._labels, {}, None
+        return labels
 
     def longest_rest_s(self) -> float:
         """The longest time for which a worker has neither sent nor awaited a step, as between two polls."""

@@ -6,14 +6,18 @@ A request can then be sent again at any time, because its ids, tokens and cookie
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from http import HTTPStatus
 from itertools import takewhile
 from typing import Final, NamedTuple
 
+from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.definitions.journey.losses import Effect
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response, listed
-from stormcellar.harness.definitions.journey.stage import FIRST_LOOK_S, Contents, Stage
+from stormcellar.harness.definitions.journey.stage import FIRST_LOOK_S, Contents, Stage, reply_of
+from stormcellar.harness.definitions.journey.writes import LEFT_OUT, Period
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -27,12 +31,13 @@ _STATIC: Final = re.compile(r"(image|font|audio|video)/|text/css|\w+/(x-)?(javas
 
 class Stop(NamedTuple):
     """A request of the journey, with its status, the contents before it, and the tables that it had changed
-    when it was answered."""
+    when it was answered. Its `effect` has those changes, and its reply."""
 
     request: RecordedRequest
     status: int
     before: Contents
     tables: frozenset[str] = frozenset()
+    effect: Effect | None = None
 
 
 def is_idle_read(stop: Stop, response: Response, earlier: Sequence[Stop]) -> bool:
@@ -51,13 +56,16 @@ def _only_reads(stop: Stop) -> bool:
 
 
 class Recorder:
-    """A proxy gives each request of the journey to `forward`."""
+    """A proxy gives each request of the journey to `forward`. From the first recorded request on, the cluster
+    notes what the nodes send, and the recorder labels each period."""
 
     def __init__(self, stage: Stage, skips_idle_reads: bool = False) -> None:
         self._skips_idle_reads = skips_idle_reads
         self.stops: list[Stop] = []
+        self.has_set_up = False
+        """Whether a request was sent that only prepares the others."""
         self._stage = stage
-        self._is_setting_up = False
+        self._is_setting_up = self._is_noting = False
 
     @contextmanager
     def setting_up(self) -> Iterator[None]:
@@ -72,15 +80,21 @@ class Recorder:
         """Waits only briefly for the jobs of earlier requests, because the client has a timeout."""
         stage = self._stage
         if self._is_setting_up:
-            return stage.transport.send(request)
+            return self._forward_set_up(request)
         stage.settle(BRIEF_S if stage.workers or stage.is_simulated else FIRST_LOOK_S, BRIEF_WAITS)
-        before = stage.read()
+        before, began_s = stage.read(), time.monotonic()
+        if not self._is_noting:
+            self._is_noting = True
+            stage.steer(Traffic.begin_noting)
+        self._label(Period(len(self.stops), "jobs"))
         with stage.jobs_deferred():
             response = stage.transport.send(request)
-        tables = frozenset(change.table for change in stage.changes(before))
+        effect = Effect(reply_of(response, began_s), stage.changes(before))
+        stop = Stop(request, response.status, before, frozenset(effect.tables), effect)
+        is_left_out = self._skips_idle_reads and is_idle_read(stop, response, self.stops)
+        self._label(Period(LEFT_OUT if is_left_out else len(self.stops) + 1, "request"))
         stage.run_jobs()
-        stop = Stop(request, response.status, before, tables)
-        if self._skips_idle_reads and is_idle_read(stop, response, self.stops):
+        if is_left_out:
             return response
         if len(self.stops) >= REQUESTS_MAX:
             raise ValueError(
@@ -89,3 +103,15 @@ class Recorder:
             )
         self.stops.append(stop)
         return response
+
+    def _forward_set_up(self, request: RecordedRequest) -> Response:
+        self.has_set_up = True
+        self._label(Period(len(self.stops), "jobs"))
+        response = self._stage.transport.send(request)
+        self._label(Period(len(self.stops), "set-up"))
+        return response
+
+    def _label(self, period: Period) -> None:
+        """Ends this period."""
+        if self._is_noting:
+            self._stage.steer(Traffic.label_noted, period)

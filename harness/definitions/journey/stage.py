@@ -19,6 +19,7 @@ from stormcellar.harness.definitions.journey.messages import RecordedRequest, Re
 from stormcellar.harness.definitions.journey.notices import cookies_of, visible_text
 from stormcellar.harness.definitions.journey.transports import Transport
 from stormcellar.harness.statements.datastores.base import State
+from stormcellar.harness.statements.datastores.catalog import Catalog, HasCatalog
 from stormcellar.trace_context import traceparent
 
 FIRST_LOOK_S: Final = 0.02
@@ -47,6 +48,8 @@ class Stage:
     when_idle: Sequence[Change] = ()
     compares_pages: bool = True
     """Otherwise the text of an HTML page only shows whether its request was refused."""
+    databases: Sequence[str] = ()
+    """Those of the `states` that are no fakes."""
 
     # Data --------------------------------------------------------------------------------------------
 
@@ -74,6 +77,10 @@ class Stage:
 
     def expired(self, before: Contents, after: Contents) -> Contents:
         return {name: state.expired(before[name], after[name]) for name, state in self.states.items()}
+
+    def catalogs(self) -> dict[str, Catalog]:
+        with for_no_operation():
+            return {name: own.catalog() for name, own in self.states.items() if isinstance(own, HasCatalog)}
 
     def close(self) -> None:
         for state in self.states.values():

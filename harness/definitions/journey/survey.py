@@ -1,8 +1,11 @@
-"""Sends each recorded request once more by itself, to learn what it changes and how long its jobs take."""
+"""Sends each recorded request again by itself, to learn whether it still does its work, what it changes, and
+how long its jobs take."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import dataclasses
+import time
+from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
@@ -12,9 +15,11 @@ from stormcellar.checkers.serial.facts import READS, Habits, Known, Outcome, Rep
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.times import NUMBER
 from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.definitions.journey.losses import Effect, Losses, responds_alike, tables_of
 from stormcellar.harness.definitions.journey.messages import NO_PAGE
 from stormcellar.harness.definitions.journey.recording import Stop
 from stormcellar.harness.definitions.journey.stage import FIRST_LOOK_S, Contents, Stage
+from stormcellar.harness.definitions.journey.writes import JourneyWrite, Period, noted_writes
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -29,7 +34,7 @@ SHORT_REST_S: Final = 1.0
 class RequestSummary(msgspec.Struct, frozen=True):
     """`repeats` says whether the request had the same status when it was sent again after a restore. It
     `works` if it succeeds, and changes more than a request for a missing page does. `tables` are those that
-    it changes before its jobs."""
+    it changes before its jobs. It has changed the `lost` tables in the journey, but not in each replay."""
 
     title: str
     status: int
@@ -40,6 +45,7 @@ class RequestSummary(msgspec.Struct, frozen=True):
     is_page: bool = False
     has_job: bool = False
     tables: tuple[str, ...] = ()
+    lost: tuple[str, ...] = ()
 
     @property
     def is_read(self) -> bool:
@@ -54,7 +60,8 @@ class RequestSummary(msgspec.Struct, frozen=True):
 class Survey(msgspec.Struct, frozen=True):
     """What the search needs to know of a recording. Jobs need `pause_s`, and workers have rested for up to
     `rest_s` between two polls. `bookkeeping` has the tables that even a request for a missing page writes,
-    and `falling` the numbers that the journey has lowered without reaching 0."""
+    and `falling` the numbers that the journey has lowered without reaching 0. Jobs have changed the tables
+    `lost_by_jobs` in the journey, but not in any replay."""
 
     requests: list[RequestSummary]
     pause_s: float
@@ -62,6 +69,8 @@ class Survey(msgspec.Struct, frozen=True):
     bookkeeping: list[str]
     falling: list[str]
     rest_s: float = 0.0
+    writes: list[JourneyWrite] = []
+    lost_by_jobs: list[str] = []
 
 
 class RecordedJourney(NamedTuple):
@@ -90,14 +99,37 @@ class _Alone(NamedTuple):
     with_jobs: list[Change]
     job_s: float
 
+    @property
+    def of_jobs(self) -> set[str]:
+        """The tables that its jobs have changed."""
+        return {change.table for change in self.with_jobs if change not in self.own}
 
-def surveyed(stage: Stage, stops: Sequence[Stop], horizon_s: float) -> RecordedJourney:
+
+class _Replayed(NamedTuple):
+    """The `first` replay of a request, and the `effects` of all of them."""
+
+    first: _Alone
+    effects: list[Effect]
+
+
+def surveyed(
+    stage: Stage,
+    stops: Sequence[Stop],
+    horizon_s: float,
+    ignored: Collection[str] = (),
+    has_set_up: bool = False,
+) -> RecordedJourney:
     """Begins right after the journey, whose jobs get `horizon_s`. It sets the stage's `pause_s` and
     `when_idle`, and leaves the contents of the journey's end."""
     least_s = WATCH_S[bool(stage.workers), stage.is_simulated]
     slowest_s = _drain(stage, max(horizon_s, least_s))
     end, rest_s = stage.read(), stage.steer(Traffic.longest_rest_s) or 0.0
-    plays = [_alone(stage, stop, max(least_s, 1.5 * slowest_s) + rest_s) for stop in stops]
+    stage.steer(Traffic.label_noted, Period(len(stops), "jobs"))
+    writes = stage.steer(noted_writes, stage.databases, stage.workers, stage.catalogs()) or []
+    losses = Losses(time.time(), ignored, tables_of(stage.when_idle))
+    watch_s = max(least_s, 1.5 * slowest_s) + rest_s
+    replayed = [_replayed(stage, stop, losses, watch_s, horizon_s) for stop in stops]
+    plays, recorded = [play for play, _ in replayed], stops
     job_s = max([FIRST_LOOK_S, slowest_s, *(play.job_s for play in plays)])
     waits_for_polls = job_s > AT_ONCE_S or rest_s < SHORT_REST_S
     stage.pause_s = job_s + min(job_s, 1.0) + (rest_s if waits_for_polls else 0.0)
@@ -108,18 +140,26 @@ def surveyed(stage: Stage, stops: Sequence[Stop], horizon_s: float) -> RecordedJ
     refused = [play for play in plays if 400 <= play.reply.status < 500]
     of_refusals = tuple([change for play in refused for change in play.own])
     habits = Habits(tuple(of_any), of_refusals, tuple(stage.when_idle), stage.steer(Traffic.logs) or ())
-    summaries = [_summary(stop, play, of_any) for stop, play in zip(stops, plays, strict=True)]
+    bookkeeping = sorted(tables_of(of_any))
+    losses = dataclasses.replace(losses, bookkeeping=bookkeeping)
+    summaries = [
+        _summary(stop, plays[position], of_any, _lost(losses, recorded, replayed, position))
+        for position, stop in enumerate(stops)
+    ]
     has_jobs = any(summary.has_job for summary in summaries)
     known = [
         Known(summary.title, summary.route, tuple(sorted(stop.tables)), has_jobs and _may_queue(summary))
         for stop, summary in zip(stops, summaries, strict=True)
     ]
     falling = _falling([change for play in plays for change in play.with_jobs])
-    bookkeeping = sorted({change.table for change in of_any})
-    survey = Survey(summaries, stage.pause_s, bool(stage.workers), bookkeeping, falling, rest_s)
-    of_jobs: set[str] = set()
-    for play in plays:
-        of_jobs.update(change.table for change in play.with_jobs if change not in play.own)
+    by_jobs = {table for write in writes if not write.is_own for table in write.tables}
+    changes = stage.changes(recorded[0].before, end) if by_jobs and recorded else []
+    changes = [change for change in changes if change.table in by_jobs]
+    lost_by_jobs = _lost_by_jobs(losses, changes, recorded, replayed, has_set_up)
+    survey = Survey(
+        summaries, stage.pause_s, bool(stage.workers), bookkeeping, falling, rest_s, writes, lost_by_jobs
+    )
+    of_jobs = {table for play in plays for table in play.of_jobs}
     alone = [Outcome((play.reply,), tuple(play.with_jobs), 0.0, 0.0) for play in plays]
     return RecordedJourney(stops, end, tuple(known), habits, survey, frozenset(of_jobs), alone)
 
@@ -154,6 +194,55 @@ def _alone(stage: Stage, stop: Stop, watch_s: float) -> _Alone:
     return _Alone(reply, stage.changes(stop.before, answered), stage.changes(stop.before), job_s)
 
 
+def _replayed(stage: Stage, stop: Stop, losses: Losses, watch_s: float, horizon_s: float) -> _Replayed:
+    """A request that writes is replayed twice, because the replay of the request before it may have filled
+    its session again. A change that is missing may only be late, so it gets the whole horizon."""
+
+    def effect_of(play: _Alone) -> Effect:
+        effect = Effect(play.reply, play.with_jobs)
+        if stop.effect and play.reply.status == stop.status and losses.of_request(stop.effect, effect):
+            stage.sleep(horizon_s)
+            return Effect(play.reply, stage.changes(stop.before))
+        return effect
+
+    first = _alone(stage, stop, watch_s)
+    effects = [effect_of(first)]
+    if stop.tables & effects[0].tables:
+        effects.append(effect_of(_alone(stage, stop, watch_s if first.job_s else 0.0)))
+    return _Replayed(first, effects)
+
+
+def _lost(losses: Losses, stops: Sequence[Stop], replayed: Sequence[_Replayed], position: int) -> set[str]:
+    """The tables of the work that a replay of this request has lost."""
+    stop, lost = stops[position], set[str]()
+    if stop.effect is None:
+        return lost
+    of_others = {table for other in stops if other is not stop for table in other.tables}
+    of_jobs = {table for earlier in replayed[:position] for table in earlier.first.of_jobs}
+    for effect in replayed[position].effects:
+        lost |= losses.of_request(stop.effect, effect, stop.request.method in READS, of_others, of_jobs)
+    return lost
+
+
+def _lost_by_jobs(
+    losses: Losses,
+    changes: Sequence[Change],
+    stops: Sequence[Stop],
+    replayed: Sequence[_Replayed],
+    has_set_up: bool,
+) -> list[str]:
+    """`changes` are those of the whole journey in the tables that jobs have written. A job of the set-up may
+    have made some of them, and a worker may add rows when it starts. So while all responses are as they were,
+    those changes prove no loss."""
+    explained = {table for stop in stops for table in stop.tables}
+    explained.update(table for each in replayed for effect in each.effects for table in effect.tables)
+    lost = losses.of_jobs(changes, explained)
+    pairs = zip(stops, replayed, strict=True)
+    if all(stop.effect and responds_alike(stop.effect.reply, each.first.reply) for stop, each in pairs):
+        lost = [change for change in lost if change.kind != "new" and not has_set_up]
+    return sorted(tables_of(lost))
+
+
 def _without_pending_jobs(stage: Stage, stop: Stop) -> Stop:
     """The journey did not wait for slow jobs, and one that is still pending would run at any time in a
     try."""
@@ -172,7 +261,7 @@ def _of_missing_page(stage: Stage, stop: Stop) -> list[Change]:
     return stage.work_among(stage.changes(stop.before)) if 400 <= reply.status < 500 else []
 
 
-def _summary(stop: Stop, play: _Alone, of_any: Sequence[Change]) -> RequestSummary:
+def _summary(stop: Stop, play: _Alone, of_any: Sequence[Change], lost: Collection[str]) -> RequestSummary:
     does_more = not _written(play.with_jobs) <= _written(of_any) or len(play.with_jobs) > len(of_any)
     repeats = play.reply.status == stop.status
     return RequestSummary(
@@ -185,6 +274,7 @@ def _summary(stop: Stop, play: _Alone, of_any: Sequence[Change]) -> RequestSumma
         is_page=play.reply.body.lstrip().startswith("<"),
         has_job=play.job_s > 0,
         tables=tuple(sorted({change.table for change in play.own})),
+        lost=tuple(sorted(lost)),
     )
 
 

@@ -124,9 +124,11 @@ class JourneyWorkload(Workload):
         parts, values = self.parts, service_values.get()()
         found = {name: server.state(values[parameter_name(name)]) for name, server in parts.servers.items()}
         states = {name: state for name, state in found.items() if state is not None}
+        databases = tuple(states)
         states |= {name: values[parameter_name(name)] for name in (*parts.mails, *parts.calls)}
         compared = (*parts.compared, *parts.mails, *parts.calls)
         stage = Stage(SocketTransport(node), states, compared, node.is_simulated, parts.workers, self.steer)
+        stage.databases = databases
         self._stage = stage
         self._recorder = Recorder(stage, self.journey.options.skips_idle_reads)
         self._proxy = Proxy(node, self._recorder.forward)
@@ -150,7 +152,9 @@ class JourneyWorkload(Workload):
         stage, options, parts = self._stage, self.journey.options, self.parts
         assert stage is not None
         horizon_s = self.horizon_s(node.is_simulated)
-        recording = surveyed(stage, self._recorder.stops, horizon_s)
+        recording = surveyed(
+            stage, self._recorder.stops, horizon_s, options.ignore, self._recorder.has_set_up
+        )
         experiments = Experiments(stage, recording)
         horizon_s = max(horizon_s, 2 * stage.pause_s)
         jitter_s = JITTER_S[node.is_simulated]

@@ -30,6 +30,14 @@ class Write(NamedTuple):
     remedy: str = ""
 
 
+class Entry(NamedTuple):
+    """The part of a `Write` that a search decides."""
+
+    state: WriteState
+    reason: str = ""
+    remedy: str = ""
+
+
 class Books:
     """Each write is in exactly one state, so the three numbers add up to all writes."""
 

@@ -7,7 +7,8 @@ only move a try to the end of the list, and never remove it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import combinations
 from typing import Final, Self
@@ -30,14 +31,18 @@ from stormcellar.harness.definitions.journey.checker import (
 )
 from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey
 from stormcellar.harness.definitions.journey.workload import DEFERS, SURVEY, JourneyWorkload, number_of
+from stormcellar.harness.definitions.journey.writes import why_unreadable
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.one_run.report.books import Books, Entry
 from stormcellar.harness.one_run.report.explanation.causes import race_cause
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.search.aim import holds
+from stormcellar.harness.search.aim import journey_books as entries
 from stormcellar.harness.search.aim.attempts import Attempt, Rank
 from stormcellar.harness.search.aim.background import BackgroundTries
 from stormcellar.harness.search.aim.cycles import Risk, holds_of
+from stormcellar.harness.search.aim.journey_books import Bookkeeper, Statement, as_gap
 from stormcellar.harness.search.aim.observations import (
     SLACK_NS,
     Observation,
@@ -86,6 +91,10 @@ class JourneyPlanner(Planner):
         """What has been planned, by its statements alone."""
         self._working: set[str] = set()
         """The nodes that were seen to run a job."""
+        self._unobserved: list[Look] = []
+        self._has_all_pairs = False
+        self._unreadable: dict[str, str] = {}
+        """For each database, why some of the traffic to it could not be read."""
 
     @classmethod
     def of(cls, workload: Workload, plan: Plan, allowed: Allowed) -> Self | None:
@@ -109,6 +118,7 @@ class JourneyPlanner(Planner):
 
     def use(self, survey: Survey) -> None:
         self._survey, self.is_ready = survey, True
+        self._unreadable = {write.receiver: write.unreadable for write in survey.writes if write.unreadable}
         self.pace = Pace(
             round(survey.pause_s * 1e9) + SLACK_NS // 6, COLD_NS, rest_ns=round(survey.rest_s * 1e9)
         )
@@ -118,7 +128,12 @@ class JourneyPlanner(Planner):
     def begin(self) -> None:
         for number, request in enumerate(self._survey.requests, 1):
             if request.repeats:
-                self.add(_look(number, [], [number, number] if request.writes else [number]))
+                self.add(_look(number, [], [number, number] if self._may_write(number) else [number]))
+
+    def add(self, task: Look | Attempt, place: int = 0) -> None:
+        if isinstance(task, Look):
+            self._unobserved.append(task)
+        super().add(task, place)
 
     def begin_near(self, operations: Sequence[Op]) -> None:
         own = [Op(process=0, f=op.f, key=op.key) for op in operations if op.f in ("restore", "request")]
@@ -128,6 +143,7 @@ class JourneyPlanner(Planner):
     def learn(self, look: Look, seen: Sequence[Observation]) -> None:
         if len(seen) < len(look.operations):
             return
+        self._unobserved = [other for other in self._unobserved if other is not look]
         self._working.update(step.name.sender for each in seen for step in each.of_jobs if step.changes)
         own = list(map(self._labelled, for_any_worker(seen, self._workload.parts.workers)[look.needed :]))
         number = number_of(own[0].op)
@@ -138,6 +154,9 @@ class JourneyPlanner(Planner):
             self._add_holds(look, *own)
 
     def follow_up(self, task: Look | Attempt, tried: Tried) -> None:
+        for step in tried.recording.steps:
+            if step.receiver in self._workload.parts.servers and (why := why_unreadable(step)):
+                self._unreadable.setdefault(step.receiver, why)
         self._of_workers.follow_up(task, tried)
         if isinstance(task, Attempt) and (probe := self._overlap.learn(task, tried)):
             self.add(probe)
@@ -147,12 +166,13 @@ class JourneyPlanner(Planner):
 
     def add_last_attempts(self) -> None:
         """Plans each pair that conflicts, the neighbors first, and a restart after the whole journey."""
+        self._has_all_pairs = True
         pairs = combinations(sorted(self._alone), 2) if "holds" in self.allowed.parts else ()
         for first, second in sorted(pairs, key=lambda pair: pair[1] - pair[0]):
             one, other = self._alone[first], self._alone[second]
             requests = self._request(first), self._request(second)
             theirs = [*other.own, *other.of_jobs]
-            if not any(request.writes for request in requests):
+            if not (self._may_write(first) or self._may_write(second)):
                 continue
             if any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
                 may_write = all(request.works or request.may_be_refused for request in requests)
@@ -243,14 +263,23 @@ class JourneyPlanner(Planner):
     def _add_other_places(self, look: Look, first: Observation, second: Observation) -> None:
         """A pair needs contents in which each of its requests works by itself. If the later one does not work
         before the earlier one, they meet where the later one was sent: with the earlier one sent again, and
-        with the earlier one left out."""
+        with the earlier one left out.
+
+        If it sends the same statements in both places, it may still have read other rows, such as the last
+        free seat, or be refused for another reason. So they also meet there, but among the last tries."""
         late, early, base = number_of(first.op), number_of(second.op), number_of(look.operations[0])
         is_first_place = base == early < late and look.needed == 1
-        if is_first_place and first.signature != self._alone.get(late, first).signature:
+        if not is_first_place:
+            return
+        if first.signature != self._alone.get(late, first).signature:
             self._add_pair(late, [], early, late, look.rank)
             between = [number for number in range(early + 1, late) if self._request(number).works]
             if 0 < len(between) <= BETWEEN_MAX:
                 self._add_pair(early, between, early, late, look.rank)
+            return
+        may_write = self._request(late).works or self._request(late).may_be_refused
+        if may_write and any(self._request(number).works for number in range(early, late)):
+            self._add_pair(late, [], early, late, Rank.UNLIKELY)
 
     def _add_each(self, look: Look, attempts: Iterable[Attempt]) -> None:
         requests = tuple([op.key for op in look.operations])
@@ -273,6 +302,14 @@ class JourneyPlanner(Planner):
             return crash.rank
         return Rank.OTHER_STEP if crash.is_likely else Rank.LONG_HOLD
 
+    def _may_write(self, number: int) -> bool:
+        """A request that deletes rows and inserts them again changes nothing by itself, but its twin may."""
+        compared = self._workload.parts.compared
+        return self._request(number).writes or any(
+            write.request == number and write.is_own and write.receiver in compared and not write.is_empty
+            for write in self._survey.writes
+        )
+
     def _request(self, number: int) -> RequestSummary:
         return self._survey.requests[number - 1]
 
@@ -281,8 +318,19 @@ class JourneyPlanner(Planner):
     def requests(self) -> list[str]:
         return [f"{request.title} ({request.status})" for request in self._survey.requests]
 
+    def counted(self) -> Collection[str]:
+        if self._unreadable:
+            return ()
+        untested = {number for number, request in enumerate(self._survey.requests, 1) if request.lost}
+        untested.update(write.request for write in self._survey.writes if write.is_own and write.routine)
+        return {
+            digest
+            for digest, attempt in self.attempts.items()
+            if digest in self.covered and untested.isdisjoint(_numbers(attempt))
+        }
+
     def gaps(self) -> list[str]:
-        requests, gaps = self._survey.requests, []
+        requests, gaps = self._survey.requests, list(map(as_gap, dict.fromkeys(self._obstacles())))
         writing, refused = list(filter(means_to_write, requests)), only_refused(requests, self._alone)
         is_observed = all(number in self._alone for number, own in enumerate(requests, 1) if own.repeats)
         if requests and not any(request.works for request in requests) and not refused:
@@ -295,32 +343,105 @@ class JourneyPlanner(Planner):
                 f"{len(refused)} of {counted(len(writing), 'writing request')} went to routes that never "
                 f"worked, as after a failed login: {_with_statuses(refused)}"
             )
-        untried = self._untried()
-        if unrepeated := [request for request in untried if not request.repeats]:
-            gaps.append(
-                f"{_routes(unrepeated)} worked, but got another status when sent again, so it had no try; "
-                "the application may keep state in its memory or in files, such as a one-time token"
-            )
-        if late := [request for request in untried if request.repeats]:
-            gaps.append(f"{_routes(late)} worked, but had no try that could be judged")
+        if untried := self._untried():
+            gaps.append(f"{_routes(untried)} worked, but had no try that could be judged")
         return [*gaps, *self._overlap.gaps()]
 
+    def _obstacles(self) -> Iterator[Entry]:
+        """What has kept the search from the journey's work, however long it runs."""
+        survey = self._survey
+        for database, why in self._unreadable.items():
+            yield entries.unreadable(database, why)
+        fakes = {*self._workload.parts.mails, *self._workload.parts.calls}
+        if not survey.writes and any({*request.tables} - fakes for request in survey.requests):
+            yield entries.UNSEEN
+        for request in survey.requests:
+            if request.works and not request.repeats:
+                yield entries.unrepeated(request.route)
+            elif request.repeats and request.lost:
+                yield entries.lost(request.route, request.lost)
+        steps = [step for seen in self._alone.values() for step in seen.of_jobs]
+        observed = {access.name for step in steps for access in step.footprint.writes if access.changes}
+        if lost := sorted({*survey.lost_by_jobs} - observed):  # the others were only late in the survey
+            yield entries.lost("a job", lost)
+        if survey.writes and all(write.routine and not write.is_in_transaction for write in survey.writes):
+            yield from (entries.unholdable(write.routine) for write in survey.writes)
+
     def _untried(self) -> list[RequestSummary]:
-        """The working requests of routes without a covered try, unless the user has skipped all their
-        tries."""
-        waiting, tried = set[int](), set[int]()
+        """The working requests without a covered try, unless the user has skipped all their tries. If the
+        user's limit has ended the search before a request's turn, one of the same route is enough to pass,
+        but the books show its writes as not searched."""
+        uncovered, tried = set[int](), set[int]()
         for digest, attempt in self.attempts.items():
-            if attempt.only_observes:
-                continue
-            numbers = [number_of(op) for op in attempt.draft.operations if op.f == "request"][-2:]
-            (tried if digest in self.covered else waiting).update(numbers)
-        skipped = self._alone.keys() - waiting - tried
-        done = {self._request(number).route for number in tried | skipped}
-        return [request for request in self._survey.requests if request.works and request.route not in done]
+            if not attempt.only_observes:
+                (tried if digest in self.covered else uncovered).update(_numbers(attempt))
+        done = tried | (self._alone.keys() - uncovered)
+        routes = {self._request(number).route for number in done}
+        waiting = {number for task in self.waiting() for number in _numbers(task)}
+        return [
+            request
+            for number, request in enumerate(self._survey.requests, 1)
+            if request.works and request.repeats and number not in done
+            if not (number in waiting and request.route in routes)
+        ]
+
+    def books(self) -> Books | None:
+        if not self.is_ready:
+            return None
+        of_requests, of_idle = (
+            defaultdict[int, list[Look | Attempt]](list),
+            defaultdict[Statement, list[Look | Attempt]](list),
+        )
+        attempts = [
+            each for each in self.attempts.values() if each.rank != Rank.THREADS and not each.only_observes
+        ]
+        tasks: list[Look | Attempt] = [*self._unobserved, *attempts]
+        for task in tasks:
+            for number in _numbers(task):
+                of_requests[number].append(task)
+        for attempt in filter(_has_hold, attempts):
+            step = next(turn.step for turn in attempt.draft.turns if turn.step)
+            of_idle[step.receiver, step.shape].append(attempt)
+        waiting = set(map(id, self.waiting()))
+        numbers = range(1, len(self._survey.requests) + 1)
+        return Bookkeeper(
+            self._survey,
+            self._alone,
+            {number: self._entry_of(number, of_requests[number], waiting) for number in numbers},
+            self._routine.changes if self._routine else (),
+            {statement: self._progress(own, waiting) for statement, own in of_idle.items()},
+            self._workload.parts.compared,
+            self._workload.journey.options.ignore,
+        ).books()
+
+    def _entry_of(self, number: int, tasks: Sequence[Look | Attempt], waiting: Collection[int]) -> Entry:
+        """The state of a request's writes. `tasks` are its attempts, and its looks that are still missing."""
+        request = self._request(number)
+        if not request.repeats:
+            return entries.unrepeated(request.route)
+        if request.lost:
+            return entries.lost(request.route, request.lost)
+        if number not in self._alone and not tasks:  # the search only tries earlier findings
+            return entries.LEFT
+        progress = self._progress(tasks, waiting)
+        if progress != entries.SEARCHED or any(map(_has_hold, tasks)):
+            return progress
+        return entries.NO_HOLD if self._may_write(number) else entries.NO_CHANGE
+
+    def _progress(self, tasks: Sequence[Look | Attempt], waiting: Collection[int]) -> Entry:
+        """`waiting` has the identities of the tasks that were never played."""
+        if not {"twins", "holds"} <= {*self.allowed.parts}:
+            return entries.SKIPPED
+        if self._overlap.gaps():
+            return entries.ONE_AT_A_TIME
+        left = [task for task in tasks if isinstance(task, Look) or task.digest not in self.covered]
+        if any(id(task) not in waiting for task in left):
+            return entries.UNREACHED
+        return entries.LEFT if left or not self._has_all_pairs else entries.SEARCHED
 
     def notes(self) -> list[str]:
         requests, notes = self._survey.requests, self._overlap.notes()
-        if unrepeated := [request for request in requests if not request.repeats]:
+        if unrepeated := [request for request in requests if not (request.repeats or request.works)]:
             notes.append(
                 f"{counted(len(unrepeated), 'request')} got another status when sent again, and so had no "
                 f"tries: {_routes(unrepeated)}"
@@ -422,6 +543,16 @@ def _look(base: int, between: Sequence[int], numbers: Sequence[int]) -> Look:
     sent = [*between, *numbers]
     keys = [f"{number}b" if number in sent[:at] else str(number) for at, number in enumerate(sent)]
     return Look([_restore(base), *(Op(process=0, f="request", key=key) for key in keys)], 1 + len(between))
+
+
+def _numbers(task: Look | Attempt) -> set[int]:
+    """The requests that a task is about. Any earlier ones only prepare them."""
+    operations = task.operations if isinstance(task, Look) else task.draft.operations
+    return {number_of(op) for op in [op for op in operations if op.f == "request"][-2:]}
+
+
+def _has_hold(task: Look | Attempt) -> bool:
+    return isinstance(task, Attempt) and task.part != "steps" and any(turn.step for turn in task.draft.turns)
 
 
 def _routes(requests: Iterable[RequestSummary]) -> str:

@@ -16,6 +16,7 @@ from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.definitions.journey.accepted import Addition
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.one_run.report.books import Books
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.search.aim.attempts import Attempt, Part, Rank
 from stormcellar.harness.search.aim.observations import Background, Observation, Pace
@@ -104,6 +105,10 @@ class Planner(ABC):
         """What the next command gets as `covered`, if it continues these tries."""
         return self.covered
 
+    def counted(self) -> Collection[str]:
+        """Those of the `covered` attempts that have tested what they were meant to."""
+        return self.covered
+
     def notes(self) -> Sequence[Note | str]:
         """What the user should know about the reach of the aimed tries."""
         return []
@@ -116,6 +121,10 @@ class Planner(ABC):
     def gaps(self) -> list[str]:
         """The reasons why a search without a failure is vacuous, given what is `covered`."""
         return []
+
+    def books(self) -> Books | None:
+        """What has become of each write, if the operations were recorded."""
+        return None
 
     def is_minimal(self, case: Case) -> bool:
         """Whether shrinking could take nothing away from a try."""

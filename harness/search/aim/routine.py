@@ -24,17 +24,18 @@ RESTORE_NS: Final = 500_000_000
 
 
 class Routine:
-    """Takes the steps that nodes have sent before the first operation of an `idle` try."""
+    """Takes the steps that nodes have sent before the first operation of an `idle` try. `changes` has one of
+    each kind that writes."""
 
     def __init__(self, idle: Tried) -> None:
         self._idle_ns = idle.history[0].time
-        self._changes = [step for step in distinct_steps(idle, 0, self._idle_ns) if step.changes]
+        self.changes = [step for step in distinct_steps(idle, 0, self._idle_ns) if step.changes]
         self._counts = Counter(replace(name, number=0) for _, name in idle.names.of_requests.values())
 
     def holds(self, seen: Observation, stores: Collection[str]) -> Iterator[Attempt]:
         """The request runs while a periodic job waits before one of its changes in these `stores`."""
         written = [step for step in seen.own if step.changes]
-        for step in self._changes:
+        for step in self.changes:
             if step.name.receiver in stores and step.meets(written):
                 draft, held = seen.prepared(), self._later(step)
                 draft.reach("sent", held, self._wait_ns)
@@ -49,7 +50,7 @@ class Routine:
     def crashes(self, with_jobs: Sequence[Observation]) -> Iterator[Attempt]:
         """A node crashes after each lasting change, such as taking a lock. A request with a job then shows
         whether it still works. The crash after a poll that has found nothing would only be a restart."""
-        for step in self._changes:
+        for step in self.changes:
             if with_jobs and "crash" in failures_of(step) and self._has_changed_something(step):
                 seen = max(with_jobs, key=lambda seen: step.meets(seen.steps))
                 draft, subject = seen.prepared(), ("routine", step.kind)
@@ -60,7 +61,7 @@ class Routine:
     def _has_changed_something(self, step: Seen) -> bool:
         if not step.commits_changes:
             return not step.step.is_empty
-        committed = [other for other in self._changes if other.step.connection == step.step.connection]
+        committed = [other for other in self.changes if other.step.connection == step.step.connection]
         return any(not (other.commits_changes or other.step.is_empty) for other in committed)
 
     @property

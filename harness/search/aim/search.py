@@ -338,7 +338,7 @@ class AimedTries(Phase[Tried | None]):
         if not planner.is_ready:
             return []
         unseen = [task.subject for task in left if isinstance(task, Look) and task.subject]
-        what = covered(planner.attempts.values(), planner.covered, unseen)
+        what = covered(planner.attempts.values(), planner.counted(), unseen)
         earlier = len(self._earlier & planner.attempts.keys())
         notes: list[Note | str] = [
             Covered(self._observed, what or "no conflict, and no failure of a step", earlier)

@@ -17,6 +17,8 @@ _WRITING: Final = frozenset({"insert", "update", "delete", "merge", "replace", "
 _OPAQUE: Final = re.compile(
     r"\b(execute|truncate|create|alter|drop|lo_\w+|pg_\w*advisory\w*)\b", re.IGNORECASE
 )
+_VERB: Final = re.compile(r"\b(select|perform|insert|update|delete|merge|replace|call)\b", re.IGNORECASE)
+_READING: Final = frozenset({"select", "perform"})
 
 
 class Code(NamedTuple):
@@ -93,6 +95,36 @@ class Catalog:
                 found[use] = Access(*use, is_implied=True)
                 pending += self._caused_by(found[use], called)
         return [found[use] for use in sorted(found)]
+
+    def writing_functions(self, statement: str) -> list[str]:
+        """The functions that a statement calls, and that may change or lock something."""
+        called = dict.fromkeys(name for name, is_call in _names(statement) if is_call)
+        return [
+            name for name in called if any(use == "write" for use, _ in self._of_calls(f'"{name}"(', set()))
+        ]
+
+    def is_one_statement(self, function: str) -> bool:
+        """Whether we know that a function or a procedure has no two statements that use tables."""
+        sources = self._sources("function", function)
+        if not sources or any(source is None or _OPAQUE.search(source) for source in sources):
+            return False
+        return sum(len(_VERB.findall(source or "")) for source in sources) <= 1
+
+    def has_reading_trigger(self, table: str) -> bool:
+        """Whether a change of the table may run a query, and then act on its result."""
+        for source in self._sources("trigger", table):
+            names = {name for name, _ in _names(source or "")}
+            if source is None or (names & _READING and names & self._tables):
+                return True
+        return False
+
+    def _sources(self, kind: str, owner: str) -> list[str | None]:
+        """The owner's code of this kind, and that of all functions which it calls."""
+        found = [code for code in self._code.get(owner, ()) if code.kind == kind]
+        called: set[Code] = set()
+        for code in found:
+            list(self._of_calls(code.source or "", called))
+        return [code.source for code in (*found, *called)]
 
     def _caused_by(self, access: Access, called: set[Code]) -> Iterator[tuple[Use, str]]:
         for part, whole in self._parts:

@@ -73,6 +73,9 @@ def test_race_is_found_and_fixed(project):
     page = (project / "runs/latest/report.html").read_text()
     assert "<ol><li><code>POST /buy (200)</code></li></ol>" in page
 
+    assert "UPDATE items SET stock = ? WHERE id = ?</code></td><td>request 1, POST /buy" in page
+    assert result_of(done)["writes"] == {"searched": 1, "needless": 0, "unsearched": 0}
+
     again = harness(project, *shlex.split(finding["replay"])[1:])
     assert again.returncode == 1, again.stdout + again.stderr
     assert "items.stock" in again.stdout
@@ -80,6 +83,7 @@ def test_race_is_found_and_fixed(project):
     fixed = harness(project, *SEARCH, "--env", "LOCK= FOR UPDATE")
     assert fixed.returncode == 0, fixed.stdout + fixed.stderr
     assert "race: items.stock" in fixed.stdout
+    assert fixed.stdout.endswith("Of 1 write, 1 was searched, 0 need no try, and 0 were not searched.\n")
 
 
 @pytest.mark.real

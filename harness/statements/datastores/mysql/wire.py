@@ -25,8 +25,7 @@ GREETING: Final = re.compile(rb".\0\0\0\x0a\d+\.\d+\.", re.DOTALL)
 ROWS_MAX: Final = 5
 _QUIT, _QUERY, _FIELDS, _CHANGE_USER, _PREPARE, _EXECUTE = 0x01, 0x03, 0x04, 0x11, 0x16, 0x17
 _LONG_DATA, _CLOSE, _FETCH, _RESET, _BULK = 0x18, 0x19, 0x1C, 0x1F, 0xFA
-_UNREADABLE: Final = 1 << 5 | 1 << 11 | 1 << 26
-"""The capabilities of compression and of TLS."""
+_TLS, _COMPRESSION = 1 << 11, 1 << 5 | 1 << 26
 _NO_END_OF_COLUMNS, _OPTIONAL_COLUMNS, _ATTRIBUTES, _CACHED_COLUMNS = 1 << 24, 1 << 25, 1 << 27, 1 << 36
 _LATEST: Final = 0xFFFF_FFFF
 """In MariaDB, the id of the statement that was prepared last."""
@@ -79,8 +78,10 @@ class MySQLWire(Wire):
     def _start(self, payload: Payload) -> Statement:
         usual, _, of_mariadb = payload.number(4), payload.take(24), payload.number(4)
         self._capabilities &= usual | of_mariadb << 32
-        if self._capabilities & _UNREADABLE:
-            raise ValueError("the connection is encrypted or compressed")
+        if self._capabilities & _TLS:
+            raise ValueError("the connection is encrypted")
+        if self._capabilities & _COMPRESSION:
+            raise ValueError("the connection is compressed")
         self._has_started = True
         return self._await(Formality("login"), self._login())
 

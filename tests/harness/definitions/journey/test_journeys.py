@@ -50,6 +50,10 @@ def test_correct_service_is_quiet():
     assert "conflicting pairs" in notes
     assert "no job was tested" not in notes
     assert "not compared" not in notes
+    assert "were not searched, because" not in notes
+    senders = {write.sender for write in result._books.writes if "box_office.py:" in write.place}
+    assert {"request 1, POST /buy/hamlet/a", "a job of request 1, POST /buy/hamlet/a"} <= senders
+    assert result.text.endswith("and 0 were not searched.\n")
 
 
 @simulated

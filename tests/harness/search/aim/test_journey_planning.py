@@ -89,3 +89,18 @@ def test_order_within_a_rank():
     for hold in holds:
         planner.add(hold)
     assert [hold.lines for hold in iter(planner.next, None)] == [*"babc"]
+
+
+def test_pair_also_meets_at_later_rows():
+    """The second request sends the same statements in both places, but may find the last item in its own."""
+    planner = planned(request("POST /a", CHECK, TAKE), request("POST /b", CHECK, TAKE))
+    held = [each for each in planner.attempts.values() if each.subject == ("request 1", "request 2")]
+    assert {(each.draft.operations[0].key, each.rank is Rank.UNLIKELY) for each in held} == {
+        ("1h", False),
+        ("2h", True),
+    }
+
+
+def test_same_route_is_no_substitute():
+    planner = planned(request("POST /a", CHECK, TAKE), request("POST /a", CHECK, TAKE, repeats=False))
+    assert "another status" in planner.gaps()[0]
