@@ -188,7 +188,7 @@ class Matcher:
     def _of_generated(self, path: Path, got: str, samples: tuple[str, ...]) -> Match:
         """A number may vary in its last digits only, as the tokens of a bucket do that fills with time."""
         bindings = self._bindings(path, got, samples)
-        is_checked = any(binding.source for binding in bindings) or times.TIME.fullmatch(samples[0])
+        is_checked = any(binding.source for binding in bindings) or bool(times.TIME.fullmatch(samples[0]))
         number, *others = map(_number_of, (got, *samples))
         if all(map(math.isfinite, (number, *others))):
             is_tight = max(others) - min(others) <= TIGHT * min(map(abs, others))

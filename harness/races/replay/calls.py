@@ -208,8 +208,13 @@ def _read_again(user: Any, key: str | None) -> Any:
 
 
 def _of_django(response: Any) -> Response:
-    cookies = [("Set-Cookie", cookie.OutputString()) for cookie in response.cookies.values()]
-    return Response(response.status_code, (*response.items(), *cookies), b"".join(response))
+    """Sessions are not compared, so the flash messages that Django keeps there become a cookie, too."""
+    cookies = [cookie.OutputString() for cookie in response.cookies.values()]
+    request = getattr(response, "wsgi_request", None) or getattr(response, "asgi_request", None)
+    if flashes := getattr(getattr(request, "_messages", None), "_queued_messages", None):
+        cookies.append(f"flash={quote(' '.join(map(str, flashes)))}")
+    headers = (*response.items(), *(("Set-Cookie", cookie) for cookie in cookies))
+    return Response(response.status_code, headers, b"".join(response))
 
 
 def _variable(header: str) -> str:

@@ -1,0 +1,53 @@
+"""A race that the search has seen keeps the command from passing until it is ruled out."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from stormcellar.checkers.serial.findings import Harm, Judged, Undecided
+from stormcellar.harness.races.output import Output
+from stormcellar.harness.races.proofs import NotJudged, Prover
+from stormcellar.harness.races.results import Symptom
+from stormcellar.harness.races.search import update_ledger
+from stormcellar.harness.search.ledger import Ledger
+from tests.harness.races.test_planning import TRIED, result_of_views, result_with
+
+
+def played(crash=None):
+    solo = SimpleNamespace(operation=SimpleNamespace(route="a"))
+    return SimpleNamespace(facts=SimpleNamespace(crash=crash), requests=[solo])
+
+
+def runner(guess, proof):
+    return SimpleNamespace(guess=lambda: guess, prove=lambda: proof)
+
+
+@pytest.mark.parametrize(("crash", "exit_code"), [(None, 5), ("a crash", 0)])
+def test_undecided_overlap_cannot_pass(tmp_path, crash, exit_code):
+    result, doubt = result_of_views(tmp_path, TRIED, TRIED), Undecided("it varies")
+    prover, searched = Prover(lambda _: False, False), next(iter(result.results.values()))
+    with pytest.raises(NotJudged):
+        prover.symptoms(runner(doubt, doubt), played(crash), searched, "try")
+    assert result.exit_code == exit_code
+    assert ("No race was found" in "".join(Output(result, "pytest").lines())) == (exit_code == 0)
+    prover.symptoms(runner(doubt, Judged(uncompared=("cards.secret",))), played(crash), searched, "try")
+    assert result.exit_code == 0
+    assert "Not compared: cards.secret" in "".join(Output(result, "pytest").lines())
+
+
+def test_symptom_without_cover_cannot_pass(tmp_path):
+    result = result_with(tmp_path)
+    [searched] = result.results.values()
+    searched.tries = 2
+    searched.unproved["try"] = [Symptom("race", ("credit",), "save()", "buy", Harm.LOST_CHANGE)]
+    result.forget_unproved()
+    assert result.exit_code == 5
+
+
+@pytest.mark.parametrize(("left", "exit_code"), [(["place"], 5), ([], 0)])
+def test_earlier_race_needs_its_tries(tmp_path, left, exit_code):
+    ledger, later = Ledger(tmp_path / "race"), result_with(tmp_path)
+    update_ledger(ledger, result_with(tmp_path, "credit"))
+    next(iter(later.results.values())).left = left
+    update_ledger(ledger, later)
+    assert later.exit_code == exit_code
