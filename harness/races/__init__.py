@@ -3,11 +3,18 @@
 Read `plugin.py` first, and then `search.py`. docs/ARCHITECTURE.md follows one pair of requests through this
 package, and docs/design/races.md gives the reasons.
 
-Beside the tests, which run as usual:
+In the process of the tests, which run as usual, and may have none of our dependencies:
 
 plugin      the hooks of pytest; `stormcellar.django_runner` is the same for `manage.py test`
+flags       its options on the command line
+lending     what `harness races` lends to a project that has not installed us, with `private_sqlglot`
 operations  notes each request with the tables that it uses
 senders     tells the tests' set-up from the other writes outside of requests
+handover    passes all that to the search, and waits for its summary
+
+In Stormcellar's own Python:
+
+search_process   the other end of the handover
 pairs       orders the pairs of requests that can overlap, and divides them into batches
 search      starts the loop for the pairs with tries left (`memory`, `code`), and keeps the ledger
 phase       gives the loop its jobs and suspects from a `batch_process` (`results`), and decides when to stop
@@ -15,6 +22,7 @@ kept_database   keeps the migrated database for the next batch and the next comm
 books       decides what has become of each write
 options, verdict   what the user has asked for, and what the search has found
 output, coverage   the words for the findings, and for what was covered
+repetition  the command that repeats a finding
 
 In the sandbox of a batch:
 

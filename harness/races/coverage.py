@@ -38,7 +38,7 @@ OTHER_FATES: Final[dict[Fate, tuple[str, str]]] = {
     "waiting": ("was not reached", "were not reached"),
 }
 """The words for one pair and for several."""
-RUNNER: Final = "python manage.py test --testrunner stormcellar.django_runner.Races"
+RUNNER: Final = "harness races python manage.py test"
 
 
 class Coverage:

@@ -47,7 +47,8 @@ def copy_of(example, folder):
 def call(command, folder, **variables):
     program, *arguments = command.split()
     words = [Path(sys.executable).with_name(program), *arguments]
-    env = os.environ | {"COLUMNS": "110"} | variables
+    path = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    env = os.environ | {"COLUMNS": "110", "PATH": path} | variables
     return subprocess.run(words, cwd=folder, env=env, capture_output=True, text=True, check=False)
 
 
@@ -66,7 +67,7 @@ def without_figures(text):
     return re.sub(r"\d[\d,.]*", "N", " ".join(text.split()))
 
 
-@pytest.mark.parametrize(("program", "code"), [("pytest", 1), ("harness", 0)])
+@pytest.mark.parametrize(("program", "code"), [("harness races", 1), ("harness run", 0)])
 def test_readme_shows_real_output(program, code, tmp_path):
     readme = (ROOT / "README.md").read_text()
     (block,) = re.findall(rf"^```console\n\$ ({program} .*?)^```", readme, re.M | re.S)

@@ -296,8 +296,12 @@ def test_broken():
     raise ConnectionError("no Redis")
 """
 WITHOUT_SANDBOX = """
-from stormcellar.harness.races import search
-search.why_no_sandbox = lambda root: "it needs Linux"
+from stormcellar.harness.statements.drivers.imports import after_import
+
+def hide(search):
+    search.why_no_sandbox = lambda root: "it needs Linux"
+
+after_import("stormcellar.harness.races.search", hide)
 """
 
 
@@ -529,8 +533,8 @@ def test_tests_run_only_once() -> None:
     """Without the sandbox, we can see what has run, and that it has stayed away from the user's database."""
     copy("counters")
     Path("test_once.py").write_text(FOR_ONE_RUN)
-    Path("unprotected.py").write_text(WITHOUT_SANDBOX)
-    output = run("python -m pytest -p unprotected --races-once --junitxml junit.xml", 1, BUG="1")
+    Path("sitecustomize.py").write_text(WITHOUT_SANDBOX)
+    output = run("python -m pytest --races-once --junitxml junit.xml", 1, BUG="1", PYTHONPATH=os.getcwd())
     assert Path("events").read_text().split() == ["import", "visit", "broken"]
     assert "value is 1 instead of 2" in output
     assert "Not checked: whether your tests pass" in output
@@ -577,4 +581,4 @@ def test_uncollected_django_tests_have_remedy() -> None:
     copy("cinema")
     output = run("python -m pytest --races", 5, PYTEST_ADDOPTS="-p stormcellar.harness.pytest_plugin")
     assert "no test has run" in output
-    assert "python manage.py test --testrunner stormcellar.django_runner.Races" in output
+    assert "harness races python manage.py test" in output
