@@ -104,6 +104,11 @@ class Redirection:
                 self._files[name] = file
         options.pop("connect_args", None)
         driver = self._private.driver(is_async).lower().replace("sqlite3", "pysqlite")
+        if not driver:  # with `--races-once`, nobody knew before that the engine is asynchronous
+            raise ImportError(
+                f"the search for races needs a driver for {self._private.title}: "
+                f"{self._private.driver_advice}, or name another database with --races-db"
+            )
         if self._private.name == "sqlite":
             name = str(self._private.folder / f"{name}.sqlite3")
         return url.create(f"{self._private.name}+{driver}", database=name)
