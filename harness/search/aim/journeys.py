@@ -20,6 +20,7 @@ from stormcellar.checkers.operations import counted
 from stormcellar.checkers.serial.findings import Harm, SerialAnomaly
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.interleaving.turns import StepName
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
 from stormcellar.harness.definitions.journey.accepted import Addition, additions, advice_on
 from stormcellar.harness.definitions.journey.checker import (
@@ -69,6 +70,8 @@ LATE: Final = {True: Rank.PAIR, False: Rank.LONG_HOLD}
 LAST_PLACE: Final = 1_000
 CRASHES_MAX: Final = 2
 """The most attempts of one job that are interrupted. A correct queue may give a job up after three."""
+
+Task = Look | Attempt
 
 
 class JourneyPlanner(Planner):
@@ -130,7 +133,7 @@ class JourneyPlanner(Planner):
             if request.repeats:
                 self.add(_look(number, [], [number, number] if self._may_write(number) else [number]))
 
-    def add(self, task: Look | Attempt, place: int = 0) -> None:
+    def add(self, task: Task, place: int = 0) -> None:
         if isinstance(task, Look):
             self._unobserved.append(task)
         super().add(task, place)
@@ -153,7 +156,7 @@ class JourneyPlanner(Planner):
         if len(own) == 2:
             self._add_holds(look, *own)
 
-    def follow_up(self, task: Look | Attempt, tried: Tried) -> None:
+    def follow_up(self, task: Task, tried: Tried) -> None:
         for step in tried.recording.steps:
             if step.receiver in self._workload.parts.servers and (why := why_unreadable(step)):
                 self._unreadable.setdefault(step.receiver, why)
@@ -388,20 +391,13 @@ class JourneyPlanner(Planner):
     def books(self) -> Books | None:
         if not self.is_ready:
             return None
-        of_requests, of_idle = (
-            defaultdict[int, list[Look | Attempt]](list),
-            defaultdict[Statement, list[Look | Attempt]](list),
-        )
-        attempts = [
-            each for each in self.attempts.values() if each.rank != Rank.THREADS and not each.only_observes
-        ]
-        tasks: list[Look | Attempt] = [*self._unobserved, *attempts]
-        for task in tasks:
+        of_requests = defaultdict[int, list[Task]](list)
+        of_steps = defaultdict[Statement, list[Task]](list)
+        for task in self._tasks_for_writes():
             for number in _numbers(task):
                 of_requests[number].append(task)
-        for attempt in filter(_has_hold, attempts):
-            step = next(turn.step for turn in attempt.draft.turns if turn.step)
-            of_idle[step.receiver, step.shape].append(attempt)
+            if step := _held_step(task):
+                of_steps[step.receiver, step.shape].append(task)
         waiting = set(map(id, self.waiting()))
         numbers = range(1, len(self._survey.requests) + 1)
         return Bookkeeper(
@@ -409,13 +405,21 @@ class JourneyPlanner(Planner):
             self._alone,
             {number: self._entry_of(number, of_requests[number], waiting) for number in numbers},
             self._routine.changes if self._routine else (),
-            {statement: self._progress(own, waiting) for statement, own in of_idle.items()},
+            {statement: self._progress(own, waiting) for statement, own in of_steps.items()},
             self._workload.parts.compared,
             self._workload.journey.options.ignore,
         ).books()
 
-    def _entry_of(self, number: int, tasks: Sequence[Look | Attempt], waiting: Collection[int]) -> Entry:
-        """The state of a request's writes. `tasks` are its attempts, and its looks that are still missing."""
+    def _tasks_for_writes(self) -> Iterator[Task]:
+        """The looks that are still missing, and all attempts but the stops of threads, which are about
+        variables."""
+        yield from self._unobserved
+        for attempt in self.attempts.values():
+            if attempt.rank != Rank.THREADS and not attempt.only_observes:
+                yield attempt
+
+    def _entry_of(self, number: int, tasks: Sequence[Task], waiting: Collection[int]) -> Entry:
+        """The state of a request's writes, given its `tasks`."""
         request = self._request(number)
         if not request.repeats:
             return entries.unrepeated(request.route)
@@ -424,11 +428,11 @@ class JourneyPlanner(Planner):
         if number not in self._alone and not tasks:  # the search only tries earlier findings
             return entries.LEFT
         progress = self._progress(tasks, waiting)
-        if progress != entries.SEARCHED or any(map(_has_hold, tasks)):
+        if progress != entries.SEARCHED or any(map(_held_step, tasks)):
             return progress
         return entries.NO_HOLD if self._may_write(number) else entries.NO_CHANGE
 
-    def _progress(self, tasks: Sequence[Look | Attempt], waiting: Collection[int]) -> Entry:
+    def _progress(self, tasks: Sequence[Task], waiting: Collection[int]) -> Entry:
         """`waiting` has the identities of the tasks that were never played."""
         if not {"twins", "holds"} <= {*self.allowed.parts}:
             return entries.SKIPPED
@@ -545,14 +549,16 @@ def _look(base: int, between: Sequence[int], numbers: Sequence[int]) -> Look:
     return Look([_restore(base), *(Op(process=0, f="request", key=key) for key in keys)], 1 + len(between))
 
 
-def _numbers(task: Look | Attempt) -> set[int]:
+def _numbers(task: Task) -> set[int]:
     """The requests that a task is about. Any earlier ones only prepare them."""
     operations = task.operations if isinstance(task, Look) else task.draft.operations
     return {number_of(op) for op in [op for op in operations if op.f == "request"][-2:]}
 
 
-def _has_hold(task: Look | Attempt) -> bool:
-    return isinstance(task, Attempt) and task.part != "steps" and any(turn.step for turn in task.draft.turns)
+def _held_step(task: Task) -> StepName | None:
+    if isinstance(task, Look) or task.part == "steps":
+        return None
+    return next((turn.step for turn in task.draft.turns if turn.step), None)
 
 
 def _routes(requests: Iterable[RequestSummary]) -> str:
