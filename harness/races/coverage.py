@@ -15,6 +15,7 @@ from stormcellar.harness.races.code import unwatched_libraries
 from stormcellar.harness.races.options import FOLDER
 from stormcellar.harness.races.pairs import COPIES_MAX
 from stormcellar.harness.races.replay.databases.choice import KINDS
+from stormcellar.harness.races.replay.redis_hook import KEYS
 from stormcellar.harness.races.results import Fate
 from stormcellar.harness.races.verdict import SuiteResult
 
@@ -235,7 +236,10 @@ class Coverage:
         ignored = [name for name in result.options.ignored if name not in unknown]
         columns = sorted({name for searched in result.results.values() for name in searched.uncompared})
         varying = [f"{some_of(columns, len(columns) if is_whole else NAMED_MAX)} (different each time)"]
-        yield f"Not compared: {', '.join([*ignored, *(varying if columns else ()), NEVER_COMPARED])}."
+        uses_redis = any(KEYS in each.reads | each.writes for each in result.suite.operations)
+        expiring = ["expiring keys of Redis (unless no row changes)"] if uses_redis else []
+        parts = [*ignored, *(varying if columns else ()), *expiring, NEVER_COMPARED]
+        yield f"Not compared: {', '.join(parts)}."
         if unknown:
             yield f"--races-ignore had no effect: there is no table or column {' or '.join(sorted(unknown))}."
 

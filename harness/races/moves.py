@@ -308,7 +308,7 @@ def _stored(key: Key, usage: Usage) -> str:
 
 
 def _effects(usage: Usage) -> set[tuple[str, str, str]]:
-    found = set()
+    found = set[tuple[str, str, str]]()
     for change in usage.changes:
         written = [column for column in change.values if has_written(change, column)]
         found.update((change.table, change.kind, column) for column in ("", *written))

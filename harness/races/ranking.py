@@ -115,10 +115,13 @@ def _undoes(seen: Seen, own: SoloRun, other: SoloRun) -> bool:
 
 
 def _crashes(own: SoloRun) -> Iterator[Try]:
-    """Plans the crashes of a request. One before the first change after each commit."""
+    """Plans the crashes of a request. One before the first change after each commit. Taking or releasing a
+    lock in Redis is no change."""
     route, has_committed = own.operation.route, False
+    taking = [seen for seen in own.observation.own if seen.step.uses_keys and "NX" in seen.step.shape]
+    locks = {access.name for seen in taking for access in seen.footprint.accesses}
     for seen in own.observation.own:
-        if not seen.changes:
+        if not seen.changes or any(access.name in locks for access in seen.footprint.accesses):
             continue
         if has_committed:
             kind, of_view = digest_of("crash", route, seen.name, seen.step.origin), digest_of("crash", route)

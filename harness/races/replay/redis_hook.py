@@ -53,7 +53,7 @@ def _hook_connections(module: Any) -> None:
     owner.send_packed_command = send_packed_command
 
 
-def _shapes(packed: object) -> list[str]:
+def _shapes(packed: Any) -> list[str]:
     chunks = packed if isinstance(packed, list | tuple) else [packed]
     with suppress(TypeError, ValueError):  # a test of the client itself may send anything
         return [command.shape for command in RedisWire().request(b"".join(chunks)) if not command.is_chatter]
