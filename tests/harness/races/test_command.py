@@ -16,6 +16,7 @@ import pytest
 
 from stormcellar.harness.races.replay.databases.postgres import PrivatePostgres
 from stormcellar.harness.statements.datastores.postgres.client import PostgresClient
+from tests.support import denying
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("postgres", "mounts")]
 
@@ -295,14 +296,6 @@ def test_broken():
     note("broken")
     raise ConnectionError("no Redis")
 """
-WITHOUT_SANDBOX = """
-from stormcellar.harness.statements.drivers.imports import after_import
-
-def hide(search):
-    search.why_no_sandbox = lambda root: "it needs Linux"
-
-after_import("stormcellar.harness.races.search", hide)
-"""
 
 
 @pytest.fixture(autouse=True)
@@ -533,8 +526,8 @@ def test_tests_run_only_once() -> None:
     """Without the sandbox, we can see what has run, and that it has stayed away from the user's database."""
     copy("counters")
     Path("test_once.py").write_text(FOR_ONE_RUN)
-    Path("sitecustomize.py").write_text(WITHOUT_SANDBOX)
-    output = run("python -m pytest --races-once --junitxml junit.xml", 1, BUG="1", PYTHONPATH=os.getcwd())
+    python = f"python -P {shlex.quote(denying.__file__)} unshare,ptrace"
+    output = run(f"{python} -m pytest --races-once --junitxml junit.xml", 1, BUG="1")
     assert Path("events").read_text().split() == ["import", "visit", "broken"]
     assert "value is 1 instead of 2" in output
     assert "Not checked: whether your tests pass" in output

@@ -14,27 +14,13 @@ import pytest
 
 from stormcellar.harness.races.replay.databases.postgres import PrivatePostgres
 from stormcellar.harness.statements.datastores.postgres.client import PostgresClient
+from tests.support import denying
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux", "postgres")]
 
 NOBODY = 65534
 AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
 READING_ALL = ["--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"]
-DENYING = """
-import ctypes, os, struct, sys
-
-NUMBERS = {"x86_64": {"unshare": 272, "ptrace": 101}, "aarch64": {"unshare": 97, "ptrace": 117}}
-program = [(0x20, 0, 0, 0)]
-for name in sys.argv[1].split():
-    program += [(0x15, 0, 1, NUMBERS[os.uname().machine][name]), (0x06, 0, 0, 0x50001)]
-program += [(0x06, 0, 0, 0x7FFF0000)]
-code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *each) for each in program))
-prctl, zero = ctypes.CDLL(None).prctl, ctypes.c_long(0)
-assert not prctl(38, ctypes.c_long(1), zero, zero, zero)
-assert not prctl(22, ctypes.c_long(2), struct.pack("HP", len(program), ctypes.addressof(code)))
-os.execv(sys.executable, [sys.executable, *sys.argv[2:]])
-"""
-"""Runs Python under a filter of seccomp that refuses the named calls, as Docker's does."""
 
 
 @pytest.fixture
@@ -86,7 +72,17 @@ def search_harmlessly(project: Path, before: list[str], denied: str, has_sandbox
             "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
             "PYTEST_ADDOPTS": "-q -p stormcellar.harness.pytest_plugin -p no:cacheprovider",
         }
-        words = [*before, sys.executable, "-c", DENYING, denied, "-m", "pytest", "--races-once", "harm.py"]
+        words = [
+            *before,
+            sys.executable,
+            "-P",
+            denying.__file__,
+            denied,
+            "-m",
+            "pytest",
+            "--races-once",
+            "harm.py",
+        ]
         done = subprocess.run(words, cwd=project, env=os.environ | variables, capture_output=True, text=True)
         output = done.stdout + done.stderr
         assert done.returncode == 1, output
@@ -121,7 +117,7 @@ def test_root_in_container_is_protected(project: Path) -> None:
 
 
 def test_guard_protects_and_warns(project: Path) -> None:
-    output = search_harmlessly(project, [], denied="unshare ptrace", has_sandbox=False)
+    output = search_harmlessly(project, [], denied="unshare,ptrace", has_sandbox=False)
     last_lines = output.partition("RACE 1")[2]
     assert "NOTHING PROTECTS" in last_lines
     assert "POST /harm, because there is no sandbox here, so its replay may not change media" in last_lines
