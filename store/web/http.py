@@ -37,7 +37,7 @@ PROBES: Final = ("/healthz", "/metrics", "/status")
 HEAD_BYTES_MAX: Final = 16 << 10
 """For a request's target and headers."""
 BODY_BYTES_MAX: Final = VALUE_BYTES_MAX
-CHECKS_CHUNKS: Final = not h11.__version__.startswith(("0.14", "0.15"))
+CHECKS_CHUNKS: Final = not vars(h11)["__version__"].startswith(("0.14", "0.15"))
 """The older versions skip the end of a chunk unread, so they may see another request than a proxy does. We
 allow them because a project that installs Stormcellar for its tests may be bound to one."""
 IDLE_S: Final = 60.0
