@@ -181,7 +181,7 @@ class RecordedSearch:
         requests = self._aimed.planner.requests() if self._aimed else []
         if not (requests or result.cause == COLLISION):
             return result
-        if (books := self._aimed.planner.books()) is not None:
+        if self._aimed is not None and (books := self._aimed.planner.books()) is not None:
             notes_by_reason = notes_on(books).items()
             new = [note for reason, note in notes_by_reason if reason not in result.verdict.summary]
             result = with_notes(replace(result, _books=books), *new)
