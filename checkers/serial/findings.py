@@ -123,14 +123,16 @@ def _errors_of(difference: Difference) -> Iterator[tuple[str, str]]:
         yield from ((name, name) for name in difference.names)
     for mismatch in difference.mismatches:
         column = f"{difference.table}.{mismatch.path[1]}"
-        yield column, f"{column} {_kind_of_error(mismatch, is_new_row=not difference.key)}"
+        yield column, f"{column} {_kind_of_error(difference, mismatch)}"
 
 
-def _kind_of_error(mismatch: Mismatch, is_new_row: bool) -> str:
-    """An id is a number, but which of two is the higher one is chance."""
-    is_id = bool(_ID.search(mismatch.path[-1]))
-    if is_id or not (NUMBER.fullmatch(mismatch.got) and NUMBER.fullmatch(mismatch.expected)):
-        return "wrong" if is_new_row else "overwritten"
+def _kind_of_error(difference: Difference, mismatch: Mismatch) -> str:
+    """Only an amount is too high or too low. Of two ids, or two numbers within a text, that is chance."""
+    _, column, *keys = mismatch.path
+    is_whole = bool(keys) or difference.got.get(column, mismatch.got) == mismatch.got
+    are_numbers = NUMBER.fullmatch(mismatch.got) and NUMBER.fullmatch(mismatch.expected)
+    if not (is_whole and are_numbers) or _ID.search(mismatch.path[-1]):
+        return "overwritten" if difference.key else "wrong"
     return "too high" if float(mismatch.got) > float(mismatch.expected) else "too low"
 
 

@@ -29,12 +29,12 @@ from stormcellar.harness.one_run.report.explanation.patterns import HALF_DONE
 from stormcellar.harness.one_run.report.explanation.rows import contradiction
 from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene
 from stormcellar.harness.one_run.report.explanation.value import Explanation
-from stormcellar.harness.races.functions import deciding_functions, short_stack
+from stormcellar.harness.races.functions import deciding_function, short_stack, writing_functions
 from stormcellar.harness.races.replay.replays import Execution
 from stormcellar.harness.races.results import Finding, Kind, Party, Symptom
 from stormcellar.harness.races.setups import SoloRun
 from stormcellar.harness.statements.footprints import footprint
-from stormcellar.harness.statements.helpers import is_decided_at_origin
+from stormcellar.harness.statements.helpers import knows_statement
 from stormcellar.harness.statements.recording import Recording
 from stormcellar.harness.statements.step import Step
 
@@ -79,9 +79,7 @@ class Blamed:
         self._model = ""
         if self._stale and self._stale.own and self._stale.is_of_own_row and self._table in finding.tables:
             self._model = played.executions[self._at].models.get(self._stale.own.step, "")
-        read = self._stale.read.step if self._stale else None
-        self._functions = deciding_functions(read, self._act(), self.route)
-        function = " > ".join(self._functions)
+        function = writing_functions(self._act(), self.route)
         names = [
             Name(as_line(f"{self.kind}: {error} in {function}"), f"{self.kind}: {subject} in {self.route}")
             for subject, error in self._errors()
@@ -101,8 +99,8 @@ class Blamed:
         played, stale = self._played, self._stale
         steps = [execution.held for execution in played.executions]
         if stale:
-            own = stale.own if stale.own and is_decided_at_origin(stale.own.step) else stale.read
-            steps[self._at] = own.step
+            own = (stale.own or stale.read).step
+            steps[self._at] = own if knows_statement(own.origin, own) else stale.read.step
             steps[1 - self._at] = stale.change.step
         parties = [
             Party(_title(solo), execution.status, solo.operation.id.test, place_of(step), short_stack(step))
@@ -172,7 +170,9 @@ class Blamed:
             return ""
         if self._model:
             return f"save() of {self._model}"
-        return f"stale read of {self._table} at {place_of(self._stale.read.step)} for {self._functions[0]}"
+        read = self._stale.read.step
+        function = deciding_function(read, self._act()) or self.route
+        return f"stale read of {self._table} at {place_of(read)} for {function}"
 
     def _difference(self) -> str:
         """The most telling one."""

@@ -6,25 +6,32 @@ from collections.abc import Sequence
 from typing import Final
 
 from stormcellar.harness.one_run.analysis.node_errors import short_path
-from stormcellar.harness.statements.helpers import function_of, is_decided_at_origin, stack_of
+from stormcellar.harness.statements.helpers import function_of, knows_statement, stack_of
 from stormcellar.harness.statements.source_lines import module_of
 from stormcellar.harness.statements.step import Origin, Step
 
 STACK_MAX: Final = 4
 
 
-def deciding_functions(read: Step | None, write: Step | None, route: str) -> list[str]:
-    """The way from the function that has both read and written down to the write. It is usually one function.
+def writing_functions(write: Step | None, route: str) -> str:
+    """The functions through which a write has passed, of those that know its table or its columns. That is
+    usually one function, and never more than the two outermost and the innermost.
 
-    Neither end would do alone. A dispatcher may read the row for all of its operations, and all operations
+    One end alone would not do. A dispatcher may read the row for all of its operations, and all operations
     may write through one setter. If no function knows the write, the route has to tell the views apart."""
-    if write is None or not is_decided_at_origin(write):
-        lines = [step.origin for step in (read, write) if step and step.origin]
-        return [f"{' and '.join(_names(lines)) or 'the view'} of {route}"]
-    writers = stack_of(write)
-    readers = set(map(function_of, stack_of(read or write)))
-    shared = [depth for depth, line in enumerate(writers) if function_of(line) in readers]
-    return _names(writers[min(shared, default=len(writers)) :: -1])
+    if write is None or write.origin is None:
+        return f"the view of {route}"
+    lines = [line for line in reversed(stack_of(write)) if knows_statement(line, write)]
+    if not lines:
+        return f"{function_of(write.origin)} for {route}"
+    return " > ".join(_names([*lines[:2], lines[-1]]))
+
+
+def deciding_function(read: Step, write: Step | None) -> str:
+    """The innermost function that has both read and written, if there is one."""
+    readers = set(map(function_of, stack_of(read)))
+    writers = map(function_of, stack_of(write) if write else ())
+    return next((function for function in writers if function in readers), "")
 
 
 def short_stack(step: Step | None) -> tuple[str, ...]:

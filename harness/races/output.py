@@ -99,6 +99,8 @@ class Output:
         for number, (found, names) in enumerate(self._result.newly_accepted, 1):
             head, *rest = self.block([found])
             yield from (f"ACCEPTED {number}: {head}", *rest)
+            details = [line.strip() for line in found.explanation.assertion if line.startswith(" ")]
+            yield from (f"  also: {one_line(line)}" for line in details if line not in found.difference)
             yield from (f"  name: {one_line(name)}" for name in names)
 
     def _unmatched(self, most: int) -> Iterator[str]:

@@ -29,7 +29,7 @@ def skip_helpers(steps: Sequence[Step]) -> None:
         if step.origin is None or not step.callers:
             continue
         lines = [line for line in stack_of(step) if not _passes_on(line)] or [step.callers[-1]]
-        knowing = [line for line in lines if _knows_statement(line, step)]
+        knowing = [line for line in lines if knows_statement(line, step)]
         quiet = [line for line in lines if (line.file, line.function) not in busy]
         likely = [line for line in quiet if _may_decide(line, step, nouns)]
         deciding = (knowing or likely or lines[-1:])[0]
@@ -46,9 +46,10 @@ def is_wrapper(line: Origin) -> bool:
     return source is not None and source.is_wrapper
 
 
-def is_decided_at_origin(step: Step) -> bool:
-    """False if no function on its stack knows the statement, as when a framework commits after the view."""
-    return step.origin is not None and _knows_statement(step.origin, step)
+def knows_statement(line: Origin | None, step: Step) -> bool:
+    """Whether the line's function names a table or a column of the step."""
+    source = source_line(line) if line and step.uses_tables else None
+    return source is not None and source.knows_statement(step.shape)
 
 
 def function_of(line: Origin) -> str:
@@ -60,11 +61,6 @@ def function_of(line: Origin) -> str:
 def _passes_on(line: Origin) -> bool:
     source = source_line(line)
     return source is not None and source.passes_on
-
-
-def _knows_statement(line: Origin, step: Step) -> bool:
-    source = source_line(line)
-    return step.uses_tables and source is not None and source.knows_statement(step.shape)
 
 
 def _may_decide(line: Origin, step: Step, nouns: Collection[str]) -> bool:
