@@ -89,11 +89,9 @@ class FirstStart(ABC):
         return [node.name for node in sorted(programs, key=lambda node: not database.listens(node))]
 
     def _account(self, failed: NodeExited) -> str:
-        """A server's last line often only says that it gives up, so the first exception is added."""
+        """A server's last line often only says that it gives up, so its first exception says more."""
         exceptions = exceptions_in((self._logs / f"{failed.node}.log").read_text(errors="replace"))
-        if exceptions and exceptions[0] not in failed.account:
-            return f"{failed.account} (its first exception was {exceptions[0]})"
-        return failed.account
+        return f"{failed.node} exited after {exceptions[0]}" if exceptions else failed.account
 
     async def _start_in_turn(self, programs: Sequence[str], worker_s: float) -> None:
         """Raises `ClusterError` if a program exits even so."""

@@ -141,7 +141,12 @@ class JourneyWorkload(Workload):
         function = self.journey.function
         values = {**service_values.get()(), "node": self._proxy.node, "set_up": self._recorder.setting_up()}
         asked = [name for name in inspect.signature(function).parameters if name in OWN_PARAMETERS]
-        return function(**{name: values[name] for name in (*asked, *self.journey.of_service)})
+        try:
+            return function(**{name: values[name] for name in (*asked, *self.journey.of_service)})
+        except UnusableStep as failure:
+            for error in self._proxy.errors:
+                raise UnusableStep(f"{failure}; a request had got the status 502 for {error!r}") from error
+            raise
 
     def _survey(self, node: Node) -> None:
         """Ends with a pause, so that a try's timestamps differ from those of the recording."""

@@ -17,7 +17,7 @@ def load_plugins():
 
 if sys.argv[1] != "start":
     server = socket.create_server((sys.argv[2], int(sys.argv[3])))
-    while not server.accept()[0].recv(1):
+    while not (connection := server.accept()[0]).recv(1):
         pass
 load_plugins()
 """
