@@ -9,6 +9,8 @@ from typing import Final
 
 TRIES_PER_SUSPECT: Final = 5
 """About this many tries repeat a suspect on a running cluster, and test its explanation."""
+START_MARGIN: Final = 1.5
+"""A start may take this many times as long as the slowest one so far, because the machine's load changes."""
 
 
 class OutOfTime(Exception):
@@ -31,7 +33,7 @@ class TimeLimit:
 
     def note_job(self, seconds: float, has_started: bool) -> None:
         if has_started:
-            self._start_s = max(self._start_s, seconds)
+            self._start_s = max(self._start_s, START_MARGIN * seconds)
         else:
             self._tries, self._tries_s = self._tries + 1, self._tries_s + seconds
 

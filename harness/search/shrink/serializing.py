@@ -25,8 +25,9 @@ from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.case import Case
+from stormcellar.harness.one_run.report.explanation.causes import StaleRead
 from stormcellar.harness.one_run.report.explanation.jobs import jobs_in
-from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
+from stormcellar.harness.one_run.report.explanation.of_run import explanation_of, trail_in
 from stormcellar.harness.one_run.report.explanation.patterns import Order, find_patterns
 from stormcellar.harness.one_run.report.explanation.scene import Scene
 from stormcellar.harness.one_run.report.explanation.value import Suspect
@@ -53,7 +54,12 @@ def tested_patterns(case: Case, cause: Cause | None, tries: Tries) -> list[Patte
 def has_patterns(tried: Tried) -> bool:
     scene = Scene(tried.recording.steps, ())
     spoiled = [table for finding in findings_in(tried.history) for table in finding.tables]
-    return any(pattern.order for pattern in find_patterns(scene, jobs_in(scene.steps), spoiled=spoiled))
+    patterns = find_patterns(scene, jobs_in(scene.steps), None, spoiled, _stale_on_trail(tried))
+    return any(pattern.order for pattern in patterns)
+
+
+def _stale_on_trail(tried: Tried) -> Sequence[StaleRead]:
+    return trail_in(tried.history, tried.recording).stale
 
 
 def with_tested_patterns(
@@ -108,7 +114,9 @@ def try_suspects(
 def _order_against(suspect: Suspect, tried: Tried) -> Order | None:
     """The order that would prevent the pattern, if the try has it."""
     scene = Scene(tried.recording.steps, ())
-    patterns = find_patterns(scene, jobs_in(scene.steps), suspect.table, spoiled=[suspect.table])
+    patterns = find_patterns(
+        scene, jobs_in(scene.steps), suspect.table, [suspect.table], _stale_on_trail(tried)
+    )
     return next((pattern.order for pattern in patterns if pattern.suspect == suspect), None)
 
 

@@ -103,11 +103,12 @@ def test_failed_script_shows_its_output(project):
 def test_ctrl_c_ends_the_script(project):
     script, file = "echo $$ > new && mv new pid && exec sleep 600", project / "shop/pid"
     command = [sys.executable, "-m", "harness", *SEARCH, "--script", script]
-    with subprocess.Popen(command, cwd=project) as process:
+    with subprocess.Popen(command, cwd=project, stderr=subprocess.PIPE, text=True) as process:
         try:
             eventually(file.exists)
             process.send_signal(signal.SIGINT)
-            assert process.wait(LIMIT_S) == 255
+            assert "the search was interrupted" in process.communicate(timeout=LIMIT_S)[1]
+            assert process.returncode == 255
         finally:
             process.kill()
     eventually(lambda: not alive(int(file.read_text())))

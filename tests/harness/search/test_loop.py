@@ -192,7 +192,7 @@ class Timed(ScriptedExaminer):
         return super().confirm(suspect, shared)
 
 
-@pytest.mark.parametrize("seconds", [4, 9, 15, 99])
+@pytest.mark.parametrize("seconds", [7, 10, 15, 99])
 def test_limit_includes_confirmations(seconds):
     player = Costly(ScriptedTries())
     limit = TimeLimit(seconds, lambda: player.now_s)

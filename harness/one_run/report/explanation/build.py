@@ -15,6 +15,7 @@ from stormcellar.harness.one_run.report.explanation.lanes import Lanes
 from stormcellar.harness.one_run.report.explanation.patterns import Pattern, find_patterns, pattern_of
 from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene, is_blocking, time_of
 from stormcellar.harness.one_run.report.explanation.source import source
+from stormcellar.harness.one_run.report.explanation.trail import NO_TRAIL, Trail
 from stormcellar.harness.one_run.report.explanation.value import (
     Diagnosis,
     Excerpt,
@@ -71,6 +72,7 @@ def explain(
     spoiled: Collection[str] = (),
     tested: Mapping[Suspect, bool] | None = None,
     blame: Blame | None = None,
+    trail: Trail = NO_TRAIL,
 ) -> Explanation:
     """Without `requests`, each operation is named after the first step that the clients sent for it. Steps
     that have one of the `values`, such as the words of an assertion, are less likely to be folded.
@@ -78,9 +80,10 @@ def explain(
     for one of them, races for other tables, such as sessions and counters, are not blamed.
 
     `tested` says which patterns have proved to be a cause (`search/shrink/serializing.py`), and no other race
-    is named. Without it, the likeliest pattern is named, or the one behind the caller's `blame`."""
+    is named. Without it, the likeliest pattern is named, or the one behind the caller's `blame`. The steps
+    on the `trail` of a failed rule are shown."""
     requests = _requests_of(recording.steps) if requests is None else requests
-    return _Builder(recording, requests, faults, values, spoiled, tested, blame).build(headline)
+    return _Builder(recording, requests, faults, values, spoiled, tested, blame, trail).build(headline)
 
 
 def _requests_of(steps: Sequence[Step]) -> list[RequestAttempt]:
@@ -107,6 +110,7 @@ class _Builder:
         spoiled: Collection[str],
         tested: Mapping[Suspect, bool] | None,
         blame: Blame | None,
+        trail: Trail,
     ) -> None:
         known = {None, *(request.operation for request in requests)}
         steps = [
@@ -119,8 +123,11 @@ class _Builder:
         self._stops = [stop for stop in recording.stops if stop.operation in scene.requests]
         self._jobs = {job.take: job for job in jobs_in(scene.steps)}
         focus = _focus(scene, spoiled)
+        self._trail = trail
+        self._names_untested = tested is None or bool(spoiled)
+        """A journey's judge has compared the tables with serial orders, which is a test of its own."""
         if blame is None:
-            patterns = find_patterns(scene, list(self._jobs.values()), focus, spoiled)
+            patterns = find_patterns(scene, list(self._jobs.values()), focus, spoiled, trail.stale)
         else:
             patterns = iter([pattern_of(scene, blame, spoiled)])
         self._pattern, self._suspects = _proven(patterns, tested)
@@ -137,6 +144,9 @@ class _Builder:
             for first, second in scene.contests()
             if not {first.step, second.step} & queues and not is_idle(first.step) and not is_idle(second.step)
         ]
+        if trail.writes:  # nothing connects a race for anything else with what the rule has found
+            names = {touch.access.name for touch in trail.touches}
+            self._contests = [pair for pair in self._contests if pair[0].access.name in names]
         rivals = [frozenset(scene.actor(touch.step) for touch in pair) for pair in self._contests]
         pointed = {
             own
@@ -176,10 +186,13 @@ class _Builder:
             given[step] = (
                 Weight.ESSENTIAL if self._pattern else Weight.CONTESTED if is_telling else Weight.RELATED
             )
-        given |= dict.fromkeys(struck, Weight.ESSENTIAL)
+        for touch in () if self._pattern else trail.touches:
+            given[touch.step] = max(given.get(touch.step, Weight.NONE), Weight.CONTESTED)
+        given |= dict.fromkeys([*struck, *(write.step for write in trail.writes)], Weight.ESSENTIAL)
         at_most = Weight.CONTEXT if self._pattern else Weight.CONTESTED  # a pattern needs no more to be told
         self._weights = weigh(scene, given, values, at_most)
         self._weights |= {step: Weight.NONE for step in _of_starts(scene) if step not in given}
+        self._weights |= {step: Weight.NONE for step in _routine_after(trail, scene) if step not in given}
         shown = [step for step, weight in self._weights.items() if weight]
         self._lanes = Lanes(scene, requests, shown)
 
@@ -335,6 +348,8 @@ class _Builder:
         return f"{f'to {step.receiver}: ' * (is_call or len(alike) > 1)}{wording.short(step)}"
 
     def _notes(self, step: Step) -> Iterator[str]:
+        if step not in self._marks and any(write.step is step for write in self._trail.writes):
+            yield f"the failed rule then read this {'table' if step.uses_tables else 'key'}"
         if job := self._jobs.get(step):
             senders = sorted({self._lanes.letter(push) for push in job.pushes})
             yield f"the job that {' or '.join(senders)} queued"
@@ -417,7 +432,7 @@ class _Builder:
         parties = wording.enumerated(lanes if more < 2 else [*lanes[:NAMED_MAX], f"{more} others"])
         if self._pattern is not None:
             parties = f"{self._pattern.phrase} {self._pattern.subject} by {parties}"
-        elif contested := self._contested():
+        elif self._names_untested and (contested := self._contested()):
             parties = f"a race of {parties} for {wording.enumerated(list(contested[:2]))}"
         causes = list(dict.fromkeys(fault.name for fault in self._faults))[:NAMED_MAX]
         for each in () if causes else shown:
@@ -434,7 +449,8 @@ class _Builder:
     def _excerpts(self, shown: Sequence[object]) -> Iterator[Excerpt]:
         """After a crash or a loss, the following lines show what was left undone, or how it was handled."""
         steps = [each for each in shown if isinstance(each, Step) and each.origin and each.sender != CLIENTS]
-        marked = [step for step in steps if step in self._marks] or [
+        written = {write.step for write in self._trail.writes if not self._pattern}
+        marked = [step for step in steps if step in self._marks or step in written] or [
             step for step in steps if self._weights[step] >= Weight.RELATED
         ][-2:]
         places: dict[tuple[str, int], tuple[str, bool]] = {}
@@ -478,6 +494,16 @@ def _of_starts(scene: Scene) -> list[Step]:
     errors = {(step.text, step.error) for step in early if step.has_failed}
     repeated = [step for step in own if (step.text, step.error) in errors]
     return early + [step for failed in repeated for step in scene.transactions.get(failed, [failed])]
+
+
+def _routine_after(trail: Trail, scene: Scene) -> list[Step]:
+    """The heartbeats and cleanups that workers have kept sending after the last write of the trail."""
+    if not trail.writes:
+        return []
+    last_ns = max(write.step.sent_ns for write in trail.writes)
+    later = [step for step in scene.steps if step.operation is None and step.sent_ns > last_ns]
+    counts = Counter((step.sender, step.shape) for step in later)
+    return [step for step in later if counts[step.sender, step.shape] > 1 and not step.has_failed]
 
 
 def _focus(scene: Scene, spoiled: Collection[str]) -> str | None:

@@ -21,7 +21,8 @@ from stormcellar.harness.one_run.report.counterexample import Counterexample, co
 from stormcellar.harness.one_run.report.explanation.build import Fault, explain
 from stormcellar.harness.one_run.report.explanation.of_nodes import of_nodes
 from stormcellar.harness.one_run.report.explanation.patterns import DEADLOCK
-from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, time_of
+from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene, time_of
+from stormcellar.harness.one_run.report.explanation.trail import NO_TRAIL, Trail, trail_of
 from stormcellar.harness.one_run.report.explanation.value import Explanation, Suspect
 from stormcellar.harness.one_run.report.explanation.weights import mentions, words_of
 from stormcellar.harness.one_run.report.explanation.wording import enumerated
@@ -65,7 +66,8 @@ def explanation_of(run: RunSummary, recording: Recording | None = None) -> Expla
     check = check if "rule" in verdict.details else None
     values = _values(check)
     is_scenario = only_replays or any(part.checker == "rules" for part in run.verdict.parts)
-    chosen, hidden = _chosen(attempts, check, found, recording.steps, values, is_scenario)
+    trail, needed = _trail(recording, check)
+    chosen, hidden = _chosen(attempts, check, found, recording.steps, values, is_scenario, needed)
     if not chosen:
         return Explanation(run.reason)
     requests = [_request(each, recording.start_ns, each is check, is_scenario) for each in chosen]
@@ -75,18 +77,41 @@ def explanation_of(run: RunSummary, recording: Recording | None = None) -> Expla
     if only_replays:
         requests = [_named_by_path(request, recording.steps) for request in requests]
     steps = _steps(recording.steps, requests, first_ns, last_ns, values, 0 if hidden else JOB_STEPS_MAX)
+    if not {step.operation for step in needed} <= {None, *(request.operation for request in requests)}:
+        trail, needed = NO_TRAIL, set()  # some of its steps would have no lane
+    kept = {*steps, *needed}
+    steps = [step for step in recording.steps if step in kept]
     is_real = run.plan.cluster not in SIMULATED
     faults = _faults(run.entries, requests, recording.start_ns, first_ns, last_ns, is_real)
     spoiled = verdict.details.get("finding", {}).get("tables", ())
     tests = [note for note in run.typed_notes if isinstance(note, PatternTested)]
     tested = {Suspect(test.name, test.table): test.is_cause for test in tests}
-    made = explain("", replace(recording, steps=steps), requests, faults, values, spoiled, tested)
+    made = explain(
+        "", replace(recording, steps=steps), requests, faults, values, spoiled, tested, trail=trail
+    )
     return replace(
         made,
         headline=_headline(run, verdict, made.circumstances),
         assertion=tuple(_evidence(verdict, found)),
         hidden=hidden,
     )
+
+
+def trail_in(history: Sequence[Op], recording: Recording) -> Trail:
+    """That of the last rule that has failed."""
+    failed = [each for each in pair(history) if each.assertion]
+    return _trail(recording, failed[-1] if failed else None)[0]
+
+
+def _trail(recording: Recording, check: OpPair | None) -> tuple[Trail, set[Step]]:
+    """Also returns its steps with their transactions, which are kept however long ago they were sent."""
+    if check is None or check.assertion is None:
+        return NO_TRAIL, set()
+    scene = Scene(recording.steps, [_request(check, recording.start_ns, is_check=True, is_scenario=True)])
+    lines = check.assertion.lines
+    of_source = words_of(" ".join(line for line in lines if not line.startswith("E")))
+    trail = trail_of(scene, (_values(check) | words_of(" ".join(lines))) - of_source)
+    return trail, {step for it in trail.touches for step in scene.transactions.get(it.step, [it.step])}
 
 
 def is_users(op: Op, verdict: Verdict) -> bool:
@@ -152,6 +177,7 @@ def _chosen(
     steps: Sequence[Step],
     values: Collection[str],
     is_scenario: bool,
+    needed: Collection[Step],
 ) -> tuple[list[OpPair], int]:
     """The attempts that get a lane, and the number of the other operations.
 
@@ -176,7 +202,9 @@ def _chosen(
         pointing |= {step.operation for step in steps if not found and step.error == "500"}
         pointed = [own for own in kept if any(each.start in pointing for each in own)]
         kept = pointed or [own for own in kept if any(each.start in named for each in own)]
-        kept = kept[-OPERATIONS_MAX:]
+        writers = {step.operation for step in needed}
+        of_trail = [own for own in groups.values() if any(each.start in writers for each in own)]
+        kept = [*(own for own in kept if own not in of_trail), *of_trail][-OPERATIONS_MAX:]
     chosen = [each for own in kept for each in own] + [check] * (check is not None)
     return sorted(filter(None, chosen), key=lambda each: each.start), len(groups) - len(kept)
 

@@ -14,7 +14,12 @@ from itertools import combinations, islice, permutations
 from typing import Final, NamedTuple
 
 from stormcellar.harness.one_run.report.explanation import remedies, remedy_choice
-from stormcellar.harness.one_run.report.explanation.causes import Blame, likeliest_first, stale_reads
+from stormcellar.harness.one_run.report.explanation.causes import (
+    Blame,
+    StaleRead,
+    likeliest_first,
+    stale_reads,
+)
 from stormcellar.harness.one_run.report.explanation.jobs import Job
 from stormcellar.harness.one_run.report.explanation.remedies import in_users_words
 from stormcellar.harness.one_run.report.explanation.rows import assigned, changed_columns
@@ -67,14 +72,19 @@ class Pattern(NamedTuple):
 
 
 def find_patterns(
-    scene: Scene, jobs: Sequence[Job], only: str | None = None, spoiled: Collection[str] = ()
+    scene: Scene,
+    jobs: Sequence[Job],
+    only: str | None = None,
+    spoiled: Collection[str] = (),
+    on_trail: Sequence[StaleRead] = (),
 ) -> Iterator[Pattern]:
     """The patterns that have certainly occurred, the likeliest cause first. If the failed check has read a
     database, they must concern something that it has read, because a race elsewhere may be harmless. For the
     same reason, `only` may name the one table that they must concern.
 
     A repeated change cannot be tested, so its table must be one that the check has read, or be `spoiled`.
-    Stale reads are common and mostly harmless, so they come last, and only if some table is `spoiled`."""
+    Stale reads are common and mostly harmless, so they come last, and only if some table is `spoiled`, or if
+    they are `on_trail` of the check (`trail.py`)."""
     has_check = any(request.is_check for request in scene.requests.values())
     checked = _checked_names(scene)
     tables = {
@@ -96,6 +106,9 @@ def find_patterns(
         read = stale.read
         if read.access.name in unexplained and read.step.uses_tables and read.step.operation is not None:
             unexplained.remove(read.access.name)
+            yield _stale_read(scene, Blame(stale), spoiled)
+    for stale in on_trail:
+        if only in (None, stale.read.access.name):
             yield _stale_read(scene, Blame(stale), spoiled)
 
 

@@ -94,8 +94,7 @@ def test_finding_hides_no_other_of_its_try(tmp_path):
 
 @simulated
 @pytest.mark.parametrize("cluster", ["sim", pytest.param("local", marks=pytest.mark.repeat)])
-def test_findings_share_a_start(cluster, monkeypatch, capsys):
-    monkeypatch.setenv("CI", "1")  # which prints the progress
+def test_findings_share_a_start(cluster, capsys):
     service, walk = without_worker("hidden"), journey(buy_one)
     result = run(service, walk, cluster=cluster, seed=1, skip_aims=["holds"])
     printed = capsys.readouterr().err
