@@ -99,18 +99,20 @@ class Races(DiscoverRunner):  # type: ignore[misc]
         """Returns the number of failed tests, and one more unless the search has passed."""
         run_usually = partial(super().run_tests, test_labels, *arguments, **keywords)
         if isinstance(self._watcher, rerun.Capturer):
-            failures = int(run_usually() or 0)
+            failures = _failures_of(run_usually)
             if isinstance(self._watcher, rerun.WatchingCapturer):
                 self._watcher.finish()
             return failures
         script, labels = sys.argv[0], tuple(test_labels or ())
-        command = rerun.Command(sys.argv[1:], os.getcwd(), list(sys.path), script, ("python", script), labels)
+        is_module = os.path.basename(script) == "__main__.py"
+        launcher = ("python", "-m", "django") if is_module else ("python", script)
+        command = rerun.Command(sys.argv[1:], os.getcwd(), list(sys.path), script, launcher, labels)
         try:
             check_versions()
             options = options_of(self._flags, Path.cwd(), command)
         except InvalidInput as error:
             raise CommandError(str(error)) from None
-        failures = 0 if options.runs_once else int(run_usually() or 0)
+        failures = 0 if options.runs_once else _failures_of(run_usually)
         if failures and self.failfast:
             return failures
         suite = None if options.runs_once else self._watcher.finish()
@@ -134,6 +136,16 @@ def _with_own_runner() -> Any:
             "from Django's DiscoverRunner. If it starts pytest, search with `harness races pytest`"
         )
     return type("Races", (own,) if issubclass(own, Races) else (Races, own), {})
+
+
+def _failures_of(run_tests: Callable[[], Any]) -> int:
+    """Some runners exit instead of returning, and the command would then pass without a search."""
+    try:
+        return int(run_tests() or 0)
+    except SystemExit as exited:
+        if not isinstance(exited.code, int | None):
+            raise
+        return exited.code or 0
 
 
 def _call_before(owner: Any, method: str, note: Callable[..., object]) -> None:

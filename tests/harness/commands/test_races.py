@@ -46,6 +46,9 @@ class Runner(DiscoverRunner):
 
     def run_suite(self, suite):
         return unittest.TextTestRunner(resultclass=Result).run(suite)
+
+    def run_tests(self, labels):
+        raise SystemExit(super().run_tests(labels))
 """
 NEEDS_RUNNER = """
 import os
