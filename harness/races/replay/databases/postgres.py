@@ -67,7 +67,7 @@ BEGIN
     LOOP EXECUTE statement; END LOOP;
     RETURN 0;
 END $$"""
-"""Every database inherits these from the template."""
+"""Every new database inherits these from the template."""
 _INSERT: Final = re.compile(r'INSERT INTO ((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
 _DROP: Final = re.compile(r'(?:DROP|ALTER) TABLE (?:IF EXISTS )?((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
 _END_READERS: Final = """
@@ -125,8 +125,10 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
         settings = dict(self.settings.others) if self.settings else {}
         if self.settings:
             settings["default_transaction_isolation"] = self.settings.isolation
+        for database in (TEMPLATE, "postgres"):
+            with self._client(database) as client:
+                client.run(FUNCTIONS)
         with self._client() as client:
-            client.run(FUNCTIONS)
             client.run(f"CREATE ROLE {TESTS_USER} SUPERUSER LOGIN PASSWORD {quoted(self.login.password)}")
             for name, value in settings.items():
                 try:
