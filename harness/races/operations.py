@@ -299,7 +299,7 @@ class Observer(Numbering):
         is_before_test = self._phase == "setup" and self._of_request is None
         if not self.test or is_before_test:
             return None
-        sender = present_sender(is_in_fixture=self._phase != "call")
+        sender = present_sender(self._phase != "call", self.suite.tests.get(self.test, ""))
         if sender == "background" and self._of_request is not None:
             return self._of_request
         return None if sender == "set-up" else self._of_tests[self.test, sender]

@@ -37,15 +37,15 @@ _FIXTURES: Final = re.compile(
 ASGI application starts and stops."""
 
 
-def present_sender(is_in_fixture: bool) -> Sender:
+def present_sender(is_in_fixture: bool, test_file: str) -> Sender:
     """Who sends the statement that is about to be executed. `is_in_fixture` says that the runner is setting
-    up or tearing down the present test."""
+    up or tearing down the present test, whose `test_file` may have any name."""
     has_project = False
     stack = list(_stack())
     if any(map(_is_set_up, stack)):
         return "set-up"
     for frame in (*stack, *reversed(_awaiting_frames())):
-        if is_test_code(frame.f_code.co_filename):
+        if frame.f_code.co_filename == test_file or is_test_code(frame.f_code.co_filename):
             return "call" if has_project and not is_in_fixture else "set-up"
         has_project |= _is_project(frame)
     return "background" if has_project else "set-up"
