@@ -80,7 +80,7 @@ def find_patterns(
 ) -> Iterator[Pattern]:
     """The patterns that have certainly occurred, the likeliest cause first. If the failed check has read a
     database, they must concern something that it has read, because a race elsewhere may be harmless. For the
-    same reason, `only` may name the one table that they must concern.
+    same reason, `only` may name the one table that they must concern, or its parent.
 
     A repeated change cannot be tested, so its table must be one that the check has read, or be `spoiled`.
     Stale reads are common and mostly harmless, so they come last, and only if some table is `spoiled`, or if
@@ -104,12 +104,29 @@ def find_patterns(
             yield from _repeated_changes(scene, touches, jobs)
     for stale in likeliest_first(stale_reads(scene), spoiled) if unexplained else ():
         read = stale.read
-        if read.access.name in unexplained and read.step.uses_tables and read.step.operation is not None:
-            unexplained.remove(read.access.name)
+        concerned = unexplained & {read.access.name, *(_children_of(scene, read) & {only})}
+        if concerned and read.step.uses_tables and read.step.operation is not None:
+            unexplained -= concerned
             yield _stale_read(scene, Blame(stale), spoiled)
     for stale in on_trail:
         if only in (None, stale.read.access.name):
             yield _stale_read(scene, Blame(stale), spoiled)
+
+
+def _children_of(scene: Scene, read: Touch) -> set[str]:
+    """The tables to which the reader adds rows that refer to the table of the read, such as tasks to their
+    project."""
+    return {
+        touch.access.name
+        for touch in scene.touches
+        if touch.access.use == "insert" and scene.actor(touch.step) == scene.actor(read.step)
+        if any(_refers_to(column, read.access.name) for column in touch.access.rows)
+    }
+
+
+def _refers_to(column: str, table: str) -> bool:
+    parent = re.fullmatch(r"(\w+?)y?(_id|Id)", column)
+    return parent is not None and parent[1].lower() in table.lower()
 
 
 def pattern_of(scene: Scene, blame: Blame, spoiled: Collection[str]) -> Pattern:

@@ -200,6 +200,17 @@ A INSERT INTO discounts (coupon) VALUES (1) => 1 row
 """
 
 
+def test_orphan_blames_read_of_parent():
+    script = """
+    A SELECT id, gone FROM projects WHERE id = 1 => (1, false)
+    B UPDATE projects SET gone = true WHERE id = 1 => 1 row
+    B UPDATE tasks SET gone = true WHERE project_id = 1 => no rows
+    A INSERT INTO tasks (project_id) VALUES (1) => 1 row
+    """
+    diagnosis = explained(script, spoiled=["tasks"]).diagnosis
+    assert (diagnosis.name, diagnosis.table) == ("stale read", "projects")
+
+
 def test_stale_read_needs_wrong_data():
     assert explained(USED_COUPON).diagnosis is None
     assert explained(USED_COUPON, spoiled=["discounts"], tested={}).diagnosis is None
