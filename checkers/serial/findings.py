@@ -64,6 +64,14 @@ class SerialAnomaly(Struct, frozen=True):
     differences: list[Discrepancy] = []
     errors: list[tuple[str, str]] = []
 
+    @property
+    def is_bookkeeping(self) -> bool:
+        """Whether only timestamps or the values in a log are wrong. A whole entry may be a payment."""
+        has_whole_rows = any(
+            column.startswith(("extra row in ", "missing row in ")) for column in self.columns
+        )
+        return self.harm is Harm.BOOKKEEPING and not has_whole_rows
+
 
 class Judged(Struct, frozen=True):
     """The try equals a serial order, apart from these `findings`, the worst first. `uncompared` has the old

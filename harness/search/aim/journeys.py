@@ -17,7 +17,7 @@ import msgspec
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.operations import counted
-from stormcellar.checkers.serial.findings import Harm, SerialAnomaly
+from stormcellar.checkers.serial.findings import SerialAnomaly
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.interleaving.turns import StepName
@@ -502,8 +502,9 @@ class JourneyPlanner(Planner):
         if found is None or turn is None:
             return super().origin(failed)
         has_faults = any(op.process == NEMESIS for op in failed.case.operations)
-        is_bookkeeping = found.harm is Harm.BOOKKEEPING
-        if not has_faults and (cause := race_cause(failed.recording.steps, found.tables, is_bookkeeping)):
+        if not has_faults and (
+            cause := race_cause(failed.recording.steps, found.tables, found.is_bookkeeping)
+        ):
             return cause
         held = None if found.family == "crash" and turn.operation is not None else turn.step
         return found.family, held, routes_in(failed.history)

@@ -69,7 +69,7 @@ def race_cause(
     steps: Sequence[Step], spoiled: Collection[str] = (), is_bookkeeping: bool = False
 ) -> frozenset[RaceCause] | None:
     """Is equal for races that one fix would remove, and None if no read was stale. `spoiled` has the tables
-    with wrong data. `is_bookkeeping` says that those only have counters or a history, which go wrong in
+    with wrong data. `is_bookkeeping` says that those only have timestamps or a history, which go wrong in
     another way for each column of the stale row.
 
     If a table is spoiled without a stale read of its own, we cannot tell which of the others has mattered, so
