@@ -9,10 +9,12 @@ import os
 import sys
 from importlib import import_module
 from importlib.util import module_from_spec, spec_from_file_location
+from typing import Any
 
 OLDEST_PYTHON = (3, 11)
 OLDEST_LIBRARIES = {"pytest": (7, 0), "pluggy": (1, 2)}
 NOT_STARTED = 3
+COVERAGE = "coverage.inorout"
 
 
 def _refuse_old_versions() -> None:
@@ -43,7 +45,26 @@ def _become_package() -> None:
     spec.loader.exec_module(package)
 
 
+def _hide_from_coverage(module: Any) -> None:
+    """Coverage.py only leaves out the packages of the project's own environment, so it would count our files
+    towards the project's total."""
+    usual = getattr(getattr(module, "InOrOut", None), "check_include_omit_etc", None)
+
+    def why_left_out(rules: Any, file: str, frame: Any) -> Any:
+        package = str(frame.f_globals.get("__name__")).partition(".")[0] if frame else ""
+        if package in ("stormcellar", "stormcellar_sqlglot"):
+            return "is lent by harness races"
+        return usual and usual(rules, file, frame)
+
+    if usual:
+        module.InOrOut.check_include_omit_etc = why_left_out
+
+
 if __name__ == "stormcellar":
     _refuse_old_versions()
+    _hide_from_coverage(sys.modules.get(COVERAGE))  # `coverage run` is measuring already
     _become_package()
+    import_module("stormcellar.harness.statements.drivers.imports").after_import(
+        COVERAGE, _hide_from_coverage
+    )
     import_module("stormcellar.harness.races.private_sqlglot").install()

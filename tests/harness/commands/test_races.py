@@ -137,6 +137,15 @@ def test_own_runner_is_kept(packages: Path) -> None:
 
 
 @pytest.mark.real
+def test_coverage_omits_our_files(packages: Path) -> None:
+    Path("test_plain.py").write_text("def test_plain(): pass")
+    output = run("harness races python -m pytest test_plain.py -p pytest_cov --cov", 5)
+    measured = re.findall(r"(?m)^(\S+\.py) +\d+ +\d+", output)
+    linked = str(Path(sysconfig.get_path("purelib")).resolve())  # only our fixture has its packages elsewhere
+    assert [file for file in measured if not file.startswith(linked)] == ["test_plain.py"]
+
+
+@pytest.mark.real
 def test_old_python_is_refused(packages: Path) -> None:
     Path("manage.py").write_text("import sys\nsys.version_info = (3, 10)\nimport stormcellar.django_runner")
     assert "needs Python 3.11 or later" in run("harness races python manage.py test", 3)
