@@ -33,15 +33,16 @@ def settings_of(vendor: str, connection: Any) -> Settings:
     """Only sends queries, so the connection may be one of a test."""
     if vendor == "sqlite":
         return _SQLITE
-    return (mysql_copy if vendor == "mysql" else postgres_copy).read_settings(asking(connection))
+    read = mysql_copy.read_settings if vendor == "mysql" else postgres_copy.read_settings
+    return read(asking(connection))
 
 
 def copy_of_server(vendor: str, connection: Any) -> Original:
     """The connection must be a new one, and is useless afterwards."""
     settings = settings_of(vendor, connection)
     connection.rollback()
-    parts = (mysql_copy if vendor == "mysql" else postgres_copy).read_parts(asking(connection))
-    return Original(vendor, settings, tuple(parts))
+    read = mysql_copy.read_parts if vendor == "mysql" else postgres_copy.read_parts
+    return Original(vendor, settings, tuple(read(asking(connection))))
 
 
 def copy_of_sqlite(connection: sqlite3.Connection) -> Original:
