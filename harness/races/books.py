@@ -72,6 +72,8 @@ def _writes(result: SuiteResult) -> Iterator[Write]:
         entry = _of_statement(write, result.options.ignored) or _of_request(write, alone, postponed)
         if entry is LEFT and result.error:
             entry = NOT_COMPLETED
+        elif entry is LEFT and result.ends_as_accepted:
+            entry = LEFT._replace(remedy="Run the command with --races-accept, and it continues there.")
         yield from [Write(write.place, write.statement, write.sender, *entry)] * write.times
 
 

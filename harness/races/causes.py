@@ -79,7 +79,8 @@ class Blamed:
         self._model = ""
         if self._stale and self._stale.own and self._stale.is_of_own_row and self._table in finding.tables:
             self._model = played.executions[self._at].models.get(self._stale.own.step, "")
-        function = writing_functions(self._act(), self.route)
+        writes_what_it_read = self._stale is not None and self._stale.own is not None
+        function = writing_functions(self._act(), self.route, with_view=not writes_what_it_read)
         names = [
             Name(as_line(f"{self.kind}: {error} in {function}"), f"{self.kind}: {subject} in {self.route}")
             for subject, error in self._errors()
@@ -121,7 +122,10 @@ class Blamed:
         steps = self._played.executions[self._at].steps
         if self._stale:
             steps = steps[steps.index(self._stale.read.step) :]
-        return next((step for step in steps if _changed_tables(step) - {SESSIONS}), None)
+        writes = [step for step in steps if _changed_tables(step) - {SESSIONS}]
+        telling = min(self._finding.tables, key=self._rank_of, default="")
+        wrong = [step for step in writes if telling in _changed_tables(step)]
+        return next(iter(wrong or writes), None)
 
     def _explanation(self) -> Explanation:
         finding, played = self._finding, self._played

@@ -176,6 +176,12 @@ class Coverage:
             amounts.append(f"about {counted(tries, 'try', 'tries')}")
         if pairs := result.fates()["waiting"]:
             amounts.append(f"the tries of {counted(pairs, 'pair')} that the search has not reached")
+        if result.ends_as_accepted:
+            yield (
+                f"Left: {' and '.join(amounts)}. --races-accept has reached its limit for repetitions and "
+                "unlikely tries. Until the project changes, only that option continues there."
+            )
+            return
         if result.was_interrupted:
             why = "The search was interrupted"
         elif result.is_out_of_time:

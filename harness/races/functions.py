@@ -13,17 +13,22 @@ from stormcellar.harness.statements.step import Origin, Step
 STACK_MAX: Final = 4
 
 
-def writing_functions(write: Step | None, route: str) -> str:
+def writing_functions(write: Step | None, route: str, with_view: bool = False) -> str:
     """The functions through which a write has passed, of those that know its table or its columns. That is
     usually one function, and never more than the two outermost and the innermost.
 
     One end alone would not do. A dispatcher may read the row for all of its operations, and all operations
-    may write through one setter. If no function knows the write, the route has to tell the views apart."""
+    may write through one setter. If no function knows the write, the route has to tell the views apart.
+
+    A write that only follows from a decision may come from a function that all views share, such as `log`.
+    For that, `with_view` adds the outermost function, whatever it knows."""
     if write is None or write.origin is None:
         return f"the view of {route}"
     lines = [line for line in reversed(stack_of(write)) if knows_statement(line, write)]
     if not lines:
         return f"{function_of(write.origin)} for {route}"
+    if with_view:
+        lines = list(dict.fromkeys([stack_of(write)[-1], *lines]))
     return " > ".join(_names([*lines[:2], lines[-1]]))
 
 

@@ -38,6 +38,8 @@ class _Stored(msgspec.Struct):
     searched_in: dict[str, int] = {}
     database: Choice | None = None
     """The one on which the results were found."""
+    is_accepted: bool = False
+    """Whether the results end where `--races-accept` has ended."""
 
 
 class SuiteMemory:
@@ -51,6 +53,7 @@ class SuiteMemory:
         self.change = _change(old.fingerprint, fingerprint) if old.results else ""
         self.results = {} if self.change else old.results
         self.searched_in, self.database = old.searched_in, old.database
+        self.is_accepted = old.is_accepted
         self._units = units_of({*suite.files, *map(file_of, old.units)})
         names = list(old.units)
         self._code = {key: {names[number] for number in own} for key, own in old.code.items()}
@@ -77,6 +80,7 @@ class SuiteMemory:
         searched: Collection[str],
         code: Mapping[str, Iterable[str]],
         database: Choice | None = None,
+        is_accepted: bool = False,
     ) -> None:
         """Writes the file for the next command. This command has `searched` the pairs with these digests, and
         seen its operations run this `code`. Raises OSError and `ArtifactsError`."""
@@ -92,7 +96,14 @@ class SuiteMemory:
             for key, units in {**self._code, **code}.items()
         }
         stored = _Stored(
-            FORMAT, self._fingerprint, {**others, **results}, self._units, packed, searched_in, database
+            FORMAT,
+            self._fingerprint,
+            {**others, **results},
+            self._units,
+            packed,
+            searched_in,
+            database,
+            is_accepted,
         )
         self._path.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(self._path, msgspec.json.encode(stored))

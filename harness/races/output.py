@@ -155,7 +155,7 @@ class Output:
         if added := sum(len(names) for _, names in result.newly_accepted):
             yield f"Added {counted(added, 'name')} to {ACCEPTED}, for the findings above; commit that file."
             if result.waiting or result.pairs.left_out:
-                yield "Some tries are left, so a later command may find more."
+                yield "Some tries are left, so a later search may still find races that are there today."
         elif accepted:
             yield f"{ACCEPTED} accepts {counted(accepted, 'finding')} of this search."
         if self.causes:

@@ -103,15 +103,23 @@ def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None
         recency = partial(_recency, memory, {entry.pair for entry in ledger.entries().values()})
         _plan(result, memory, recency)
         try:
-            if result.waiting:
+            if memory.is_accepted and _only_continues_accepting(result):
+                result.ends_as_accepted = True
+            elif result.waiting:
                 _search(result, recency, set_up)
+                result.ends_as_accepted = options.accepts and not result.is_out_of_time
         except KeyboardInterrupt:
             result.was_interrupted = True
         finally:
             if result.tries:
                 with _noting_failure(result):
                     memory.keep(
-                        result.pairs.chosen, result.results, result.searched, result.code, result.database
+                        result.pairs.chosen,
+                        result.results,
+                        result.searched,
+                        result.code,
+                        result.database,
+                        result.ends_as_accepted,
                     )
         if options.accepts and not result.was_interrupted:
             _accept(result)
@@ -185,6 +193,16 @@ def _plan(result: SuiteResult, memory: SuiteMemory, recency: Callable[[Pair], in
     result.remembered, result.change = len(result.results), memory.change
     if known and memory.database:
         result.database = memory.database
+
+
+def _only_continues_accepting(result: SuiteResult) -> bool:
+    """Whether this command would only make the tries that `--races-accept` has left. The project is
+    unchanged, so these could only find old races, and fail a command that the user has just made pass."""
+    if result.options.accepts or not result.remembered or result.failing:
+        return False
+    if any(own.again for own in result.results.values()):
+        return False
+    return all(pair.is_late or pair.digest in result.results for pair in result.waiting)
 
 
 def _search(result: SuiteResult, recency: Callable[[Pair], int], set_up: SetUp | None) -> None:

@@ -54,6 +54,8 @@ class SuiteResult:
     change: str = ""
     is_out_of_time: bool = False
     was_interrupted: bool = False
+    ends_as_accepted: bool = False
+    """Whether the search ends where `--races-accept` has reached its limit, now or earlier."""
     searched: set[str] = field(default_factory=set)
     """The digests of the pairs that this command has tried or finished."""
     code: dict[str, set[str]] = field(default_factory=dict)

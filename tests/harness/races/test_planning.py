@@ -30,7 +30,7 @@ from stormcellar.harness.races.replay.databases.choice import KINDS, choose
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.races.rerun import Command
 from stormcellar.harness.races.results import CHANGED, Finding, PairResult, Party, Symptom
-from stormcellar.harness.races.search import _accept, update_ledger
+from stormcellar.harness.races.search import _accept, _only_continues_accepting, update_ledger
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.search.fingerprint import Fingerprint
 from stormcellar.harness.search.ledger import Ledger
@@ -304,6 +304,17 @@ def test_views_and_pairs_both_count(tmp_path: Path, lone_views: int, blocked: st
         result.results[pair.digest] = PairResult(pair.digest, **(BLOCKED if is_blocked else TRIED))
     assert result.exit_code == 5
     assert words in Output(result, "pytest").lines()[-1]
+
+
+@pytest.mark.parametrize(
+    ("second", "is_skipped"),
+    [({"left": ["here"]}, True), ({"left": ["here"], "again": {"here"}}, False), (None, False)],
+)
+def test_accepted_search_is_not_continued(tmp_path: Path, second: Any, is_skipped: bool) -> None:
+    """A line that the user has removed and a test that was not selected before still get their tries."""
+    result = result_of_views(tmp_path, TRIED, second)
+    result.remembered = len(result.results)
+    assert _only_continues_accepting(result) == is_skipped
 
 
 def test_each_pair_has_one_fate(tmp_path: Path) -> None:

@@ -54,7 +54,7 @@ ADD_INDEX: Final[Remedy] = {
     "Django": "Add a UniqueConstraint on ({columns}). The second insert then raises IntegrityError, which "
     "must be handled, as get_or_create() does.",
     "SQLAlchemy": "Add a UniqueConstraint on ({columns}). The second insert then raises IntegrityError, "
-    "which must be caught and rolled back.",
+    "so catch that, roll back, and try again or refuse.",
     "ActiveRecord": "Add a unique index on ({columns}). The second insert then raises RecordNotUnique, which "
     "must be handled, as create_or_find_by does.",
     "Sequelize": "Add a unique index on ({columns}). The second insert then throws UniqueConstraintError, "
