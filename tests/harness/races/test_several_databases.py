@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from stormcellar.harness.races.operations import RequestId
 from stormcellar.harness.races.replay.databases.sqlite import PrivateSQLite
 from stormcellar.harness.races.replay.messages import Capture, Site
+from stormcellar.harness.races.replay.private_redis import PrivateRedis
 from stormcellar.harness.races.several_databases import ReplayDatabases, assign_places
 
 DATABASES = st.dictionaries(st.sampled_from("abcde"), st.sets(st.sampled_from("xyz")), min_size=1)
@@ -27,7 +28,7 @@ def test_new_databases_share_by_tables():
 
 
 def test_equal_tables_are_told_apart(tmp_path):
-    site = Site(tmp_path, PrivateSQLite(tmp_path), 0, True)
+    site = Site(tmp_path, PrivateSQLite(tmp_path), 0, True, PrivateRedis(tmp_path))
     with closing(sqlite3.connect(":memory:")) as connection:
         connection.executescript(
             "CREATE TABLE jars (id INTEGER PRIMARY KEY, n); INSERT INTO jars VALUES (1, 5)"
