@@ -16,6 +16,7 @@ from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.runner.client_threads import ClientThreads
+from stormcellar.harness.core.runner.crash_loops import exits_in
 from stormcellar.harness.statements.recording import Recording
 
 ASLEEP_S: Final = 1.0
@@ -69,16 +70,21 @@ class ScriptedCluster(LocalCluster):
         super()._forget(name)
 
     async def _until_ready(self, process: NodePrograms) -> None:
-        """Also waits for a worker, because the time that its jobs get must not be spent on its start."""
+        """Also waits for a worker, because the time that its jobs get must not be spent on its start. One
+        that its supervisor keeps restarting may never get that far, so it is left to the run to judge."""
         await super()._until_ready(process)
         if self.database.listens(self._places[process.node].node):
             return
+        log = self._logs / f"{process.node}.log"
+        earlier_exits = len(exits_in(log))
         asleep_s, deadline = 0.0, trio.current_time() + ACCEPT_SHARE * self._ready_s
         while (
             process.node not in self._tap.senders and asleep_s < ASLEEP_S and trio.current_time() < deadline
         ):
             if process.status() is not None:
                 raise ClusterError(process.exit_reason())
+            if len(exits_in(log)) > earlier_exits + 1:
+                return
             await trio.sleep(LOOK_S)
             asleep_s = 0.0 if any(map(is_working, process.all_pids())) else asleep_s + LOOK_S
 

@@ -4,7 +4,8 @@ import sys
 
 import pytest
 
-from stormcellar import Scenario, Service, operation, run
+from stormcellar import Scenario, Service, SQLite, journey, operation, run
+from stormcellar.harness.core.runner.crash_loops import exits_in
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
 on_both = pytest.mark.parametrize("cluster", ["sim", pytest.param("local", marks=pytest.mark.slow)])
@@ -21,6 +22,9 @@ while True:
 class Inbox(Scenario):
     @operation(reads=True)
     def look(self): ...
+
+
+def look_around(node): ...
 
 
 def run_with(code: str, cluster: str = "sim", **options):
@@ -53,3 +57,12 @@ def test_exit_after_a_fault_passes(cluster):
 def test_failed_start_shows_the_log():
     service = Service([sys.executable, "-c", "exit('no settings')", "{port}"], nodes=1, supervised=["n1"])
     assert run(service, Inbox, cluster="sim", seed=1, faults=[]).failures[-1].endswith("no settings")
+
+
+def test_journey_ends_at_third_exit():
+    app = [sys.executable, "-m", "http.server", "--bind", "{host}", "{port}"]
+    nodes = {"app": app, "worker": [sys.executable, "-c", "import not_installed"], "db": SQLite()}
+    result = run(Service(nodes, supervised=["worker"]), journey(look_around), cluster="sim", seed=1)
+    (failure,) = result.failures
+    assert failure.endswith("No module named 'not_installed'")
+    assert len(exits_in(result.path / "nodes/worker.log")) == 3
