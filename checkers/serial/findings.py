@@ -20,7 +20,8 @@ keep_attributes(__name__)
 LINES_MAX: Final = 4
 SHOWN_MAX: Final = 3
 VALUE_CHARS: Final = 32
-_ID: Final = re.compile(r"(^id|_id|Id|\(which row\))$")
+_NO_AMOUNT: Final = re.compile(r"^(is|has)_|((^|_)(id|status|state)|Id|\(which row\))$")
+"""Columns that may hold numbers although they count nothing. Some databases store a truth value as one."""
 
 
 class Harm(IntEnum):
@@ -139,7 +140,7 @@ def _kind_of_error(difference: Difference, mismatch: Mismatch) -> str:
     _, column, *keys = mismatch.path
     is_whole = bool(keys) or difference.got.get(column, mismatch.got) == mismatch.got
     are_numbers = NUMBER.fullmatch(mismatch.got) and NUMBER.fullmatch(mismatch.expected)
-    if not (is_whole and are_numbers) or _ID.search(mismatch.path[-1]):
+    if not (is_whole and are_numbers) or _NO_AMOUNT.search(mismatch.path[-1]):
         return "overwritten" if difference.key else "wrong"
     return "too high" if float(mismatch.got) > float(mismatch.expected) else "too low"
 

@@ -40,6 +40,7 @@ def test_merge_conflict_is_refused(tmp_path, marker):
         ("id = 1", "n", "-1.5", "a.n too low"),
         ("id = 1", "n", "NULL", "a.n overwritten"),
         ("id = 1", "owner_id", "10", "a.owner_id overwritten"),
+        ("id = 1", "is_paid", "0", "a.is_paid overwritten"),
         ("", "n", "x", "a.n wrong"),
     ],
 )
