@@ -11,7 +11,7 @@ import msgspec
 
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.races import lending
-from stormcellar.harness.races.code import file_of, units_of
+from stormcellar.harness.races.code import digest_of, file_of, units_of
 from stormcellar.harness.races.operations import Suite
 from stormcellar.harness.races.options import ACCEPTED, RaceOptions
 from stormcellar.harness.races.pairs import Pair, key_of
@@ -38,8 +38,8 @@ class _Stored(msgspec.Struct):
     searched_in: dict[str, int] = {}
     database: Choice | None = None
     """The one on which the results were found."""
-    is_accepted: bool = False
-    """Whether the results end where `--races-accept` has ended."""
+    accepted: str = ""
+    """If the results end where `--races-accept` has ended, a digest of the requests that it has searched."""
 
 
 class SuiteMemory:
@@ -53,7 +53,9 @@ class SuiteMemory:
         self.change = _change(old.fingerprint, fingerprint) if old.results else ""
         self.results = {} if self.change else old.results
         self.searched_in, self.database = old.searched_in, old.database
-        self.is_accepted = old.is_accepted
+        self._requests = digest_of(sorted(map(key_of, suite.operations)))
+        self.is_accepted = old.accepted == self._requests
+        """Whether `--races-accept` has searched exactly the requests of this suite last."""
         self._units = units_of({*suite.files, *map(file_of, old.units)})
         names = list(old.units)
         self._code = {key: {names[number] for number in own} for key, own in old.code.items()}
@@ -95,6 +97,7 @@ class SuiteMemory:
             key: sorted(numbers[unit] for unit in units if unit in numbers)
             for key, units in {**self._code, **code}.items()
         }
+        accepted = self._requests if is_accepted else ""
         stored = _Stored(
             FORMAT,
             self._fingerprint,
@@ -103,7 +106,7 @@ class SuiteMemory:
             packed,
             searched_in,
             database,
-            is_accepted,
+            accepted,
         )
         self._path.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(self._path, msgspec.json.encode(stored))

@@ -317,6 +317,15 @@ def test_accepted_search_is_not_continued(tmp_path: Path, second: Any, is_skippe
     assert _only_continues_accepting(result) == is_skipped
 
 
+def test_accepting_covers_only_its_requests(tmp_path: Path) -> None:
+    """A test that was not selected may look like one that was, and still have a race of its own."""
+    old, new = (operation(test, "api", "UPDATE a SET n = 1") for test in ("old", "new"))
+    path, fingerprint = tmp_path / "searched.json", Fingerprint("same")
+    SuiteMemory(path, suite_of(old), fingerprint).keep([], {}, (), {}, is_accepted=True)
+    assert SuiteMemory(path, suite_of(old), fingerprint).is_accepted
+    assert not SuiteMemory(path, suite_of(old, new), fingerprint).is_accepted
+
+
 def test_each_pair_has_one_fate(tmp_path: Path) -> None:
     found = Finding("race", ("n",), "save()", "a", Harm.LOST_CHANGE, (), "", Explanation(""))
     postponed = TRIED | {"found": [found], "races_at": {("here", found.origin)}, "left": ["here"]}
