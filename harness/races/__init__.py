@@ -30,7 +30,8 @@ batch       starts the database, and has the batch's tests run again (`rerun`) t
 likeness    compares that database with the tests' own, and says how they differ
 several_databases   lets the search treat the databases of an application as one
 setups      finds rows on which both requests of a pair work
-moves       gives one of them the other's ids, wherever its request has its own (`mentions`)
+moves       gives one of them the other's ids, wherever its request has its own
+derived     adds the setups that no test has: at a limit, with a mirror image, and with another actor
 lost_writes tells whether a replay does all the work of its original
 ranking     says where to hold and kill them, and how promising each of these tries is
 tries       makes the tries of all pairs in that order

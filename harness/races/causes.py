@@ -43,11 +43,12 @@ TIME_ZONES_S: Final = 15 * 3_600
 
 
 class Played(NamedTuple):
-    """A try. The request that was held or killed is the first."""
+    """A try. The request that was held or killed is the first. `derivation` is that of its setup."""
 
     facts: Facts
     requests: Sequence[SoloRun]
     executions: Sequence[Execution]
+    derivation: str = ""
 
     @property
     def steps(self) -> list[Step]:
@@ -107,11 +108,16 @@ class Blamed:
             Party(_title(solo), execution.status, solo.operation.id.test, place_of(step), short_stack(step))
             for solo, execution, step in zip(played.requests, played.executions, steps, strict=True)
         ]
+        explanation = self._explanation()
+        if played.derivation:
+            lines = *explanation.assertion, f"Derived: {played.derivation}."
+            explanation = replace(explanation, assertion=lines)
         return Finding(
             **asdict(self.symptom),
             parties=tuple(parties),
             difference=self._difference(),
-            explanation=self._explanation(),
+            explanation=explanation,
+            derivation=played.derivation,
         )
 
     def _act(self) -> Step | None:

@@ -75,6 +75,8 @@ class Output:
             lines.append(f"{letter}: {party.title} ({party.status or 'killed'}){place}, from {party.test}")
             if len(party.stack) > 1 and (letter == "A" or party.stack != worst.parties[0].stack):
                 lines.append(f"   via {' > '.join(party.stack)}")
+        if worst.derivation:
+            lines.append(f"derived: {worst.derivation}")
         lines.append(f"result: {worst.difference}")
         if 0 < len(new := worst.unaccepted(self._result.accepted)) < len(worst.names):
             lines.append(f"not accepted: {some_of(new, NAMED_MAX)}")

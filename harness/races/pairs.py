@@ -36,6 +36,12 @@ class Pair(Struct, frozen=True):
     is_late: bool = False
 
     @property
+    def has_refusal(self) -> bool:
+        """Whether it is a success with its own refusal."""
+        is_refused = self.second.status >= 400 > self.first.status or not self.second.writes
+        return self.kind == "follower" and self.first.route == self.second.route and is_refused
+
+    @property
     def name(self) -> str:
         """Stands for the pair in the ledger. Unlike the `digest`, it survives a fix that changes the
         statements."""

@@ -9,9 +9,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from enum import IntEnum
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.serial.findings import Harm
+from stormcellar.harness.definitions.journey.derivation.deriver import Derived
 from stormcellar.harness.races.code import digest_of
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.redis_hook import KEYS
@@ -26,11 +28,20 @@ CRASH: Final = Risk.UNLIKELY + 1
 """A crash comes after the holds, because it usually cannot fail the command."""
 
 
+class Promise(IntEnum):
+    """The order of the setups, the likeliest to race first."""
+
+    REFUSAL = 0
+    """A success overlaps the request that its test has seen refused because of it."""
+    LIMIT = 1
+    ORDINARY = 2
+
+
 class Try(NamedTuple):
     """A planned hold or crash. The request at `position` in its setup is held or killed before the step
-    `seen`.
+    `seen`. `derived` is the name of that setup, if it is a derived one.
 
-    The remaining fields are digests. `id` identifies the try in a later command. The other four each name a
+    The five other texts are digests. `id` identifies the try in a later command. The other four each name a
     group of tries, which `Ranking` uses to tell a new try from a repetition:
 
     - `lines`: the tries between the same two source lines;
@@ -46,6 +57,8 @@ class Try(NamedTuple):
     place: str
     views: str
     kind: str
+    promise: Promise = Promise.ORDINARY
+    derived: str = ""
 
     @property
     def is_crash(self) -> bool:
@@ -60,7 +73,10 @@ class Try(NamedTuple):
     @property
     def is_likely(self) -> bool:
         """Whether it is of the kind that finds most races. A hold before a read is not, because a stale value
-        only does lasting harm through a change, unless it reads back what its request has committed."""
+        only does lasting harm through a change, unless it reads back what its request has committed.
+        A derived request may take its locks in another order."""
+        if self.derived and any(access.use == "lock" for access in self.seen.footprint.accesses):
+            return True
         return self.risk == Risk.READ_BACK or (self.seen.changes and self.risk != Risk.UNLIKELY)
 
 
@@ -77,6 +93,26 @@ def tries_of(pair: Pair, requests: list[SoloRun]) -> list[Try]:
         last = _try_of(pair, 0, own, Hold(changes[-1], Risk.OTHER), own)
         tries = [last, *(each for each in tries if each.id != last.id)]
     return [*tries, *_crashes(own)]
+
+
+def derived_tries(pair: Pair, requests: list[SoloRun], derived: Derived) -> Iterator[Try]:
+    """Plans the holds in a derived setup, apart from the unlikely ones. They repeat no try of another
+    setup, but they are postponed with the others at their place."""
+    for position, own in enumerate(requests):
+        for planned in _holds(pair, position, own, requests[-1 - position]):
+            if planned.risk != Risk.UNLIKELY:
+                yield planned._replace(
+                    id=digest_of(planned.id, derived.name, position),
+                    lines=digest_of(planned.lines, derived.kind),
+                    views=digest_of(planned.views, derived.name),
+                    kind=digest_of(planned.kind, derived.name),
+                    promise=Promise.LIMIT if derived.kind == "limit" else Promise.ORDINARY,
+                    derived=derived.name,
+                )
+
+
+def promise_of(pair: Pair) -> Promise:
+    return Promise.REFUSAL if pair.has_refusal else Promise.ORDINARY
 
 
 def _holds(pair: Pair, position: int, own: SoloRun, other: SoloRun) -> Iterator[Try]:
@@ -104,6 +140,7 @@ def _try_of(pair: Pair, position: int, own: SoloRun, hold: Hold, other: SoloRun)
         place=place,
         views=digest_of(place, other.operation.route),
         kind=digest_of(route, seen.name, seen.step.origin, meeting),
+        promise=promise_of(pair),
     )
 
 

@@ -106,11 +106,13 @@ class Symptom(_Particulars, frozen=True, tag=True):
 
 class Finding(Symptom, frozen=True):
     """A symptom that the judge has proved. Its headline and its remedy are those of the `explanation`, which
-    the terminal, the page and JUnit all print. `difference` is the most telling one."""
+    the terminal, the page and JUnit all print. `difference` is the most telling one. `derivation` says how
+    we have made its requests or rows, if no test had them."""
 
     parties: tuple[Party, ...]
     difference: str
     explanation: Explanation
+    derivation: str = ""
 
     @property
     def headline(self) -> str:

@@ -38,7 +38,7 @@ class ScheduleRunner:
         self, setups: Setups, setup: PairSetup, ignored: tuple[str, ...], logs: tuple[str, ...] = ()
     ) -> None:
         self.requests = [setup.host] if setup.host is setup.guest else [setup.host, setup.guest]
-        self._replays = setups.replays
+        self._replays, self._derivation = setups.replays, setup.derivation
         transport = _ReplayTransport(setups.replays, self.requests)
         states = setups.states_for(setup)
         stage = Stage(transport, states, list(states), steer=self._steer, compares_pages=False)
@@ -86,7 +86,7 @@ class ScheduleRunner:
         executions = self._replays.play([*replays, *faults], turns, on_start)
         session.settle(has_crashed=bool(faults))
         self._comparison = session.comparison()
-        return Played(self._comparison.facts, requests, executions)
+        return Played(self._comparison.facts, requests, executions, self._derivation)
 
 
 class _ReplayTransport:

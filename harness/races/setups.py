@@ -17,12 +17,13 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.model import has_written
+from stormcellar.harness.definitions.journey.derivation.mentions import login_of, with_login
+from stormcellar.harness.definitions.journey.derivation.usage import Query, Usage
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
 from stormcellar.harness.definitions.journey.stage import Contents
 from stormcellar.harness.races.code import is_own_file, unit_of
 from stormcellar.harness.races.lost_writes import lost_tables, tables_among, tables_written
-from stormcellar.harness.races.mentions import LOGIN
-from stormcellar.harness.races.moves import Query, Usage, moved_requests
+from stormcellar.harness.races.moves import moved_requests
 from stormcellar.harness.races.operations import Operation, RequestId
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.databases.base import (
@@ -59,11 +60,12 @@ class Unsteady(NotReplayable):
 
 @dataclass(frozen=True)
 class SoloRun:
-    """What a request does by itself."""
+    """What a request does by itself, and the contents that it has `left`."""
 
     operation: Operation
     execution: Execution
     changes: Sequence[Change]
+    left: Contents
 
     @cached_property
     def observation(self) -> Observation:
@@ -122,12 +124,13 @@ class SoloRun:
 class PairSetup(NamedTuple):
     """Each of the two requests works by itself on these `contents`. The setup `is_complete` unless the guest
     leaves out some of its usual writes there. Such a pair still gets its tries, but never counts as
-    covered."""
+    covered. `derivation` says how we have made the requests or the rows, if no test had them."""
 
     contents: Contents
     host: SoloRun
     guest: SoloRun
     is_complete: bool = True
+    derivation: str = ""
 
     @property
     def changes_rows(self) -> bool:
@@ -196,7 +199,11 @@ class Setups:
         then only conflict once one of them has moved."""
         if not all(any(step.uses_keys for step in solo.execution.steps) for solo in (one, two)):
             return False
-        return not self._usage(one).kinds_of_keys.isdisjoint(self._usage(two).kinds_of_keys)
+        return not self.usage(one).kinds_of_keys.isdisjoint(self.usage(two).kinds_of_keys)
+
+    def requests_of(self, test: str) -> list[RecordedRequest]:
+        """Those that the batch has captured."""
+        return [capture.request for id, capture in self._captures.items() if id.test == test]
 
     def use_fresh_workers(self, operation: Operation) -> bool:
         """Gives a request a new worker for each replay from now on. Returns whether that is a change."""
@@ -213,13 +220,13 @@ class Setups:
         answers, it gets a new worker each time from now on."""
         capture = self._captures[operation.id]
         replay, contents = Replay(capture, capture.request), self._load(_rows_of(capture), capture)
-        first = self._run_solo(operation, replay, contents)
+        first = self.run_solo(operation, replay, contents)
         if flaw := _flaw(first):
             return flaw
-        second = self._run_solo(operation, replay, contents)
+        second = self.run_solo(operation, replay, contents)
         if _flaw(second) or second.effects != first.effects:
             self.use_fresh_workers(operation)
-            second = self._run_solo(operation, replay, contents)
+            second = self.run_solo(operation, replay, contents)
             if flaw := _flaw(second):  # the first replay has used up something that is not restored
                 return flaw
         self._at_home[operation.id] = PairSetup(contents, second, second)
@@ -244,7 +251,7 @@ class Setups:
         """The ways in which one request can be sent to the rows of the other. Each form of a guest's request
         is sent with its own login, and then with the host's."""
         of_directions = [
-            [(host, guest, request) for request in moved_requests(self._usage(guest), self._usage(host))]
+            [(host, guest, request) for request in moved_requests(self.usage(guest), self.usage(host))]
             for host, guest in ((first, second), (second, first))
             if self._has_rows(host, guest)
         ]
@@ -252,12 +259,12 @@ class Setups:
             visits = list(filter(None, equally_likely))
             yield from visits
             for host, guest, request in visits:
-                own, theirs = _login_of(request), _login_of(host.execution.replay.request)
-                if theirs and theirs != own:
-                    rest = [header for header in request.headers if header not in own]
-                    yield host, guest, request._replace(headers=(*rest, *theirs))
+                theirs = login_of(host.execution.replay.request)
+                if theirs and theirs != login_of(request):
+                    yield host, guest, with_login(request, theirs)
 
-    def _usage(self, solo: SoloRun) -> Usage:
+    def usage(self, solo: SoloRun) -> Usage:
+        """Takes a run on the rows of its own test."""
         if solo.operation.id not in self._usages:
             capture, steps = solo.execution.replay.capture, solo.observation.own
             catalog = next((seen.step.catalog for seen in steps if seen.step.catalog), Catalog())
@@ -290,12 +297,12 @@ class Setups:
         if host.operation.id in self._only_in_redis and guest.operation.id not in self._only_in_redis:
             return None  # we do not know which rows went with the host's keys
         contents = self._load(self._database.mixed(_rows_of(ours), _rows_of(theirs), {SESSIONS: "add"}), ours)
-        visitor = self._run_solo(guest.operation, Replay(theirs, request, is_guest=True), contents)
+        visitor = self.run_solo(guest.operation, Replay(theirs, request, is_guest=True), contents)
         if visitor.execution.status in (429, 500):  # its worker may have used up a rate limit or a mock
             self.replays.retire(theirs.address)
-            visitor = self._run_solo(guest.operation, visitor.execution.replay, contents)
+            visitor = self.run_solo(guest.operation, visitor.execution.replay, contents)
         if visitor.execution.status == 401:  # its token may have expired since its test
-            again = self._run_solo(
+            again = self.run_solo(
                 guest.operation, guest.execution.replay, self.at_home(guest.operation).contents
             )
             if again.execution.status != guest.execution.status:
@@ -334,7 +341,7 @@ class Setups:
         except NotRestorable:  # the mixture breaks a constraint
             return None
         host, guest = (
-            self._run_solo(solo.operation, solo.execution.replay, contents) for solo in (winner, refused)
+            self.run_solo(solo.operation, solo.execution.replay, contents) for solo in (winner, refused)
         )
         return PairSetup(contents, host, guest) if host.works and guest.works and guest.changes_rows else None
 
@@ -366,7 +373,7 @@ class Setups:
             self._catalogs[schema] = state.catalog()
         return self._catalogs.get(schema)
 
-    def _run_solo(self, operation: Operation, replay: Replay, contents: Contents) -> SoloRun:
+    def run_solo(self, operation: Operation, replay: Replay, contents: Contents) -> SoloRun:
         for name, state in self.states.items():
             state.restore(contents[name])
         execution = self.replays.observe(
@@ -378,11 +385,11 @@ class Setups:
         catalog = self._catalog_of(replay.capture)
         for step in execution.steps:
             step.catalog = catalog if step.uses_tables else None
-        changes = []
+        changes, left = [], {name: state.read() for name, state in self.states.items()}
         for name, state in self.states.items():
             if state is not self.replays.effects:
-                changes += state.changes(contents[name], state.read())
-        solo = SoloRun(operation, execution, [change for change in changes if change.table != SESSIONS])
+                changes += state.changes(contents[name], left[name])
+        solo = SoloRun(operation, execution, [change for change in changes if change.table != SESSIONS], left)
         return solo.without_expiring_keys() if solo.changes_rows else solo
 
 
@@ -399,10 +406,6 @@ def _flaw(solo: SoloRun) -> str:
             "session, a file or a background task is probably missing"
         )
     return ""
-
-
-def _login_of(request: RecordedRequest) -> list[tuple[str, str]]:
-    return [(name, value) for name, value in request.headers if LOGIN.search(name) and value]
 
 
 def _rows_of(capture: Capture) -> Parts:

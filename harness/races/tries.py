@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterator
+from typing import Final
 
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.harness.races.causes import Played
 from stormcellar.harness.races.code import is_own_file, unit_of
+from stormcellar.harness.races.derived import derived_setups
 from stormcellar.harness.races.pairs import Pair, key_of
 from stormcellar.harness.races.proofs import NotJudged, Prover
-from stormcellar.harness.races.ranking import Ranking, Try, tries_of
+from stormcellar.harness.races.ranking import Promise, Ranking, Try, derived_tries, promise_of, tries_of
 from stormcellar.harness.races.replay.replays import Stuck
 from stormcellar.harness.races.results import (
     OF_EARLIER_FINDING,
@@ -23,10 +25,14 @@ from stormcellar.harness.races.results import (
     Symptom,
 )
 from stormcellar.harness.races.schedules import ScheduleRunner
-from stormcellar.harness.races.setups import NotReplayable, Setups, Unsteady
+from stormcellar.harness.races.setups import NotReplayable, PairSetup, Setups, Unsteady
 from stormcellar.harness.search.aim.cycles import Risk
 from stormcellar.harness.search.aim.queue import Priority, TryQueue
 from stormcellar.harness.statements.datastores.errors import NotRestorable
+
+DERIVATION: Final = "derivation"
+"""Stands for the derived tries of a pair: among those that are left until they are planned, and among those
+that are done once all of them are."""
 
 
 class BatchSearch:
@@ -72,7 +78,8 @@ class BatchSearch:
 class PairSearch:
     """The search of one pair. Its first step observes each request on the rows of its own test, and plans the
     tries. Finding rows for both costs several replays, so that waits until one of these tries is due, and the
-    tries are then planned again. Each further step makes one try."""
+    tries are then planned again. Each further step makes one try. A request with itself takes one more step,
+    which derives other setups from it, and adds their tries."""
 
     def __init__(
         self, pair: Pair, assignment: Assignment, setups: Setups, ranking: Ranking, prover: Prover
@@ -85,7 +92,10 @@ class PairSearch:
         self._logs = assignment.logs
         self._setups, self._ranking, self._prover = setups, ranking, prover
         self._tries: list[Try] | None = None
-        self._runner: ScheduleRunner | None = None
+        self._runners: dict[str, ScheduleRunner] = {}
+        """By the names of the derived setups. The pair's own has an empty name."""
+        self._must_derive = False
+        self._may_have_new = not pair.is_late and (self.result.has_new or not self.is_resuming)
         self._works_at_home = True
 
     # The order ---------------------------------------------------------------------------------------
@@ -94,11 +104,12 @@ class PairSearch:
         """The priority of its best try, or of its first step. Among the new tries, all source lines get one
         before any get a second. Among the repetitions, all pairs do. Of equal pairs, the one that is nearest
         to its try comes first."""
+        if self._is_derivation_due():
+            return self._priority_of_derivation()
         if self._tries is not None:
-            return *min(map(self._priority_of, self._tries)), 0 if self._runner else 1
-        may_have_new = not self.pair.is_late and (self.result.has_new or not self.is_resuming)
-        if may_have_new or self.result.again or self._owes_all:
-            return Novelty.NEW, self._recency, 0, Risk.STALE_READ, 2
+            return *min(map(self._priority_of, self._tries)), 0 if self._runners else 1
+        if self._may_have_new or self.result.again or self._owes_all:
+            return Novelty.NEW, self._recency, 0, promise_of(self.pair), Risk.STALE_READ, 2
         return *self._as_repetition(Novelty.REPETITION, Risk.STALE_READ), 2
 
     def novelty(self) -> Novelty:
@@ -114,8 +125,21 @@ class PairSearch:
             return self._as_repetition(novelty, risk)
         turn = sys.maxsize if planned.is_crash else self._ranking.round(planned)
         if is_owed or (self._works_at_home and not self.pair.is_late):
-            return novelty, self._recency, turn, planned.risk
+            return novelty, self._recency, turn, planned.promise, planned.risk
         return Novelty.REPETITION, self._recency, 0, self.pair.kind == "other", turn > 0, planned.risk
+
+    def _priority_of_derivation(self) -> Priority:
+        """It waits for the request's first try, because a race that needs no derivation is easier to
+        understand without one. That of a late pair waits until all look-alikes have had theirs."""
+        if self._may_have_new or self._owes_all:
+            turn = 0 if self.result.tries else sys.maxsize
+            return Novelty.NEW, self._recency, turn, Promise.LIMIT, Risk.STALE_READ
+        return Novelty.REPETITION, self._recency, 0, True, False, Risk.UNLIKELY
+
+    def _is_derivation_due(self) -> bool:
+        if not self._must_derive:
+            return False
+        return all(self._priority_of_derivation() < self._priority_of(each) for each in self._tries or ())
 
     def _as_repetition(self, novelty: Novelty, risk: int) -> Priority:
         return novelty, self._recency, len(self.result.done), self.pair.kind == "other", True, risk
@@ -135,19 +159,30 @@ class PairSearch:
         except NotReplayable as error:
             result.gaps[error.route] = error.reason
             result.lacks_replay = not isinstance(error, Unsteady)
-            self._tries = []
+            self._tries, self._must_derive = [], False
         except (Stuck, NotRestorable) as error:
             self._setups.replays.abandon()
             self._setups.replays.retire()
             result.gaps[" with ".join(dict.fromkeys([pair.first.route, pair.second.route]))] = str(error)
-            self._tries = []
+            self._tries, self._must_derive = [], False
         for route in {pair.first.route, pair.second.route} & self._setups.replays.refusals.keys():
             result.gaps[route] = self._setups.replays.refusals[route]
-        result.left = [planned.place for planned in self._tries or ()]
-        result.unheld = {table for planned in self._tries or () for table in planned.held_tables}
-        result.has_new = any(map(self._ranking.is_new, self._tries or ()))
-        result.again &= {planned.id for planned in self._tries or ()}
+        self._note_left(self._tries or [])
         self.is_resuming = False
+
+    def _note_left(self, tries: list[Try]) -> None:
+        result = self.result
+        result.left = [planned.place for planned in tries]
+        result.unheld = {table for planned in tries if not planned.derived for table in planned.held_tables}
+        result.has_new = any(map(self._ranking.is_new, tries))
+        result.again &= {planned.id for planned in tries}
+        if self._must_derive:
+            result.left.append(DERIVATION)
+            result.has_new |= self._may_have_new
+        elif any(planned.derived for planned in tries):
+            result.done.discard(DERIVATION)
+        elif self.pair.kind == "itself":
+            result.done.add(DERIVATION)
 
     def _step_steadily(self) -> None:
         """Takes the next step, and begins again with new workers if a request is unsteady. A mock may only
@@ -156,12 +191,14 @@ class PairSearch:
             try:
                 if self._tries is None:
                     return self._observe()
+                if self._is_derivation_due():
+                    return self._derive()
                 best = min(self._tries, key=self._priority_of)
-                return self._make(best, self._runner) if self._runner else self._set_up(best)
+                return self._make(best, self._runners[best.derived]) if self._runners else self._set_up(best)
             except Unsteady as error:
                 if not self._setups.use_fresh_workers(error.operation):
                     raise
-                self._tries = self._runner = None
+                self._tries, self._runners, self._must_derive = None, {}, False
 
     def _observe(self) -> None:
         """Plans the tries from what each request does in its own test. A follower that was refused in its
@@ -185,9 +222,29 @@ class PairSearch:
                 self._ranking.note_turn(due)
             return
         self.result.is_apart = not setup.is_complete
-        self._runner = ScheduleRunner(self._setups, setup, self._ignored, self._logs)
-        planned = tries_of(self.pair, self._runner.requests)
+        planned = tries_of(self.pair, self._add_runner("", setup).requests)
         self._tries = [each for each in planned if each.id not in self.result.done]
+        if self.pair.kind == "itself" and setup.host.works:
+            self._must_derive = DERIVATION not in self.result.done
+            if self.result.again - {each.id for each in planned}:
+                self._derive()
+
+    def _derive(self) -> None:
+        """A request that breaks down meanwhile still gets its other tries."""
+        assert self._tries is not None
+        self._must_derive = False
+        try:
+            for derived, setup in derived_setups(self._setups, self.pair.first):
+                planned = derived_tries(self.pair, self._add_runner(derived.name, setup).requests, derived)
+                self._tries += [each for each in planned if each.id not in self.result.done]
+        except (Stuck, NotRestorable) as error:
+            self._setups.replays.abandon()
+            self._setups.replays.retire()
+            self.result.gaps[self.pair.first.route] = f"{error}, when it was repeated or varied"
+
+    def _add_runner(self, name: str, setup: PairSetup) -> ScheduleRunner:
+        self._runners[name] = ScheduleRunner(self._setups, setup, self._ignored, self._logs)
+        return self._runners[name]
 
     def _make(self, planned: Try, runner: ScheduleRunner) -> None:
         result, played = self.result, _play(planned, runner)

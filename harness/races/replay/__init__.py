@@ -12,6 +12,7 @@ versions                refuses the ORMs that are too old
 first_run               copies the tests' own databases during their ordinary run
 schemas, migrations     give each private database its copy, also in the place of Django's migrations
 copies, worker          a fork that stops at a request, and its forks that replay it
+sessions                logs another user of Django in
 guard, guarded_drivers  what protects the machine if there is no sandbox
 sockets                 our own connections, in a suite that forbids sockets
 

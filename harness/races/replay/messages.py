@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.races.replay.databases.base import (
@@ -18,6 +18,8 @@ from stormcellar.harness.statements.wire import ProtocolName
 Frame = tuple[str, int, str]
 """A file, a line and a function."""
 Mail = dict[str, str | None]
+LOG_IN: Final = "LOG IN"
+"""With this method, a request asks for the cookies of another user of Django (`sessions.py`)."""
 
 
 class Site(NamedTuple):

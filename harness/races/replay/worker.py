@@ -13,12 +13,13 @@ from multiprocessing.connection import Connection
 from types import CodeType, FrameType
 from typing import Final
 
-from stormcellar.harness.definitions.journey.messages import Response
-from stormcellar.harness.races.replay import clients, for_django, for_redis, guard, hook
+from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
+from stormcellar.harness.races.replay import clients, for_django, for_redis, guard, hook, sessions
 from stormcellar.harness.races.replay.assignments import Assignments
 from stormcellar.harness.races.replay.calls import Call, event_loop
 from stormcellar.harness.races.replay.for_sqlalchemy import Replaying
 from stormcellar.harness.races.replay.messages import (
+    LOG_IN,
     Answered,
     Commanded,
     Ended,
@@ -84,7 +85,7 @@ class Worker:
                 stack.enter_context(self._listing_code())
             try:
                 with _awaiting_background():
-                    response = self._call.replay(self._order.request)
+                    response = self._respond(self._order.request)
                 self._sqlalchemy.end_request(commits=response.status < 400 and not self._has_committed)
             except Exception as error:
                 self._errors.append(error)
@@ -93,6 +94,9 @@ class Worker:
         code = {(code.co_filename, code.co_qualname) for code in list(self._code.values())}
         error_text = _in_words(self._errors[0]) if self._errors else ""
         return Ended(_plain(response), for_django.take_mails(), error_text, code, guard.first_refusal())
+
+    def _respond(self, request: RecordedRequest) -> Response:
+        return sessions.log_in_another(request) if request.method == LOG_IN else self._call.replay(request)
 
     @contextmanager
     def _listing_code(self) -> Iterator[None]:

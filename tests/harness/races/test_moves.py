@@ -9,9 +9,10 @@ from uuid import UUID
 import pytest
 
 from stormcellar.checkers.serial.changes import Change
+from stormcellar.harness.definitions.journey.derivation.mentions import RequestText
+from stormcellar.harness.definitions.journey.derivation.usage import Query, Usage
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
-from stormcellar.harness.races.mentions import RequestText
-from stormcellar.harness.races.moves import Query, Usage, moved_requests
+from stormcellar.harness.races.moves import moved_requests
 from stormcellar.harness.statements.sql.accesses import accesses
 from tests.support.seeds import seeds
 

@@ -16,7 +16,7 @@ from typing import Final, Literal, NamedTuple
 from urllib.parse import quote, quote_plus, unquote
 from uuid import UUID
 
-from stormcellar.harness.definitions.journey.messages import RecordedRequest
+from stormcellar.harness.definitions.journey.messages import Headers, RecordedRequest
 
 Place = Literal["path", "query", "body", "header", "login"]
 Spelling = Callable[[str], str]
@@ -138,6 +138,15 @@ class RequestText:
 def normal(value: str) -> str:
     """Is equal for all spellings of a key."""
     return value.lower().replace("-", "") if _UUID.fullmatch(value) else value.lower()
+
+
+def login_of(request: RecordedRequest) -> Headers:
+    return tuple((name, value) for name, value in request.headers if LOGIN.search(name) and value)
+
+
+def with_login(request: RecordedRequest, login: Headers) -> RecordedRequest:
+    own = login_of(request)
+    return request._replace(headers=(*(header for header in request.headers if header not in own), *login))
 
 
 def _header(name: str, value: str) -> _Part:

@@ -1,0 +1,204 @@
+"""Derives pairs of requests from one that works: at its limit, with its mirror image, and with another actor.
+
+It never writes a row. It only sends requests one at a time, and keeps a pair if each of the two works by
+itself on the same contents. So users could bring about every pair, and a race between them is real.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import chain, islice, repeat
+from typing import Final, Literal, NamedTuple, Protocol
+
+from stormcellar.checkers.operations import counted
+from stormcellar.harness.definitions.journey.derivation import variants
+from stormcellar.harness.definitions.journey.derivation.mentions import login_of, with_login
+from stormcellar.harness.definitions.journey.derivation.plays import Play
+from stormcellar.harness.definitions.journey.derivation.usage import Usage
+from stormcellar.harness.definitions.journey.derivation.variants import Series, Variant
+from stormcellar.harness.definitions.journey.messages import Headers, RecordedRequest
+from stormcellar.harness.definitions.journey.stage import Contents
+
+REPETITIONS_MAX: Final = 25
+"""A limit is found if it refuses one of this many repetitions."""
+GUESSES_MAX: Final = 2
+"""How many rows, and how many other logins, are tried for one variant."""
+
+Kind = Literal["limit", "mirror", "actor"]
+
+
+class Derived(NamedTuple):
+    """Each of the two requests works by itself on these `contents`. They may be equal. `account` tells the
+    user how they were derived, and `subject` tells the pairs of one kind apart."""
+
+    kind: Kind
+    subject: str
+    contents: Contents
+    first: RecordedRequest
+    second: RecordedRequest
+    account: str
+
+    @property
+    def name(self) -> str:
+        """Is the same in each command, because it has no ids."""
+        return f"{self.kind}: {self.subject}"
+
+
+class Login(NamedTuple):
+    """Headers that are valid in these contents."""
+
+    headers: Headers
+    contents: Contents
+
+
+class Player(Protocol):
+    def play(self, request: RecordedRequest, contents: Contents) -> Play:
+        """Restores the contents, and sends the request by itself."""
+
+    def logins(self, contents: Contents) -> Iterable[Login]:
+        """The logins of other users that cannot be read from the rows, because they are signed."""
+
+
+def derive(player: Player, original: Play, usage: Usage) -> list[Derived]:
+    """`usage` is that of the `original`. Raises what the player raises."""
+    if not original.work:
+        return []
+    deriver = _Deriver(player, original, usage)
+    distinct: dict[object, Derived] = {}
+    for derived in chain(deriver.limits(), deriver.mirror_images(), deriver.actors()):
+        distinct.setdefault((id(derived.contents), derived.first, derived.second), derived)
+    return list(distinct.values())
+
+
+class _Deriver:
+    def __init__(self, player: Player, original: Play, usage: Usage) -> None:
+        self._player, self._original, self._usage = player, original, usage
+        self._plays: dict[tuple[RecordedRequest, int], Play] = {}
+        self._logins: dict[int, list[Login]] = {}
+        """Both are by the identity of the contents."""
+
+    # Up to the limit ---------------------------------------------------------------------------------
+
+    def limits(self) -> Iterator[Derived]:
+        """If even the first repetition is refused, it may be a duplicate, so the request is varied."""
+        original = self._original
+        if not original.checked_tables:
+            return
+        if self._is_repeatable():
+            all_series = [Series("repetitions", "", repeat(original.request))]
+        else:
+            all_series = [*variants.new_keys(self._usage), *variants.other_rows(self._usage)]
+        yield from filter(None, map(self._limit_of, all_series))
+
+    def _is_repeatable(self) -> bool:
+        return self._play(self._original.request, self._original.after).works_like(self._original)
+
+    def _limit_of(self, series: Series) -> Derived | None:
+        """A refusal only shows a limit if that request would have worked in the place of the last success.
+        Any other one is skipped."""
+        last, successes, skipped = self._original, 0, 0
+        for request in islice(series.requests, REPETITIONS_MAX):
+            following = self._play(request, last.after)
+            does_less = successes > 0 and following.tables < last.tables
+            if following.works_like(self._original) and not does_less:
+                if not following.reads_work_of(last):
+                    return None
+                last, successes = following, successes + 1
+            elif request == last.request or self._play(request, last.before).works_like(self._original):
+                account = _account_of_limit(series, successes)
+                return Derived("limit", series.subject, last.before, last.request, request, account)
+            elif (skipped := skipped + 1) == GUESSES_MAX:
+                break
+        return None
+
+    # Mirror images and other actors ------------------------------------------------------------------
+
+    def mirror_images(self) -> Iterator[Derived]:
+        """Money can often only be sent back once it has arrived, so an exchange is also tried after the
+        original."""
+        original, usage = self._original, self._usage
+        exchanges = list(islice(variants.exchanges(usage), GUESSES_MAX))
+        image = (
+            self._first_rival("mirror", "rows", exchanges, original.before)
+            or self._first_rival("mirror", "rows", exchanges, original.after)
+            or self._first_rival("mirror", "rows", variants.counterparts(usage), original.before)
+        )
+        if image:
+            yield image
+        if image and image.second.body != original.request.body:
+            return  # it has already reordered the lists that matter
+        reversal = variants.reversal(original.request)
+        if reversal and self._is_rival(reversal.request, original.before):
+            yield self._pair("mirror", "lists", reversal, original.before)
+
+    def actors(self) -> Iterator[Derived]:
+        """A new key only makes another actor if the same key is refused."""
+        original, usage = self._original, self._usage
+        if not original.competes_with(original):
+            return
+        for login in self._other_logins(original.before):
+            variant = Variant(with_login(original.request, login.headers), "another login")
+            if self._is_rival(variant.request, login.contents):
+                yield self._pair("actor", "login", variant, login.contents)
+                break
+        all_series = [series for series in variants.other_rows(usage) if not series.is_of_login]
+        if original.checked_tables and not self._is_repeatable():
+            all_series += variants.new_keys(usage)
+        for series in all_series:
+            guesses = (Variant(request, series.words) for request in series.requests)
+            if derived := self._first_rival("actor", series.subject, guesses, original.before):
+                yield derived
+
+    def _first_rival(
+        self, kind: Kind, subject: str, guesses: Iterable[Variant], contents: Contents
+    ) -> Derived | None:
+        """A guess that is refused may only need the login of the user to whom its row belongs."""
+        for guess in islice(guesses, GUESSES_MAX):
+            if self._is_rival(guess.request, contents):
+                return self._pair(kind, subject, guess, contents)
+            if self._play(guess.request, contents).works_like(self._original):
+                continue
+            for login in self._other_logins(contents):
+                variant = Variant(
+                    with_login(guess.request, login.headers), f"another login and {guess.words}"
+                )
+                if self._is_rival(variant.request, login.contents):
+                    return self._pair(kind, subject, variant, login.contents)
+        return None
+
+    def _is_rival(self, request: RecordedRequest, contents: Contents) -> bool:
+        """Whether it and the original both work on these contents, and compete there."""
+        original = self._original
+        if request == original.request or not (rival := self._play(request, contents)).works_like(original):
+            return False
+        own = original if contents is original.before else self._play(original.request, contents)
+        return own.works_like(original) and own.competes_with(rival)
+
+    def _pair(self, kind: Kind, subject: str, variant: Variant, contents: Contents) -> Derived:
+        relation = "the mirror image" if kind == "mirror" else "a copy"
+        account = f"one request is {relation} of the other, with {variant.words}"
+        if contents is self._original.after:
+            account = f"the request was first sent once; then {account}"
+        return Derived(kind, subject, contents, self._original.request, variant.request, account)
+
+    def _other_logins(self, contents: Contents) -> list[Login]:
+        if id(contents) not in self._logins:
+            of_rows = [series.requests for series in variants.other_rows(self._usage) if series.is_of_login]
+            logins = (Login(login_of(request), contents) for request in chain(*of_rows))
+            self._logins[id(contents)] = list(
+                islice(chain(logins, self._player.logins(contents)), GUESSES_MAX)
+            )
+        return self._logins[id(contents)]
+
+    def _play(self, request: RecordedRequest, contents: Contents) -> Play:
+        if (request, id(contents)) not in self._plays:
+            self._plays[request, id(contents)] = self._player.play(request, contents)
+        return self._plays[request, id(contents)]
+
+
+def _account_of_limit(series: Series, successes: int) -> str:
+    if not successes:
+        return f"one request is a copy of the other, with {series.words}, and no longer works after that one"
+    times = "once" if successes == 1 else counted(successes, "time")
+    account = f"the request was first sent {times}, which leaves room for only one more"
+    return f"{account}; each repetition has {series.words}" if series.words else account
