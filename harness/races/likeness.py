@@ -10,6 +10,7 @@ from stormcellar.harness.races.replay.databases.base import PrivateDatabase
 from stormcellar.harness.races.replay.databases.guards import lacking
 from stormcellar.harness.races.replay.databases.originals import Guard, Originals, Settings
 from stormcellar.harness.races.replay.schemas import SchemaReport, Source
+from stormcellar.harness.races.rerun import in_one_line
 from stormcellar.harness.races.results import Assignment
 
 NAMED_MAX: Final = 3
@@ -83,6 +84,8 @@ class Likeness:
         for database, error in self._originals.unread.items():
             yield f"Not copied: {database}, which could not be read: {error}"
         for report in self._reports:
+            if report.failed_migration:
+                yield f"Your migrations failed on the private {title}: {in_one_line(report.failed_migration)}"
             if report.losses:
                 yield f"Not copied: {_some([f'{name} ({why})' for name, why in report.losses.items()])}."
             if lost := self._lost(report):

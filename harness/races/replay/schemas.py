@@ -7,10 +7,12 @@ import sqlite3
 import sys
 import time
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import AbstractContextManager, closing, suppress
 from dataclasses import dataclass, field
+from importlib import import_module
 from pathlib import Path
 from typing import Any, Literal
+from unittest import mock
 
 from stormcellar.harness.races.replay.databases import copying
 from stormcellar.harness.races.replay.databases.guards import read_guards
@@ -32,6 +34,8 @@ class SchemaReport:
     sources: set[Source] = field(default_factory=set)
     losses: dict[str, str] = field(default_factory=dict)
     """The error for each part of an original that the private database lacks."""
+    failed_migration: str = ""
+    """The error with which Django's migrations have stopped."""
     has_second_way: bool = False
     """Whether a run that takes the second way would get another schema."""
     of_files: set[Guard] = field(default_factory=set)
@@ -46,8 +50,9 @@ class Schemas:
     grows.
 
     There are two ways to some schemas, and a later run may take the second one. Django loads a copy, or else
-    migrates. A file of SQLite is translated, unless the tests make their own tables, because they then know
-    best what these should be on a server."""
+    migrates. If its migrations only work on the tests' own kind of database, it builds the tables from the
+    models, and a comparison then shows which guards these lack. A file of SQLite is translated, unless the
+    tests make their own tables, because they then know best what these should be on a server."""
 
     def __init__(
         self,
@@ -125,6 +130,11 @@ class Schemas:
         if original and original.vendor == wrapper.vendor and not self._takes_second_way:
             self._load_migrated(wrapper, original, "copy")
             return
+        if original and original.vendor != wrapper.vendor and self._takes_second_way:
+            self.note_source("models")
+            with _without_migrations():
+                run_migrations()
+            return
         own_key, kept = b"", None
         with suppress(Exception):  # it only saves time, so it must not fail the tests
             own_key = key()
@@ -135,8 +145,14 @@ class Schemas:
             self._load_migrated(wrapper, kept, "migrations")
             return
         wrapper.close()
+        try:
+            run_migrations()
+        except Exception as error:
+            self._report.failed_migration = f"{type(error).__name__}: {error}".strip()
+            self._report.has_second_way = True
+            self._on_change(self._report)
+            raise
         self.note_source("migrations")
-        run_migrations()
         with suppress(Exception):
             if own_key:
                 self._keep_migrated(wrapper, own_key)
@@ -188,6 +204,12 @@ class Schemas:
 def _write_file(file: str | Path, original: Original) -> None:
     with opened(original.image) as source, closing(sqlite3.connect(file)) as target:
         source.backup(target)
+
+
+def _without_migrations() -> AbstractContextManager[object]:
+    labels = [app.label for app in import_module("django.apps").apps.get_app_configs()]
+    settings = import_module("django.conf").settings
+    return mock.patch.object(settings, "MIGRATION_MODULES", dict.fromkeys(labels))
 
 
 def _forget_types() -> None:
