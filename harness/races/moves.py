@@ -98,6 +98,9 @@ def _should_stay(key: Key, mention: Mention, guest: Usage, host: Usage) -> bool:
         return True  # such as two transfers to one account
     if guest.route == host.route and _effects(guest) == _effects(host) and guest.reads_beyond(key):
         return True  # such as two owners who remove each other
+    in_path = {own for where, own in guest.named.items() if where.place == "path"}
+    if guest.route == host.route and in_path and key not in in_path and not is_written(key):
+        return True  # such as two sets of tags for one article
     meet_elsewhere = any(is_shared(own) or is_written(own) for own in keys - {key})
     return meet_elsewhere and mention.place != "path" and not is_written(key)  # such as two buyers of a seat
 

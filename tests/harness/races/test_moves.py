@@ -154,3 +154,12 @@ def test_replacement_survives_decoding(seed: int) -> None:
     path, _, query = moved.target.partition("?")
     assert (unquote(path), parse_qs(query)) == (f"/items/{new}", {"item": [new]})
     assert json.loads(moved.body) == {"item": new}
+
+
+def test_own_choice_stays_within_view() -> None:
+    def of(article: int, tag: int) -> Usage:
+        rows = {"articles": [{"id": article}], "tags": [{"id": 7}, {"id": 8}]}
+        lookups = find("articles", article), find("tags", tag)
+        return usage(post(f"/articles/{article}/tags", {"tag": tag}), *lookups, route="POST /tags", **rows)
+
+    assert moved_requests(of(1, 7), of(2, 8))[0] == of(2, 7).request

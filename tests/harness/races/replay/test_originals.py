@@ -21,7 +21,8 @@ IN_SQLITE = """
 CREATE TABLE Rooms (id INTEGER PRIMARY KEY, code VARCHAR(9) UNIQUE, beds INT DEFAULT 2 CHECK (beds >= 0));
 CREATE TABLE stays (
     id INTEGER PRIMARY KEY, room INTEGER REFERENCES Rooms, guest VARCHAR(9) COLLATE NOCASE UNIQUE,
-    is_over BOOLEAN NOT NULL DEFAULT 0 CHECK (is_over IN (0, 1)), began DATETIME DEFAULT (datetime('now')));
+    is_over BOOLEAN NOT NULL DEFAULT 0 CHECK (is_over IN (0, 1)), began DATETIME DEFAULT (datetime('now')),
+    key TEXT);
 CREATE UNIQUE INDEX one_stay ON stays ("room") WHERE is_over = 0;
 CREATE VIEW beds AS SELECT sum(beds) AS total FROM rooms;
 CREATE TRIGGER fill AFTER INSERT ON stays BEGIN UPDATE rooms SET beds = beds - 1; END;
