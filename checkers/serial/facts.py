@@ -171,3 +171,5 @@ class Facts(Struct, frozen=True, omit_defaults=True):
     calls: tuple[str, ...] = ()
     jitter_s: float = 0.0
     allows_newer_values: bool = False
+    effects: str = ""
+    """The table whose rows are only counted. See `effects.py`."""

@@ -10,6 +10,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from stormcellar.checkers.serial.effects import repeated_effects
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome
 from stormcellar.checkers.serial.findings import Judged, Needs, SerialAnomaly, Undecided
 from stormcellar.checkers.serial.model import Difference
@@ -66,7 +67,7 @@ def _judged(facts: Facts, play: Callable[[Experiment], Outcome] | None) -> Judge
     else:
         replies = Replies(facts, references, rows)
         nearest = references.nearest(rows.commits.allowed, replies.distance)
-        findings = _of_overlap(nearest, rows, replies)
+        findings = [*_of_overlap(nearest, rows, replies), *repeated_effects(facts, references)]
     findings.sort(key=lambda finding: finding.harm)
     return Judged(tuple(findings), tuple(rows.uncompared(nearest)), rows.commits.needs_proof)
 

@@ -18,6 +18,7 @@ from stormcellar.checkers.serial import times
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
 from stormcellar.checkers.serial.model import Model, Sample, has_written, matcher_of, models_of, sizes_of
+from stormcellar.checkers.serial.statuses import OF_CALLS, status_words
 from stormcellar.checkers.serial.values import Mismatch
 
 ROUNDS: Final = 5
@@ -59,7 +60,12 @@ class Reference(NamedTuple):
 
     def __str__(self) -> str:
         """For example, `request 2 (200), then request 3 (409)`."""
-        steps = [f"request {span.position + 1} ({self.status_of(span)})" for span in self.candidate.spans]
+        steps = []
+        for span in self.candidate.spans:
+            status = self.status_of(span)
+            steps.append(
+                f"{'call' if status in OF_CALLS else 'request'} {span.position + 1} ({status_words(status)})"
+            )
         if self.candidate.experiment.jobs != "each":
             steps.append("their jobs")
         return ", then ".join(steps) or "no request at all"
@@ -73,7 +79,7 @@ class References:
         self._facts = facts
         self._outcomes = dict(facts.serial)
         self._references: dict[tuple[Experiment, int], list[Model]] = {}
-        self._ignored = set(facts.ignored)
+        self._ignored = {*facts.ignored, facts.effects} - {""}
         self._heartbeats = {
             (change.table, change.key) for change in facts.habits.when_idle if self._is_heartbeat(change)
         }
@@ -155,6 +161,11 @@ class References:
             self._outcomes.update(zip(missing, map(self._play, missing), strict=True))
         return [Sample(experiment, self._counted(self._outcomes[experiment])) for experiment in experiments]
 
+    def whole_outcomes(self, *experiments: Experiment) -> list[Outcome]:
+        """As `play`, but nothing is left out."""
+        self.play(*experiments)
+        return [self._outcomes[experiment] for experiment in experiments]
+
     def repetitions(self, experiment: Experiment) -> list[Sample]:
         """The plays of an order that differ in nothing that we control."""
         rounds = [replace(experiment, round=number) for number in range(ROUNDS + 1)]
@@ -206,7 +217,8 @@ class References:
         return [shifted, *self.play(*[replace(experiment, table=table) for table in tables])]
 
     def _counted(self, outcome: Outcome) -> Outcome:
-        if not (self._ignored or self._heartbeats):
+        has_effects = any(change.table == self._facts.effects for change in outcome.changes)
+        if not (self._facts.ignored or self._heartbeats or has_effects):
             return outcome
         kept = [self._without_ignored(change) for change in outcome.changes]
         return replace(outcome, changes=tuple(filter(self._counts, kept)))

@@ -25,6 +25,7 @@ from stormcellar.checkers.serial.pieces import Value, opened
 from stormcellar.checkers.serial.references import QUICK, ROUNDS, THOROUGH, Candidate, Reference, References
 from stormcellar.checkers.serial.renaming import Renaming
 from stormcellar.checkers.serial.rows import Rows
+from stormcellar.checkers.serial.statuses import OF_CALLS, status_words
 from stormcellar.checkers.serial.times import NUMBER, TIME
 from stormcellar.checkers.serial.values import TOKEN_CHARS, Match, Mismatch
 
@@ -70,7 +71,7 @@ class Replies:
             if reply.status == BUSY and self._left_no_trace(span):
                 continue
             self._rows.check_repeatable(nearest)
-            route, got = self._rows.routes([span]), str(reply.status or "no response")
+            route, got = self._rows.routes([span]), status_words(reply.status)
             sentence = f"{route} got {got}, which it gets in no order of the requests"
             yield about_replies(got, route, sentence, self._serial_statuses(), Harm.SINGLE_ERROR)
 
@@ -130,14 +131,16 @@ class Replies:
         routes, got, lines = self._rows.routes(self._racing), self._statuses(), self._serial_statuses()
         for span in spans:
             if self._got[span].has_failed:
-                sentence = f"{self._rows.routes([span])} got {self._got[span].status}, but has had its effect"
+                own = status_words(self._got[span].status)
+                sentence = f"{self._rows.routes([span])} got {own}, but has had its effect"
                 return about_replies("status", routes, sentence, lines, Harm.WRONG_RESPONSE)
         return about_replies(
             "status", routes, f"{routes} got {got} at once, as in no order", lines, Harm.LESSER
         )
 
     def _statuses(self) -> str:
-        return " and ".join(str(self._got[span].status) for span in self._racing)
+        statuses = [self._got[span].status for span in self._racing]
+        return " and ".join(OF_CALLS.get(status, str(status)) for status in statuses)
 
     def _left_no_trace(self, span: Span) -> bool:
         others = [other for other in self._facts.spans if other != span]
@@ -173,7 +176,8 @@ class Replies:
         for span in winners:
             alone, lost = self._rows.overwritten(span)
             if lost:
-                claim = f"a request got {self._got[span].status} instead of a refusal, and its change is lost"
+                own = status_words(self._got[span].status)
+                claim = f"a request got {own} instead of a refusal, and its change is lost"
                 lines += [f"compared with {alone}:", *listed(lost)]
                 return about_rows("lost", claim, lost, lines, Harm.LOST_CHANGE)
         if any(_DELETION.search(self._rows.routes([span])) for span in self._racing):
@@ -181,6 +185,9 @@ class Replies:
         routes, got = self._rows.routes(self._racing), self._statuses()
         sentence = f"{routes} got {got} at once, although one at a time, one of the two is refused"
         difference = "both requests were told that they had succeeded, but one at a time, only the first is"
+        if all(self._got[span].status in OF_CALLS for span in self._racing):
+            sentence = f"{routes} returned twice at once, although one at a time, one of the two is refused"
+            difference = "both calls have returned, but one at a time, the second raises an exception"
         return about_replies("status", routes, sentence, lines, Harm.DUPLICATE, [difference])
 
     # Bodies ------------------------------------------------------------------------------------------

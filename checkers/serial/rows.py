@@ -16,6 +16,7 @@ from stormcellar.checkers.serial.findings import LINES_MAX, Harm, SerialAnomaly,
 from stormcellar.checkers.serial.model import Difference, Sample, has_written
 from stormcellar.checkers.serial.references import ROUNDS, Reference, References
 from stormcellar.checkers.serial.renaming import Renaming
+from stormcellar.checkers.serial.statuses import status_words
 from stormcellar.checkers.serial.values import Path
 
 TRY_LATER: Final = (429, 503)
@@ -236,7 +237,7 @@ class Rows:
         self.check_repeatable(nearest, wrong)
         later = list(self._consequences(nearest))
         lines = [
-            f"afterwards, {title} gets {got.status or 'no response'} instead of {usual.status}"
+            f"afterwards, {title} gets {status_words(got.status)} instead of {status_words(usual.status)}"
             for title, got, usual in later[:LINES_MAX]
         ]
         if any(got.is_error for _, got, _ in later):

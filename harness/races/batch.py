@@ -66,7 +66,7 @@ class Captures:
                 self._take(id, kept[id], error="", report=of_kept)
         if not (wanted := self._operations.keys() - kept.keys()):
             return
-        if kept:
+        if of_kept:
             self.site.database.clear()
         report = self._rerun(wanted, {id.test for id in wanted})
         for takes_second_way in (False, True):
@@ -140,11 +140,14 @@ class Captures:
         operation = self._operations[id]
         if reason := self._flaw_of_redis(operation, capture):
             return reason
-        if capture is not None and (capture.route, capture.status) == (operation.route, operation.status):
+        is_alike = capture is not None and (id.is_call or capture.status == operation.status)
+        if capture is not None and is_alike and capture.route == operation.route:
             uses_data = capture.rows or (capture.keys and capture.keys.are_used)
             return "" if uses_data else "it used no database when its test ran again"
         if error:
             return f"{id.test} fails on the private {self.site.database.title}, without a network: {error}"
+        if id.is_call:
+            return f"{id.test} did not make that call again on the private {self.site.database.title}"
         return f"{id.test} did not send it with the same result on the private {self.site.database.title}"
 
     def _flaw_of_redis(self, operation: Operation, capture: Capture | None) -> str:

@@ -13,20 +13,40 @@ from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.harness.one_run.report.books import Books, Entry, Write
 from stormcellar.harness.races.operations import RequestId, SentWrite
 from stormcellar.harness.races.results import PairResult
+from stormcellar.harness.races.senders import Sender
 from stormcellar.harness.races.verdict import SuiteResult
 
 SEARCHED: Final = Entry("searched")
-NOT_COMMITTED: Final = Entry("needless", "its request commits nothing")
-DIRECT_CALL: Final = Entry(
-    "unsearched",
-    "the test calls that code directly, and only requests are replayed",
-    "Add a test that reaches it with a request, or write a journey.",
-)
+NOT_COMMITTED: Final = Entry("needless", "its request or call commits nothing")
+CALL_IT: Final = "Add a test that reaches it through a request, a task or a function of the project."
 BACKGROUND: Final = Entry(
     "unsearched",
-    "that code runs in a thread or task, and not in a request of a supported test client",
+    "that code runs in a thread or task, and not within a request or a call of the test",
     "A journey searches background work, and any server.",
 )
+OF_SENDERS: Final[dict[Sender, Entry]] = {
+    "background": BACKGROUND,
+    "aside": Entry(
+        "unsearched",
+        "the test runs that code in a thread or task of its own",
+        "Add a test that calls or awaits it directly.",
+    ),
+    "generator": Entry(
+        "unsearched",
+        "the test runs that code as a generator or a context manager, which is not replayed",
+        CALL_IT,
+    ),
+    "saving": Entry(
+        "unsearched", "that code only runs because the test itself stores or deletes a row", CALL_IT
+    ),
+    "client": Entry(
+        "unsearched", "a test client runs that code outside of a request, as for a login or a stream", CALL_IT
+    ),
+    "library": Entry(
+        "unsearched", "the test calls an installed package, and none of the project's code", CALL_IT
+    ),
+    "schema": Entry("unsearched", "that call also changes the schema", CALL_IT),
+}
 SERVER_ERROR: Final = Entry(
     "unsearched", "the request ended with a server error", "Add a test in which that request succeeds."
 )
@@ -53,7 +73,7 @@ LEFT: Final = Entry(
 NOT_COMPLETED: Final = Entry(
     "unsearched", "the search could not be completed", "Remove the reason that the command has printed."
 )
-OUTSIDE_THE_PAIRS: Final = (DIRECT_CALL, BACKGROUND, SERVER_ERROR, CONCURRENT, PROCEDURE)
+OUTSIDE_THE_PAIRS: Final = (*OF_SENDERS.values(), SERVER_ERROR, CONCURRENT, PROCEDURE)
 """The reasons that no other line of the output gives."""
 
 
@@ -80,7 +100,7 @@ def _writes(result: SuiteResult) -> Iterator[Write]:
 def _of_statement(write: SentWrite, ignored: tuple[str, ...]) -> Entry | None:
     """The reason why no command will ever search this write, if there is one."""
     if write.request is None:
-        return BACKGROUND if write.is_in_background else DIRECT_CALL
+        return OF_SENDERS[write.who]
     if write.status >= 500:
         return SERVER_ERROR
     if write.is_concurrent:
@@ -93,8 +113,8 @@ def _of_statement(write: SentWrite, ignored: tuple[str, ...]) -> Entry | None:
 
 
 def _of_request(write: SentWrite, alone: Mapping[RequestId, PairResult], postponed: set[str]) -> Entry:
-    """A write is searched once its own request has overlapped itself, and has been held before each of its
-    writes to that table. The tries of a request that only looks alike do not count."""
+    """A write is searched once its own request or call has overlapped itself, and has been held before each
+    of its writes to that table. The tries of one that only looks alike do not count."""
     assert write.request is not None
     if (own := alone.get(write.request)) is None:
         return LEFT

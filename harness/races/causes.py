@@ -15,6 +15,7 @@ from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.facts import Facts
 from stormcellar.checkers.serial.findings import Harm, SerialAnomaly, table_of
 from stormcellar.checkers.serial.model import has_written
+from stormcellar.checkers.serial.statuses import OF_CALLS, RETURNED
 from stormcellar.checkers.serial.times import TIME, seconds_of
 from stormcellar.harness.definitions.journey.names import Name, as_line
 from stormcellar.harness.one_run.report.explanation.build import Fault, explain
@@ -55,6 +56,10 @@ class Played(NamedTuple):
         return [step for execution in self.executions for step in execution.steps]
 
     @property
+    def has_helper(self) -> bool:
+        return any(solo.operation.is_helper for solo in self.requests)
+
+    @property
     def is_double_click(self) -> bool:
         """Whether the same request was sent twice."""
         return len({solo.execution.replay.request for solo in self.requests}) < len(self.requests)
@@ -87,7 +92,7 @@ class Blamed:
             for subject, error in self._errors()
         ]
         self.symptom = Symptom(
-            self.kind,
+            "helper" if self.kind == "race" and played.has_helper else self.kind,
             tuple(name.text for name in names),
             self._cause(),
             self.route,
@@ -105,7 +110,7 @@ class Blamed:
             steps[self._at] = own if knows_statement(own.origin, own) else stale.read.step
             steps[1 - self._at] = stale.change.step
         parties = [
-            Party(_title(solo), execution.status, solo.operation.id.test, place_of(step), short_stack(step))
+            _party(solo, execution, step)
             for solo, execution, step in zip(played.requests, played.executions, steps, strict=True)
         ]
         explanation = self._explanation()
@@ -247,13 +252,33 @@ def _only_renews_times(change: Change) -> bool:
 def _attempts(played: Played) -> list[RequestAttempt]:
     requests: list[RequestAttempt] = []
     for span, execution in zip(played.facts.spans, played.executions, strict=True):
-        outcome = f"got {execution.status or 'no response'}"
+        outcome = _outcome_of_call(execution) or f"got {execution.status or 'no response'}"
         times = execution.began_ns, execution.ended_ns
-        title, name = f"request {span.position + 1}", execution.replay.request.title
+        title, name = (
+            f"{'call' if execution.replay.capture.facts else 'request'} {span.position + 1}",
+            execution.replay.request.title,
+        )
         if any(earlier.title == title for earlier in requests):
             title = f"the duplicate of {title}"
         requests.append(RequestAttempt(execution.operation, title, *times, outcome, name=name))
     return requests
+
+
+def _party(solo: SoloRun, execution: Execution, step: Step | None) -> Party:
+    operation = solo.operation
+    of_call = _outcome_of_call(execution), operation.callers, operation.is_helper
+    return Party(
+        _title(solo), execution.status, operation.id.test, place_of(step), short_stack(step), *of_call
+    )
+
+
+def _outcome_of_call(execution: Execution) -> str:
+    """Is empty if there is a real status."""
+    if execution.ended is None or execution.status not in OF_CALLS:
+        return ""
+    if execution.status == RETURNED:
+        return "returned"
+    return f"raised {execution.ended.error.partition(':')[0] or 'an exception'}"
 
 
 def _title(solo: SoloRun) -> str:

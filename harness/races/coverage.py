@@ -15,6 +15,7 @@ from stormcellar.harness.races.code import unwatched_libraries
 from stormcellar.harness.races.options import FOLDER
 from stormcellar.harness.races.pairs import COPIES_MAX
 from stormcellar.harness.races.replay.databases.choice import KINDS
+from stormcellar.harness.races.replay.messages import CALL
 from stormcellar.harness.races.replay.redis_hook import KEYS
 from stormcellar.harness.races.results import Fate
 from stormcellar.harness.races.verdict import SuiteResult
@@ -23,7 +24,10 @@ NAMED_MAX: Final = 4
 GAPS_MAX: Final = 3
 COUNTED_MAX: Final = 100_000
 """Pytest needs an entry in a list for each thing that its last line counts."""
-NEVER_COMPARED: Final = "sessions, caches, files, the text of HTML pages, and the calls of mocks"
+NEVER_COMPARED: Final = (
+    "sessions, caches, files, the text of HTML pages, what calls return, hand-written fakes, "
+    "and mocks that seem only to read"
+)
 OTHER_FATES: Final[dict[Fate, tuple[str, str]]] = {
     "needless": (
         "needs no try, as its statements cannot form a cycle",
@@ -71,7 +75,8 @@ class Coverage:
         reached = writers | {route.partition(" ")[2] for route in writers}
         if views := sorted(suite.writing_views - reached):
             named = some_of(views, len(views) if is_whole else 2 * NAMED_MAX)
-            lines.append(f"No test reached a write in {counted(len(views), 'view')}: {named}")
+            who = "request" if suite.has_called_views else "test"
+            lines.append(f"No {who} reached a write in {counted(len(views), 'view')}: {named}")
         lines = list(map(one_line, [*lines, *self._other_database(), *self._other_runner(), *result.notes]))
         lines += map(one_line, self._doubts())
         if result.error:
@@ -109,11 +114,13 @@ class Coverage:
     def shortfalls(self) -> dict[str, int]:
         """What the last line of the command must mention, with the words that follow each number."""
         fates = self._result.fates()
+        calls = sum(route.startswith(f"{CALL} ") for route in self._result.gaps)
         counts = [
             (fates["waiting"], "pair", "not searched"),
             (fates["begun"] + fates["postponed"], "pair", "not searched completely"),
             (len(self._result.suite.failures), "test", "not searched completely"),
-            (len(self._result.gaps), "view", "not searched completely"),
+            (len(self._result.gaps) - calls, "view", "not searched completely"),
+            (calls, "call", "not searched completely"),
         ]
         shortfalls = {}
         for count, noun, how in counts:
@@ -126,10 +133,15 @@ class Coverage:
     def _covered(self) -> Iterator[str]:
         """Accounts for each pair. A pair is only covered once it has had all of its tries."""
         result, fates = self._result, self._result.fates()
-        writing = sum(pair.kind == "itself" for pair in result.pairs.chosen)
+        writers = [each for each in result.suite.operations if each.writes and each.status < 500]
+        calls = sum(operation.id.is_call for operation in writers)
+        requests = f"{counted(len(writers) - calls, 'writing request')} (of {result.suite.requests:,} sent)"
+        parts = [requests] if result.suite.requests else []
+        if calls:
+            parts.append(counted(calls, "writing call"))
         text = (
             f"Covered: {fates['covered']:,} of {counted(result.pairs.total, 'pair')} "
-            f"of {counted(writing, 'writing request')} (of {result.suite.requests:,} sent). "
+            f"of {' and '.join(parts)}. "
             f"The search made {counted(result.tries, 'try', 'tries')} "
             f"and {counted(result.replays, 'replay')} on {KINDS[result.database.kind].title}."
         )
@@ -203,7 +215,7 @@ class Coverage:
         if result.run_again:
             yield (
                 f"{counted(len(result.run_again), 'test')} had to run again, because a batch only keeps "
-                f"{COPIES_MAX} requests."
+                f"{COPIES_MAX} requests, and no direct calls."
             )
         tests = list(failures)
         shown = tests if is_whole else tests[:GAPS_MAX]
@@ -266,13 +278,8 @@ class Coverage:
     def _why_nothing(self) -> str:
         if not self._result.suite.has_run:
             return ": no test has run"
-        if not self._result.suite.requests:
-            return ": no test sent a request through the client of Django, Flask, Starlette, WebTest or httpx"
         if not self._result.pairs.chosen:
-            return (
-                ": no request of a supported test client wrote to a database through Django or SQLAlchemy; "
-                "direct calls of views are not seen"
-            )
+            return ": no test made a request or a call of the project that wrote through Django or SQLAlchemy"
         return ""
 
 

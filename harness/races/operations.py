@@ -1,4 +1,7 @@
-"""Notes the requests of the tests while they run as usual. It only watches, so it cannot change a result."""
+"""Notes the requests and the direct calls of the tests while they run as usual.
+
+It only watches, so it cannot change a result.
+"""
 
 from __future__ import annotations
 
@@ -13,15 +16,18 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Final, NamedTuple
 
+from stormcellar.checkers.serial.statuses import RETURNED
+from stormcellar.harness.races.call_log import Attribution, CallLog, SeenCall
 from stormcellar.harness.races.code import digest_of, is_own_file
-from stormcellar.harness.races.replay import clients, hook, redis_hook, views
+from stormcellar.harness.races.replay import clients, hook, orm_hooks, redis_hook, views
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.databases.originals import Originals
 from stormcellar.harness.races.replay.first_run import Copier
-from stormcellar.harness.races.replay.messages import Frame
+from stormcellar.harness.races.replay.messages import CALL, Frame
 from stormcellar.harness.races.replay.redis_hook import KEYS, REDIS
 from stormcellar.harness.races.replay.worker import application_frames
-from stormcellar.harness.races.senders import Sender, present_sender
+from stormcellar.harness.races.senders import Sender, is_test_code
+from stormcellar.harness.simulator.inside.origins import FRAMES_MAX
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
 from stormcellar.harness.statements.commits import only_appends
 from stormcellar.harness.statements.datastores.redis.accesses import accesses as of_command
@@ -35,16 +41,24 @@ SESSIONS: Final = "django_session"
 _MAKES_TABLES: Final = re.compile(r"CREATE TABLE|create table|alembic_version")
 _EXPIRING: Final = re.compile(r"P?SETEX |SET .* (EX|PX)")
 _CALLS: Final = re.compile(r"(CALL|DO|SELECT)\b", re.IGNORECASE)
+_DEFINES: Final = re.compile(r"\s*(CREATE|ALTER|DROP)\b", re.IGNORECASE)
+_LOCKS: Final = re.compile(
+    r"FOR (NO KEY )?UPDATE|FOR SHARE|advisory|GET_LOCK|^LOCK |^BEGIN (IMM|EXC)|SERIALIZABLE|^SETNX|^SET .* NX"
+)
 
 
 class RequestId(NamedTuple):
     """Finds a request again in another run. `number` counts those with this method in this phase of the
-    test."""
+    test. The method of a direct call has its line in the test."""
 
     test: str
     phase: str
     method: str
     number: int
+
+    @property
+    def is_call(self) -> bool:
+        return self.method.startswith(f"{CALL} ")
 
 
 class Sql(NamedTuple):
@@ -64,7 +78,7 @@ class Sent(NamedTuple):
 
 class SentWrite(NamedTuple):
     """A statement that changes data, which one `sender` has sent several `times` from one `place`. The sender
-    is the route of its `request`, or else the test."""
+    is the route of its `request`, or else the test, and `who` then says why it belongs to no operation."""
 
     place: str
     statement: str
@@ -73,15 +87,27 @@ class SentWrite(NamedTuple):
     sender: str
     request: RequestId | None = None
     status: int = 0
-    is_in_background: bool = False
+    who: Sender = "set-up"
     is_concurrent: bool = False
     """Whether it may just as well belong to a request that began during its own."""
     is_procedure: bool = False
 
 
+class Reach(NamedTuple):
+    """The project's `frames` that have sent a statement, from the outside in. They are those of a view, a
+    task or a command if it `is_of_entry`. It `is_locked` if its operation had taken a lock before."""
+
+    frames: tuple[Frame, ...]
+    is_of_entry: bool
+    is_locked: bool
+    is_under_test_lock: bool = False
+
+
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """Requests with the same `signature` have taken the same path through the same view, as far as their
+    """A request or a direct call. A call's status is `RETURNED` until its second run shows the real one.
+
+    Requests with the same `signature` have taken the same path through the same view, as far as their
     statements show. That only decides which of them is searched first, because their rows may differ. The
     sets have the tables that it reads, inserts into, and changes in other ways.
 
@@ -95,6 +121,11 @@ class Operation:
     reads: frozenset[str] = frozenset()
     inserts: frozenset[str] = frozenset()
     changes: frozenset[str] = frozenset()
+    function: Frame | None = None
+    """Is set for the call of a plain function, which is no view, task or command."""
+    is_helper: bool = False
+    """Whether that function may rely on the lock of its `callers`. See `callers.py`."""
+    callers: str = ""
 
     @property
     def writes(self) -> frozenset[str]:
@@ -115,6 +146,8 @@ class Suite:
     has_run: bool = False
     """Whether any test was carried out, and not just collected or skipped by a mark."""
     seconds: float = 0.0
+    reaches: set[Reach] = field(default_factory=set)
+    has_called_views: bool = False
     requests: int = 0
     concurrent: int = 0
     """The requests that began during another one, whose statements cannot be told apart."""
@@ -135,6 +168,8 @@ class Suite:
         self.operations += other.operations
         self.writes += other.writes
         self.revisited |= other.revisited
+        self.reaches |= other.reaches
+        self.has_called_views |= other.has_called_views
         self.has_run |= other.has_run
         self.seconds += other.seconds
         self.requests += other.requests
@@ -165,16 +200,21 @@ class Suite:
 
 
 class Numbering(clients.Watcher):
-    """Gives each request its id. The test runner calls `begin`."""
+    """Gives each request and each call its id. The test runner calls `begin`."""
 
     def __init__(self) -> None:
         self.test = self._phase = ""
-        self.is_in_request = False
+        self._calls = CallLog()
         self._counts = Counter[str]()
+        self.is_in_request = False
 
     def begin(self, test: str, phase: str) -> None:
         self.test, self._phase = test, phase
         self._counts.clear()
+        self._calls.begin(self._file_of(test), is_in_fixture=phase != "call")
+
+    def _file_of(self, test: str) -> str:
+        return ""
 
     def next_id(self, call: Call) -> RequestId:
         return RequestId(self.test, self._phase, call.request.method, self._counts[call.request.method])
@@ -183,11 +223,23 @@ class Numbering(clients.Watcher):
     def numbered(self, call: Call) -> Iterator[RequestId]:
         id = self.next_id(call)
         self._counts[id.method] += 1
-        self.is_in_request = True
+        self.is_in_request = self._calls.is_paused = True
         try:
             yield id
         finally:
-            self.is_in_request = False
+            self.is_in_request = self._calls.is_paused = False
+
+
+@dataclass
+class _Statements:
+    """What a request or a call has sent. `by_sender` is for a call that turns out to be no operation, and
+    `stacks` has the frames of each statement, and whether a lock was taken before it."""
+
+    sent: Counter[Sent] = field(default_factory=Counter)
+    by_sender: defaultdict[Sender, Counter[Sent]] = field(default_factory=lambda: defaultdict(Counter))
+    stacks: set[tuple[tuple[Frame, ...], bool]] = field(default_factory=set)
+    has_lock: bool = False
+    is_under_test_lock: bool = False
 
 
 class Observer(Numbering):
@@ -201,36 +253,82 @@ class Observer(Numbering):
         self._began_s = time.monotonic()
         self._requests: dict[RequestId, tuple[str, int, Counter[Sent]]] = {}
         """The route, the status and the statements of each."""
-        self._of_request: Counter[Sent] | None = None
+        self._of_request: _Statements | None = None
         """Those of the test's present request, or of its last one, which may have left work for later."""
         self._concurrent: set[RequestId] = set()
         """The requests during which another one began."""
+        self._statements: dict[RequestId, _Statements] = {}
+        """Those of all requests and calls, in the order of the tests."""
+        self._seen_calls: dict[RequestId, SeenCall] = {}
+        self._is_locking = self._has_test_lock = False
+        """Whether the next statement locks rows, and whether the present test has locked any itself."""
         self._of_tests = defaultdict[tuple[str, Sender], Counter[Sent]](Counter)
         clients.watch(self)
         hook.listen(self.note)
+        orm_hooks.listen(self._calls, self._note_lock)
         redis_hook.listen(lambda connection, shape: self.note_command(shape))
 
     def begin(self, test: str, phase: str) -> None:
         if test != self.test:
-            self._of_request = None
+            self._of_request, self._has_test_lock = None, False
         super().begin(test, phase)
         self.suite.has_run |= phase == "call"
         if self._copier:
             self._copier.has_begun = True
 
+    def _file_of(self, test: str) -> str:
+        return self.suite.tests.get(test, "")
+
     def finish(self) -> Suite:
         clients.watch(clients.Watcher())
+        orm_hooks.listen(None)
+        writers: set[tuple[str, str]] = set()
+        for id, statements in self._statements.items():
+            if id in self._seen_calls:
+                self._adopt(id, self._seen_calls[id], writers)
+            else:
+                self._note_reaches(statements, True, id.test)
         files = [
             vars(module).get("__file__") for module in list(sys.modules.values()) if type(module) is type(sys)
         ]
         self.suite.seconds += time.monotonic() - self._began_s
         self.suite.files.update(file for file in files if file and is_own_file(file))
         self.suite.writing_views |= views.writing_views()
-        self.suite.operations += filter(None, map(self.operation, self._requests))
+        self.suite.operations += filter(None, map(self.operation, self._statements))
         self.suite.writes += self._writes()
         self.suite.revisited.update(self._revisited())
         self.suite.name_everything()
         return self.suite
+
+    def _adopt(self, id: RequestId, call: SeenCall, writers: set[tuple[str, str]]) -> None:
+        """Makes an operation of a call that writes. One that only reads counts if its function is among the
+        `writers` of its test, because it may have been refused."""
+        statements = self._statements[id]
+        sent = statements.sent
+        if call.function is None:
+            for sender in statements.by_sender.keys() - {"set-up"}:
+                self._of_tests[id.test, sender] += statements.by_sender[sender]
+            return
+        if any(_DEFINES.match(sql.text) for sql, _ in sent):
+            self._of_tests[id.test, "schema"] += sent
+            return
+        self._note_reaches(statements, call.kind != "function", id.test)
+        if any(_writes_among(sent, id.test)):
+            writers.add((id.test, call.route))
+        if (id.test, call.route) in writers:
+            self._requests[id] = call.route, RETURNED, sent
+            self.suite.vendors.update(sql.vendor for sql, _ in sent if sql.vendor != REDIS)
+            self.suite.has_called_views |= call.kind == "view"
+
+    def _note_reaches(self, statements: _Statements, is_of_entry: bool, test: str) -> None:
+        """A stack that was cut off may lack the caller with the lock."""
+        for frames, is_locked in statements.stacks:
+            own = [frame for frame in reversed(frames) if is_own_file(frame[0])]
+            own = [frame for frame in own if not (is_test_code(frame[0]) or frame[0] == self._file_of(test))]
+            if own and len(frames) < FRAMES_MAX:
+                self.suite.reaches.add(
+                    Reach(tuple(own), is_of_entry, is_locked, statements.is_under_test_lock)
+                )
 
     def _revisited(self) -> Iterator[str]:
         for sql in {sql for _, _, sent in self._requests.values() for sql, _ in sent}:
@@ -243,7 +341,7 @@ class Observer(Numbering):
                 yield write._replace(request=id, status=status, is_concurrent=id in self._concurrent)
         for (test, sender), sent in self._of_tests.items():
             for write in _writes_among(sent, test):
-                yield write._replace(is_in_background=sender == "background")
+                yield write._replace(who=sender)
 
     def operation(self, id: RequestId) -> Operation | None:
         """Is None for a GET that has only read, and for a request outside of the tests."""
@@ -254,6 +352,8 @@ class Observer(Numbering):
             hook.Statement(sql.vendor, None, sql.text) for sql, _ in _beyond_caching(sent, id, status)
         ]
         operation = operation_of(id, route, status, statements)
+        if (call := self._seen_calls.get(id)) and call.function and call.kind == "function":
+            operation = replace(operation, function=call.function.frame)
         return operation if operation.writes or id.method not in READS else None
 
     @contextmanager
@@ -263,46 +363,71 @@ class Observer(Numbering):
             self.suite.concurrent += 1
             yield
             return
-        self._of_request = sent = Counter[Sent]()
+        self._of_request = statements = _Statements()
         concurrent = self.suite.concurrent
         with self.numbered(call) as id:
+            self._statements[id] = statements
             try:
                 yield
             finally:
                 if self.test:
-                    self._requests[id] = call.route, call.status, sent
+                    self._requests[id] = call.route, call.status, statements.sent
                 if self.suite.concurrent > concurrent:
                     self._concurrent.add(id)
 
     def note(self, statement: hook.Statement) -> AbstractContextManager[None]:
         if not self.suite.makes_tables:
             self.suite.makes_tables = bool(_MAKES_TABLES.search(statement.sql))
+        is_of_operation = self._add(Sql(statement.vendor, sys.intern(str.__str__(statement.sql))))
         if self._copier:
-            self._copier.note(statement, self.is_in_request)
-        if (statements := self._statements_of_sender()) is not None:
-            sql = Sql(statement.vendor, sys.intern(str.__str__(statement.sql)))
-            statements[Sent(sql, application_frames())] += 1
-            if statements is self._of_request:
-                self.suite.vendors.add(statement.vendor)
-                self.suite.is_async |= hasattr(statement.connection, "run_async")
+            self._copier.note(statement, is_of_operation and not _DEFINES.match(statement.sql))
+        if is_of_operation:
+            self.suite.vendors.add(statement.vendor)
+            self.suite.is_async |= hasattr(statement.connection, "run_async")
         return nullcontext()
 
     def note_command(self, shape: str) -> None:
-        if (statements := self._statements_of_sender()) is not None:
-            statements[Sent(Sql(REDIS, shape), application_frames())] += 1
+        self._add(Sql(REDIS, shape))
 
-    def _statements_of_sender(self) -> Counter[Sent] | None:
-        """Where the present statement belongs, unless it is part of the set-up. Background work counts for
-        the test's last request, so a replay that lacks this work cannot pass for that request."""
+    def _note_lock(self) -> None:
+        self._is_locking = True
+
+    def _add(self, sql: Sql) -> bool:
+        """Puts the present statement where it belongs, and returns whether that may be an operation.
+
+        Background work counts for the test's last request, so a replay that lacks this work cannot pass for
+        that request."""
+        is_locking, self._is_locking = self._is_locking, False
         if self.is_in_request:
-            return self._of_request
-        is_before_test = self._phase == "setup" and self._of_request is None
-        if not self.test or is_before_test:
-            return None
-        sender = present_sender(self._phase != "call", self.suite.tests.get(self.test, ""))
-        if sender == "background" and self._of_request is not None:
-            return self._of_request
-        return None if sender == "set-up" else self._of_tests[self.test, sender]
+            sender, call, frames = Attribution("background")
+        elif not self.test or (self._phase == "setup" and self._of_request is None):
+            return False
+        else:
+            sender, call, frames = self._calls.attribute(sql.text)
+        is_locking = is_locking or bool(_LOCKS.search(sql.text))
+        if call is None and sender == "set-up":
+            self._has_test_lock |= is_locking
+            return False
+        sent = Sent(sql, frames or application_frames())
+        if call is not None:
+            statements = self._statements_of(call)
+            statements.by_sender[sender][sent] += 1
+        elif sender == "background" and self._of_request is not None:
+            statements = self._of_request
+        else:
+            self._of_tests[self.test, sender][sent] += 1
+            return False
+        statements.sent[sent] += 1
+        statements.stacks.add((sent.frames, statements.has_lock))
+        statements.has_lock |= is_locking
+        return call is None or call.function is not None
+
+    def _statements_of(self, call: SeenCall) -> _Statements:
+        id = RequestId(self.test, self._phase, call.place, call.number)
+        if self._seen_calls.get(id) is not call:
+            self._seen_calls[id] = call
+            self._statements[id] = _Statements(is_under_test_lock=self._has_test_lock)
+        return self._statements[id]
 
 
 def _beyond_caching(statements: Counter[Sent], id: RequestId, status: int) -> Counter[Sent]:

@@ -28,6 +28,7 @@ SUMMARIES: Final[dict[Kind, str]] = {
     "error": "Server errors that only an overlap causes",
     "crash": "Left half done by a crash between two commits",
 }
+HELPERS: Final = "Functions that race unless their callers hold a lock (we could show no caller without one):"
 
 
 class Output:
@@ -72,7 +73,10 @@ class Output:
         lines = []
         for letter, party in zip("AB", worst.parties, strict=False):
             place = f" at {party.place}" if party.place else ""
-            lines.append(f"{letter}: {party.title} ({party.status or 'killed'}){place}, from {party.test}")
+            outcome = party.outcome or party.status or "killed"
+            lines.append(f"{letter}: {party.title} ({outcome}){place}, from {party.test}")
+            if party.callers and (letter == "A" or party.callers != worst.parties[0].callers):
+                lines.append(f"   {party.callers}")
             if len(party.stack) > 1 and (letter == "A" or party.stack != worst.parties[0].stack):
                 lines.append(f"   via {' > '.join(party.stack)}")
         if worst.derivation:
@@ -150,6 +154,19 @@ class Output:
         for kind, title in SUMMARIES.items():
             if routes := list(dict.fromkeys(found.route for found in result.new if found.kind == kind)):
                 yield one_line(f"{title}: {some_of(routes, NAMED_MAX)}")
+        yield from self._helpers()
+
+    def _helpers(self) -> Iterator[str]:
+        lines: dict[str, str] = {}
+        for found in self._result.new:
+            for party in found.parties if found.kind == "helper" else ():
+                if party.is_helper:
+                    lines.setdefault(party.title, f"  {party.title}: {found.difference}; {party.callers}")
+        if lines:
+            yield HELPERS
+            yield from map(one_line, list(lines.values())[:NAMED_MAX])
+        if len(lines) > NAMED_MAX:
+            yield f"  The page has {len(lines) - NAMED_MAX} more."
 
     def _acceptance(self) -> Iterator[str]:
         result = self._result
@@ -163,11 +180,9 @@ class Output:
         if self.causes:
             yield "To accept these races, so that only new ones fail, run this command with --races-accept."
         elif result.tries and not (accepted or result.doubts or result.unchecked):
-            yield (
-                "No race was found in the part that was searched."
-                if self._coverage.is_partial
-                else "No race was found."
-            )
+            race = "other race" if any(found.kind == "helper" for found in result.new) else "race"
+            where = " in the part that was searched" if self._coverage.is_partial else ""
+            yield f"No {race} was found{where}."
 
     def _repetition(self, found: Finding) -> str:
         options = self._result.options

@@ -36,7 +36,7 @@ class Prover:
                 return symptoms
             may_be_race = any(symptom.kind == "race" for symptom in symptoms)
         else:
-            may_be_race = played.facts.crash is None
+            may_be_race = played.facts.crash is None and not played.has_helper
         if may_be_race or self._is_strict:
             result.doubts[id] = played.requests[0].operation.route
         found: list[Finding] = []

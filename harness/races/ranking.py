@@ -82,7 +82,8 @@ class Try(NamedTuple):
 
 def tries_of(pair: Pair, requests: list[SoloRun]) -> list[Try]:
     """Plans all tries of a pair. Takes the one or two requests of the pair. A request without a likely hold,
-    such as a single UPDATE, still overlaps itself, so that each view is really tried."""
+    such as a single UPDATE, still overlaps itself, so that each view is really tried. A plain function gets
+    no crash, because its caller may have a transaction."""
     if pair.kind != "itself":
         one, two = requests
         return [*_holds(pair, 0, one, two), *_holds(pair, 1, two, one)]
@@ -92,7 +93,7 @@ def tries_of(pair: Pair, requests: list[SoloRun]) -> list[Try]:
     if changes and not any(each.is_likely and each.seen.changes for each in tries):
         last = _try_of(pair, 0, own, Hold(changes[-1], Risk.OTHER), own)
         tries = [last, *(each for each in tries if each.id != last.id)]
-    return [*tries, *_crashes(own)]
+    return tries if own.operation.function else [*tries, *_crashes(own)]
 
 
 def derived_tries(pair: Pair, requests: list[SoloRun], derived: Derived) -> Iterator[Try]:

@@ -1,4 +1,4 @@
-"""Runs tests on the private database, and leaves a copy at each wanted request.
+"""Runs tests on the private database, and leaves a copy at each wanted request and call.
 
 Usually these tests have already run in the user's command. With `--races-once`, this is their only run.
 """
@@ -13,24 +13,29 @@ import signal
 import sys
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from functools import partial
 from importlib import import_module
 from itertools import count
 from pathlib import Path
+from types import FrameType
 from typing import Any, Final, NamedTuple
 
+from stormcellar.harness.races.call_tracer import CallTracer
 from stormcellar.harness.races.operations import Numbering, Observer, RequestId
-from stormcellar.harness.races.replay import clients, for_django, hook, pickles, redis_hook
+from stormcellar.harness.races.replay import clients, for_django, hook, orm_hooks, pickles, redis_hook
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.copies import leave_copy
 from stormcellar.harness.races.replay.databases.originals import Originals
+from stormcellar.harness.races.replay.direct_call import DirectCall
 from stormcellar.harness.races.replay.for_redis import RedisRedirection
-from stormcellar.harness.races.replay.for_sqlalchemy import Redirection
+from stormcellar.harness.races.replay.for_sqlalchemy import Redirection, flush_sessions
 from stormcellar.harness.races.replay.guard import guard_tests
+from stormcellar.harness.races.replay.instances import remember_stored_values
 from stormcellar.harness.races.replay.messages import Capture, Executed, Site
 from stormcellar.harness.races.replay.migrations import fill_existing, reuse_migrations
 from stormcellar.harness.races.replay.schemas import Schemas
+from stormcellar.harness.races.senders import place_of_call
 
 BEGUN: Final = None
 """The key of the journal's entries that name a test as it begins."""
@@ -80,6 +85,14 @@ class WatchedRun(NamedTuple):
     copies_max: int
 
 
+class _OpenCall(NamedTuple):
+    """A direct call whose capture ends when `capturing` is closed."""
+
+    id: RequestId
+    call: DirectCall
+    capturing: ExitStack
+
+
 class Capturer(Numbering):
     def __init__(self, rerun: Rerun) -> None:
         super().__init__()
@@ -108,12 +121,27 @@ class Capturer(Numbering):
         clients.watch(self)
         hook.listen(self._listen)
         redis_hook.listen(self._before_command)
+        self._with_calls = {id.test for id in rerun.wanted if id.is_call}
+        """The tests in which calls are wanted."""
+        self._open: _OpenCall | None = None
+        self._tracer = CallTracer(self._begin_call, self._end_call) if self._with_calls else None
+        if self._with_calls:
+            remember_stored_values()
+            orm_hooks.listen(self._calls)
 
     def begin(self, test: str, phase: str) -> None:
+        self._close_call()
+        if self._tracer:
+            self._tracer.stop()
         if test != self.test:
             self._redis.begin_test()
         super().begin(test, phase)
         self._append(BEGUN, test)
+        if self._tracer and self._numbers_calls:
+            self._tracer.start()
+
+    def _file_of(self, test: str) -> str:
+        return self.rerun.tests.get(test, "")
 
     def note_failure(self, test: str, error: str) -> None:
         if self.rerun.site.database.has_ended_sessions and re.search("closed|terminat", error):
@@ -131,6 +159,7 @@ class Capturer(Numbering):
         if self.is_in_request:
             yield
             return
+        self._close_call()
         with (
             self.numbered(call) as id,
             self._capturing(id, call) if self._is_wanted(id) else nullcontext(),
@@ -149,10 +178,61 @@ class Capturer(Numbering):
         finally:
             rows, self._rows = self._rows, None
             found = rows, caches, self._sources, self._redis.end_request()
-            self._keep(id, Capture(address, call.request, call.route, call.status, *found, self._executed))
+            outcome = call.request, call.route, call.status
+            self._keep(id, Capture(address, *outcome, *found, self._executed, call.facts))
 
     def _keep(self, id: RequestId, capture: Capture) -> None:
-        self._append(id, capture)
+        if id.is_call and capture.facts is None:
+            self._discard(id)
+        else:
+            self._append(id, capture)
+
+    def _discard(self, id: RequestId) -> None:
+        copy = self._copies.pop(id)
+        with suppress(ProcessLookupError, ChildProcessError):
+            os.kill(copy, signal.SIGKILL)
+            os.waitpid(copy, 0)
+
+    # Direct calls ------------------------------------------------------------------------------------
+
+    @property
+    def _numbers_calls(self) -> bool:
+        return self.test in self._with_calls and self._phase == "call"
+
+    def _begin_call(self, frame: FrameType) -> bool:
+        """Leaves a copy at each call that will be a wanted one if it uses data."""
+        if self.is_in_request or not (place := place_of_call(frame, self._calls.test)):
+            return False
+        id = RequestId(self.test, self._phase, place, self._calls.next_number(place))
+        if id not in self.rerun.wanted:
+            return False
+        self._calls.is_paused = True
+        try:
+            flush_sessions()
+            self._close_call()
+            self._open = _OpenCall(id, DirectCall(frame), ExitStack())
+            self._open.capturing.enter_context(self._capturing(id, self._open.call))
+        finally:
+            self._calls.is_paused = False
+        return True
+
+    def _end_call(self, result: object, error: BaseException | None) -> None:
+        """A call that has only changed instances has not shown its rows yet, so it waits for the flush."""
+        if self._open is None:
+            return
+        id, call, _ = self._open
+        seen = self._calls.latest
+        if seen and seen.function and (seen.place, seen.number) == (id.method, id.number):
+            call.end(seen.route, seen.function.frame, seen.kind in ("task", "command"), result, error)
+        if call.facts is None or self._rows or not self._calls.has_unflushed_changes:
+            self._close_call()
+
+    def _close_call(self) -> None:
+        if (open_call := self._open) is not None:
+            self._open = None
+            open_call.capturing.close()
+
+    # Statements --------------------------------------------------------------------------------------
 
     def _listen(self, statement: hook.Statement) -> AbstractContextManager[None]:
         return nullcontext() if self._redirection.is_making_tables else self._around(statement)
@@ -163,7 +243,13 @@ class Capturer(Numbering):
     @contextmanager
     def _around(self, statement: hook.Statement) -> Iterator[None]:
         __tracebackhide__ = True
+        if self._numbers_calls:
+            self._calls.attribute(statement.sql)
         with self._prepare(statement):
+            if self._open and self._open.call.facts is None:
+                self._open.call.note(statement)
+            elif self._open and self._rows:
+                self._close_call()
             yield
         if self._rows is not None and not statement.shape.upper().startswith("SELECT"):
             outcome = statement.row_count == 0, statement.leaves_transaction_open
@@ -176,6 +262,8 @@ class Capturer(Numbering):
             self._note_command(shape)
 
     def _note_command(self, shape: str) -> None:
+        if self._numbers_calls:
+            self._calls.attribute()
         if self._rows is not None:
             self._executed.append(Executed(0, redis_hook.REDIS, shape))
 
@@ -210,7 +298,9 @@ class Capturer(Numbering):
 
 class WatchingCapturer(Capturer):
     """Also does the work of an `Observer`. Only the end of a request shows whether it writes, so each one
-    gets a copy, and most copies are killed again at once."""
+    gets a copy, and most copies are killed again at once.
+
+    A test makes far too many calls for that, so the tests with calls that write have to run again."""
 
     def __init__(self, run: WatchedRun) -> None:
         # The observer comes first, because the hooks only call whoever is the last to listen.
@@ -258,10 +348,7 @@ class WatchingCapturer(Capturer):
     def _discard(self, id: RequestId) -> None:
         self._kept.pop(id, None)
         self._repetitions.pop(id, None)
-        copy = self._copies.pop(id)
-        with suppress(ProcessLookupError, ChildProcessError):
-            os.kill(copy, signal.SIGKILL)
-            os.waitpid(copy, 0)
+        super()._discard(id)
 
     def _makes_tables(self) -> bool:
         return self.observer.suite.makes_tables

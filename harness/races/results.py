@@ -21,7 +21,8 @@ from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
-Kind = Literal["race", "error", "crash", "lesser"]
+Kind = Literal["race", "error", "crash", "lesser", "helper"]
+"""A `helper` is a race of a function that may rely on the lock of its callers."""
 Fate = Literal["covered", "needless", "apart", "begun", "postponed", "blocked", "waiting"]
 """What has become of a pair. A try is `needless` if the statements cannot form a cycle of conflicts. A pair
 is `waiting` until the search reaches it, and then `begun` until it has had all of its tries."""
@@ -46,13 +47,17 @@ class Novelty(IntEnum):
 
 class Party(Struct, frozen=True):
     """One request of a finding. `place` is the line of its part in the race, and `stack` has the calls that
-    lead there, beginning with the view."""
+    lead there, beginning with the view. `outcome` says how a call without a status has ended, and `callers`
+    who calls a plain function."""
 
     title: str
     status: int
     test: str
     place: str = ""
     stack: tuple[str, ...] = ()
+    outcome: str = ""
+    callers: str = ""
+    is_helper: bool = False
 
 
 class _Particulars(Struct, frozen=True, kw_only=True):

@@ -9,6 +9,7 @@ from typing import Any, Final
 from stormcellar.checkers.serial.facts import Experiment, Habits, Known, Outcome, Reply
 from stormcellar.checkers.serial.findings import Judged, Undecided
 from stormcellar.checkers.serial.references import ROUNDS
+from stormcellar.checkers.serial.statuses import status_words
 from stormcellar.harness.core.interleaving.turns import StepName, Turn
 from stormcellar.harness.definitions.journey.comparison import Comparison
 from stormcellar.harness.definitions.journey.experiments import Experiments, Left
@@ -19,7 +20,7 @@ from stormcellar.harness.definitions.journey.stage import Contents, Stage
 from stormcellar.harness.definitions.journey.survey import RecordedJourney, Survey
 from stormcellar.harness.races.causes import Played
 from stormcellar.harness.races.replay.replays import PATIENCE_S, Kill, OnEnd, Replays
-from stormcellar.harness.races.replay.side_effects import MAILS
+from stormcellar.harness.races.replay.side_effects import CALLS, MAILS
 from stormcellar.harness.races.setups import PairSetup, Setups, SoloRun, Unsteady
 from stormcellar.harness.search.aim.observations import Seen
 from stormcellar.old_names import keep_attributes
@@ -50,6 +51,7 @@ class ScheduleRunner:
             experiments,
             ignored=ignored,
             mails=(MAILS,),
+            effects=CALLS,
             jitter_s=JITTER_S,
             allows_newer_values=True,
         )
@@ -123,9 +125,8 @@ class _SteadyExperiments(Experiments):
         if experiment.order and experiment.manner in ("plain", "spaced", "latest"):
             solo, status = self._transport.requests[experiment.order[0]], outcome.statuses[0]
             if status != solo.execution.status:
-                raise Unsteady(
-                    solo.operation, f"a later replay got {status} instead of {solo.execution.status}"
-                )
+                got, usual = status_words(status), status_words(solo.execution.status)
+                raise Unsteady(solo.operation, f"a later replay got {got} instead of {usual}")
         return outcome
 
 

@@ -20,6 +20,7 @@ from stormcellar.harness.core.records.atomic_write import ArtifactsError
 from stormcellar.harness.definitions.journey.names import accepted_names, comparable
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
 from stormcellar.harness.races.batch_process import BatchProcess, why_no_sandbox
+from stormcellar.harness.races.callers import with_callers
 from stormcellar.harness.races.kept_database import KeptDatabase
 from stormcellar.harness.races.memory import SuiteMemory, project_fingerprint
 from stormcellar.harness.races.operations import RequestId, Suite
@@ -87,6 +88,7 @@ def search_once(options: RaceOptions) -> SuiteResult:
 def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None) -> SuiteResult:
     """Searches a suite for races, and keeps the results, so that the next command continues with what is
     left. After Ctrl-C, it returns what it has found so far, and the caller must raise KeyboardInterrupt."""
+    suite.operations = with_callers(suite, options.root)
     result = SuiteResult(options, suite, pairs_of(suite))
     if not result.pairs.chosen:
         return result
@@ -228,7 +230,9 @@ def _set_up(result: SuiteResult) -> SetUp:
 
 
 def _announcement(result: SuiteResult) -> str:
-    text = f"The requests of the tests form {counted(result.pairs.total, 'pair')}."
+    kinds = {"calls" if operation.id.is_call else "requests" for operation in result.suite.operations}
+    senders = " and ".join(sorted(kinds, reverse=True))
+    text = f"The {senders} of the tests form {counted(result.pairs.total, 'pair')}."
     if result.remembered:
         text += f" This command continues an earlier search, which reached {result.remembered:,} of them."
     elif result.change:

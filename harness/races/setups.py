@@ -17,6 +17,7 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.model import has_written
+from stormcellar.checkers.serial.statuses import status_words
 from stormcellar.harness.definitions.journey.derivation.mentions import login_of, with_login
 from stormcellar.harness.definitions.journey.derivation.usage import Query, Usage
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
@@ -219,6 +220,7 @@ class Setups:
         sent twice to one worker. If the second time differs, for example because a mock has run out of
         answers, it gets a new worker each time from now on."""
         capture = self._captures[operation.id]
+        operation = replace(operation, status=capture.status)
         replay, contents = Replay(capture, capture.request), self._load(_rows_of(capture), capture)
         first = self.run_solo(operation, replay, contents)
         if flaw := _flaw(first):
@@ -399,10 +401,11 @@ def _flaw(solo: SoloRun) -> str:
     assert execution.ended is not None
     if execution.status != operation.status:
         error = f" ({execution.ended.error})" if execution.ended.error else ""
-        return f"its replay got {execution.status} instead of {operation.status}{error}"
+        usual = status_words(operation.status)
+        return f"its replay got {status_words(execution.status)} instead of {usual}{error}"
     if lost := lost_tables(operation, execution.replay.capture.executed, execution.steps, solo.changes):
         return (
-            f"its replay does not change {', '.join(sorted(lost))}, as the request of the test did, so a "
+            f"its replay does not change {', '.join(sorted(lost))}, as it did in its test, so a "
             "session, a file or a background task is probably missing"
         )
     return ""

@@ -271,7 +271,8 @@ class PairSearch:
                 self.result.unproved.setdefault(made.id, []).append(symptom)
                 continue
             self.result.found.append(symptom)
-            if self._accepted is not None and not symptom.is_accepted(self._accepted):
+            is_new = self._accepted is not None and not symptom.is_accepted(self._accepted)
+            if is_new and symptom.kind != "helper":
                 self._ranking.failing.add(symptom.origin)
 
     def _note_code(self, played: Played) -> None:

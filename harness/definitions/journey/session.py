@@ -33,7 +33,7 @@ JITTER_S: Final = {True: 0.04, False: 0.4}
 
 class Setting(NamedTuple):
     """What all tries of a journey share. Jobs get up to `horizon_s` before their work counts as missing. The
-    last five are as in `Facts`."""
+    last six are as in `Facts`."""
 
     stage: Stage
     recording: RecordedJourney
@@ -44,6 +44,7 @@ class Setting(NamedTuple):
     calls: tuple[str, ...] = ()
     jitter_s: float = JITTER_S[False]
     allows_newer_values: bool = False
+    effects: str = ""
 
 
 class Session:
@@ -202,4 +203,5 @@ class Session:
             calls=setting.calls,
             jitter_s=setting.jitter_s,
             allows_newer_values=setting.allows_newer_values,
+            effects=setting.effects,
         )

@@ -22,6 +22,7 @@ from stormcellar.harness.definitions.journey.messages import (
     with_length,
 )
 from stormcellar.harness.races.replay import sockets, views
+from stormcellar.harness.races.replay.messages import CallFacts
 
 _KEEPS_CONTEXT: Final = "werkzeug.debug.preserve_context"
 """With this key, Flask leaves the end of a request to the test."""
@@ -37,6 +38,7 @@ class Call(ABC):
     def __init__(self, method: str, path: str, query: str, headers: Headers) -> None:
         self.request = RecordedRequest(method, f"{path}?{query}" if query else path, headers, b"")
         self.status = 500
+        self.facts: CallFacts | None = None
 
     @property
     def body(self) -> bytes:
@@ -175,7 +177,7 @@ class DjangoCall(WsgiCall):
         try:
             if hasattr(type(user), "refresh_from_db"):
                 handler._force_user = _read_again(user, dict(request.headers).get(_FORCED_USER))
-            return _of_django(handler(self._environ_of(request)))
+            return response_of_django(handler(self._environ_of(request)))
         finally:
             handler._force_user = user
 
@@ -184,7 +186,7 @@ class AsyncDjangoCall(AsgiCall):
     def replay(self, request: RecordedRequest) -> Response:
         payload = import_module("django.test.client").FakePayload(request.body)
         handle = import_module("asgiref.sync").async_to_sync(self._app.__call__)
-        return _of_django(handle(self._scope_of(request) | {"_body_file": payload}))
+        return response_of_django(handle(self._scope_of(request) | {"_body_file": payload}))
 
 
 @cache
@@ -207,7 +209,7 @@ def _read_again(user: Any, key: str | None) -> Any:
     return fresh
 
 
-def _of_django(response: Any) -> Response:
+def response_of_django(response: Any) -> Response:
     """Sessions are not compared, so the flash messages that Django keeps there become a cookie, too."""
     cookies = [cookie.OutputString() for cookie in response.cookies.values()]
     request = getattr(response, "wsgi_request", None) or getattr(response, "asgi_request", None)

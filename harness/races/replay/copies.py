@@ -43,6 +43,7 @@ def _serve(listener: socket, call: Call, site: Site) -> NoReturn:
     """Never returns into the test, and runs none of its clean-up."""
     try:
         gc.freeze()  # a collection would touch, and so copy, every page
+        threading.settrace(None)
         _cut_off(keep=(listener.fileno(), site.lifeline), keeps_files=site.has_sandbox)
         while site.lifeline not in wait([listener.fileno(), site.lifeline]):
             channel, _ = listener._accept()  # type: ignore[attr-defined]

@@ -130,6 +130,24 @@ def leave_test(site: Site, on_error: Callable[[BaseException | None], None]) -> 
     take_mails()
 
 
+def leave_async_test() -> None:
+    """The context of an asynchronous test names the thread that runs its queries, which a fork lacks."""
+    if module := sys.modules.get("asgiref.sync"):
+        module.AsyncToSync.executors.current = None
+
+
+def depths_of_transactions() -> dict[str, int]:
+    """The number of savepoints in each database in which the present thread is within `atomic`."""
+    databases = import_module("django.db").connections.all() if is_in_use() else ()
+    return {each.alias: len(each.savepoint_ids) for each in databases if each.in_atomic_block}
+
+
+def atomic_requests() -> list[str]:
+    """The databases with `ATOMIC_REQUESTS`."""
+    databases = import_module("django.db").connections.all() if is_in_use() else ()
+    return [each.alias for each in databases if each.settings_dict["ATOMIC_REQUESTS"]]
+
+
 def _randomize_file_names(storage_class: Any) -> None:
     """Files are not restored between replays. So each upload gets the random suffix of a name that is taken,
     instead of only some of them."""

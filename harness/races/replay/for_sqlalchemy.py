@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from collections.abc import Callable
+from contextlib import suppress
 from functools import wraps
 from importlib import import_module
 from itertools import count
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 from weakref import WeakKeyDictionary, WeakSet
 
 from stormcellar.harness.races.replay.calls import event_loop
@@ -21,6 +23,11 @@ from stormcellar.harness.statements.drivers.imports import after_import
 
 _engines = WeakSet[Any]()
 _connections = WeakSet[Any]()
+_registries: list[Any] = []
+"""Those of the scoped sessions. They allow no weak references."""
+_latest_engine: Any = None
+
+T = TypeVar("T")
 
 
 class Redirection:
@@ -41,6 +48,7 @@ class Redirection:
         """The URL of each database whose original we do not know, and whether it is asynchronous."""
         after_import("sqlalchemy.engine.create", self._hook_creation)
         after_import("sqlalchemy.engine.base", _track_connections)
+        after_import("sqlalchemy.util._collections", _track_registries)
 
     def make_tables_for(self, statement: Statement) -> None:
         """Creates the tables of the models if the statement needs one. This is the last resort, for a suite
@@ -186,10 +194,80 @@ def _track_connections(module: Any) -> None:
 
     @wraps(usual)
     def __init__(connection: Any, /, *arguments: Any, **keywords: Any) -> None:
+        global _latest_engine
         usual(connection, *arguments, **keywords)
         _connections.add(connection)
+        _latest_engine = connection.engine
 
     module.Connection.__init__ = __init__
+
+
+def _track_registries(module: Any) -> None:
+    def __new__(registry_class: Any, *arguments: Any, **keywords: Any) -> Any:
+        registry = object.__new__(registry_class)
+        _registries.append(registry)
+        return registry
+
+    module.ScopedRegistry.__new__ = staticmethod(__new__)
+
+
+def latest_engine() -> Any:
+    """The one that has connected last."""
+    return _latest_engine
+
+
+def is_async() -> bool:
+    return any(engine.dialect.is_async for engine in _engines)
+
+
+def run(function: Callable[..., T], *arguments: Any) -> T:
+    """Runs a function of a worker that may use the synchronous side of an asynchronous session."""
+    if not is_async():
+        return function(*arguments)
+    spawn = import_module("sqlalchemy.util").greenlet_spawn
+    result: T = event_loop().run_until_complete(spawn(function, *arguments))
+    return result
+
+
+def flush_sessions() -> None:
+    """Makes the test's changes a part of the rows that its next call finds. An asynchronous session cannot
+    flush from here, so each replay sends the changes of its arguments instead."""
+    for session in _all_sessions():
+        if not (is_async() or session._flushing) and session.is_active:
+            session.flush()
+
+
+def _all_sessions() -> list[Any]:
+    module = sys.modules.get("sqlalchemy.orm.session")
+    return list(module._sessions.values()) if module else []
+
+
+class PresentSessions:
+    """The sessions as a direct call finds them."""
+
+    def __init__(self) -> None:
+        self._idle = [session for session in _all_sessions() if not session.in_transaction()]
+        self._scoped = []
+        for registry in _registries:
+            with suppress(RuntimeError):  # its scope is a task or Flask's context, and there is none
+                if registry.has():
+                    self._scoped.append((registry, registry()))
+
+    def enter_scope(self) -> None:
+        """Gives the present thread or task the scoped sessions of the test, which hold its instances."""
+        for registry, session in self._scoped:
+            with suppress(RuntimeError):
+                registry.set(session)
+
+    def reading(self, read: Callable[[], T]) -> T:
+        """A session that had no transaction has none afterwards, because the call may `begin` one."""
+        result = read()
+        for session in self._idle:
+            if session.in_transaction() and not (session.new or session.dirty):
+                expires, session.expire_on_commit = session.expire_on_commit, False
+                session.commit()
+                session.expire_on_commit = expires
+        return result
 
 
 class Replaying:
@@ -202,9 +280,9 @@ class Replaying:
     def __init__(self) -> None:
         Replaying.has_begun = True
         module = sys.modules.get("sqlalchemy.orm.session")
-        self._sessions = list(module._sessions.values()) if module else []
+        self._sessions = _all_sessions()
         self._connections = [connection for connection in _connections if not connection.closed]
-        self._is_async = any(engine.dialect.is_async for engine in _engines)
+        self._adopted: list[Any] = []
         self._inherited = [dict(vars(owner)) for owner in (*_engines, *self._sessions, *self._connections)]
         """Keeps the test's connections from being finalized."""
         for engine in _engines:
@@ -234,15 +312,15 @@ class Replaying:
     def end_request(self, commits: bool) -> None:
         """A test that gives the application its own session has replaced the code that ends a request's
         transaction, so we end it."""
-        if self._is_async:
-            event_loop().run_until_complete(
-                import_module("sqlalchemy.util").greenlet_spawn(self._end, commits)
-            )
-        else:
-            self._end(commits)
+        run(self._end, commits)
+
+    def adopt_sessions(self) -> None:
+        """Lets the next `end_request` also end the scoped sessions that the replay has made."""
+        scoped = [session for registry in _registries for session in _sessions_in(registry)]
+        self._adopted = [session for session in scoped if session not in self._sessions]
 
     def _end(self, commits: bool) -> None:
-        for owner in (*self._sessions, *self._connections):
+        for owner in (*self._sessions, *self._adopted, *self._connections):
             if owner.in_transaction():
                 if commits:
                     owner.commit()
@@ -253,3 +331,9 @@ class Replaying:
             for row in list(session):
                 if id(row) not in loaded and row in session:
                     session.expunge(row)
+
+
+def _sessions_in(registry: Any) -> list[Any]:
+    """A registry keeps its sessions in a dictionary, or in the attributes of the present thread."""
+    held = registry.registry if isinstance(registry.registry, dict) else vars(registry.registry)
+    return [getattr(session, "sync_session", session) for session in held.values()]

@@ -15,6 +15,9 @@ from stormcellar.harness.races.replay.databases.base import (
 from stormcellar.harness.races.replay.private_redis import Commands, PrivateRedis
 from stormcellar.harness.statements.wire import ProtocolName
 
+CALL: Final = "call"
+"""Takes the place of the method in the request and the route of a direct call."""
+
 Frame = tuple[str, int, str]
 """A file, a line and a function."""
 Mail = dict[str, str | None]
@@ -70,6 +73,17 @@ class Executed(NamedTuple):
     is_in_transaction: bool = False
 
 
+class CallFacts(NamedTuple):
+    """What only the end of a direct call has shown, so that its copy does not know it. `function` is the
+    first line of the project's function. The call expects a transaction in the `atomic` databases of Django.
+    The last two fields say how it has ended in its test."""
+
+    function: Frame | None
+    atomic: tuple[str, ...]
+    exception: str
+    status: int
+
+
 class Capture(NamedTuple):
     """A request at which a copy waits, and what it has found in its test. The copy listens at `address`."""
 
@@ -86,6 +100,7 @@ class Capture(NamedTuple):
     """Is None if its process has no client of Redis."""
     executed: Sequence[Executed] = ()
     """Its statements and commands, apart from the queries."""
+    facts: CallFacts | None = None
 
 
 class Order(NamedTuple):
@@ -96,6 +111,7 @@ class Order(NamedTuple):
     is_guest: bool = False
     is_watched: bool = False
     lists_code: bool = False
+    facts: CallFacts | None = None
 
 
 class Sent(NamedTuple):
@@ -128,6 +144,16 @@ class Replied(NamedTuple):
     data: bytes
 
 
+class Effect(NamedTuple):
+    """A task that was queued, or the call of a mock, whose `end` in the source is a file, a line and a
+    column. `key` is its idempotency key."""
+
+    name: str
+    end: tuple[str, int, int] | None = None
+    key: str = ""
+    is_retry: bool = False
+
+
 class Ended(NamedTuple):
     """`error` describes an exception of the application. `code` has the file and the name of each function
     that has run. `refusal` says what `guard.py` has kept the worker from doing."""
@@ -137,3 +163,4 @@ class Ended(NamedTuple):
     error: str
     code: set[tuple[str, str]]
     refusal: str = ""
+    effects: Sequence[Effect] = ()

@@ -200,7 +200,8 @@ class Replays:
                 replay, self._worker_of(replay.capture.address), operation, self._gate.names
             )
             self._running.append(execution)
-            execution.worker.channel.send(Order(replay.request, replay.is_guest, is_watched, lists_code))
+            order = Order(replay.request, replay.is_guest, is_watched, lists_code, replay.capture.facts)
+            execution.worker.channel.send(order)
         except (EOFError, OSError):
             raise Stuck("the copy of its test's process did not start") from None
         self._gate.started(operation, operation)
@@ -315,7 +316,7 @@ class Replays:
     def _note_end(self, execution: Execution, ended: Ended) -> None:
         """A request that leaves a transaction open would keep its locks in an idle worker."""
         execution.ended, execution.ended_ns = ended, time.monotonic_ns()
-        self.effects.mails += ended.mails
+        self.effects.note(ended)
         if ended.refusal:
             self.refusals.setdefault(execution.replay.capture.route, ended.refusal)
         self._running.remove(execution)

@@ -1,4 +1,4 @@
-"""What replays change besides the database: Django's mails, and its caches."""
+"""What replays change besides the database: Django's mails and caches, queued tasks and mocks."""
 
 from __future__ import annotations
 
@@ -7,14 +7,18 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.serial.changes import Change
-from stormcellar.harness.races.replay.messages import Mail
+from stormcellar.checkers.serial.effects import FIRST, RETRY
+from stormcellar.harness.races.replay.messages import Effect, Ended, Mail
+from stormcellar.harness.races.replay.mock_calls import name_of_effect
 
 MAILS: Final = "outbox"
+CALLS: Final = "effects"
 
 
 class Effects(NamedTuple):
     caches: bytes
     mails: tuple[Mail, ...] = ()
+    calls: tuple[Effect, ...] = ()
 
 
 class SideEffects:
@@ -23,21 +27,38 @@ class SideEffects:
 
     def __init__(self, caches: Path) -> None:
         self.mails: list[Mail] = []
+        self._calls: list[Effect] = []
+        self._names: set[str] = set()
         self._caches = caches
 
+    def note(self, ended: Ended) -> None:
+        """A service ignores the second call with an idempotency key."""
+        self.mails += ended.mails
+        for effect in ended.effects:
+            name = name_of_effect(effect)
+            is_ignored = effect.key and any(
+                (call.name, call.key) == (name, effect.key) for call in self._calls
+            )
+            if name and not is_ignored:
+                self._calls.append(effect._replace(name=name))
+                self._names.add(name)
+
     def read(self) -> Effects:
-        return Effects(self._caches.read_bytes(), tuple(self.mails))
+        return Effects(self._caches.read_bytes(), tuple(self.mails), tuple(self._calls))
 
     def changes(self, before: Effects, after: Effects) -> list[Change]:
         numbered = list(enumerate(after.mails, 1))[len(before.mails) :]
-        return [Change(MAILS, "new", str(number), mail) for number, mail in numbered]
+        changes = [Change(MAILS, "new", str(number), mail) for number, mail in numbered]
+        for number, call in list(enumerate(after.calls, 1))[len(before.calls) :]:
+            changes.append(Change(CALLS, "new", str(number), {call.name: RETRY if call.is_retry else FIRST}))
+        return changes
 
     def restore(self, contents: Effects, *, shift_ids: bool | Collection[str] = False) -> None:
         self._caches.write_bytes(contents.caches)
-        self.mails = list(contents.mails)
+        self.mails, self._calls = list(contents.mails), list(contents.calls)
 
     def columns(self) -> Mapping[str, Sequence[str]]:
-        return {MAILS: ("recipients", "subject")}
+        return {MAILS: ("recipients", "subject"), CALLS: sorted(self._names)}
 
     def expired(self, before: Effects, after: Effects) -> Effects:
         return after._replace(caches=before.caches)

@@ -1,4 +1,4 @@
-"""A process that replays one request of a test, as often as the search tells it to."""
+"""A process that replays one request or call of a test, as often as the search tells it to."""
 
 from __future__ import annotations
 
@@ -13,10 +13,13 @@ from multiprocessing.connection import Connection
 from types import CodeType, FrameType
 from typing import Final
 
+from stormcellar.checkers.serial.statuses import FAILED
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
-from stormcellar.harness.races.replay import clients, for_django, for_redis, guard, hook, sessions
+from stormcellar.harness.races.replay import clients, for_django, for_redis, guard, hook, orm_hooks, sessions
 from stormcellar.harness.races.replay.assignments import Assignments
 from stormcellar.harness.races.replay.calls import Call, event_loop
+from stormcellar.harness.races.replay.direct_call import DirectCall
+from stormcellar.harness.races.replay.effect_hooks import EffectLog
 from stormcellar.harness.races.replay.for_sqlalchemy import Replaying
 from stormcellar.harness.races.replay.messages import (
     LOG_IN,
@@ -57,11 +60,13 @@ class Worker:
         self._code: dict[int, CodeType] = {}
         self._sqlalchemy = Replaying()
         self._assignments = Assignments(application_frames)
+        self._effects = EffectLog()
         if for_django.is_in_use():
             for_django.leave_test(site, self._errors.append)
         self._inherited = for_redis.leave_test(self)
         clients.watch(clients.Watcher())
-        hook.listen(self._around)
+        orm_hooks.listen(None)
+        hook.listen(self._listen)
 
     def serve(self) -> None:
         with suppress(EOFError, OSError):
@@ -78,6 +83,7 @@ class Worker:
         self._code.clear()
         self._assignments.clear()
         self._has_committed = False
+        self._call.facts = self._order.facts
         with ExitStack() as stack:
             if self._order.is_guest and for_django.is_in_use():
                 stack.enter_context(for_django.trusting_sessions())
@@ -86,14 +92,25 @@ class Worker:
             try:
                 with _awaiting_background():
                     response = self._respond(self._order.request)
-                self._sqlalchemy.end_request(commits=response.status < 400 and not self._has_committed)
+                self._end(response)
             except Exception as error:
                 self._errors.append(error)
-                response = Response(500, (), b"")
+                response = Response(FAILED if self._call.facts else 500, (), b"")
                 self._sqlalchemy.end_request(commits=False)
         code = {(code.co_filename, code.co_qualname) for code in list(self._code.values())}
         error_text = _in_words(self._errors[0]) if self._errors else ""
-        return Ended(_plain(response), for_django.take_mails(), error_text, code, guard.first_refusal())
+        mails, refusal = for_django.take_mails(), guard.first_refusal()
+        return Ended(_plain(response), mails, error_text, code, refusal, self._effects.take())
+
+    def _end(self, response: Response) -> None:
+        """A direct call may leave the commit of any session to its caller."""
+        if not isinstance(self._call, DirectCall):
+            self._sqlalchemy.end_request(commits=response.status < 400 and not self._has_committed)
+            return
+        if self._call.error:
+            self._errors.append(self._call.error)
+        self._sqlalchemy.adopt_sessions()
+        self._sqlalchemy.end_request(commits=response.status < 400)
 
     def _respond(self, request: RecordedRequest) -> Response:
         return sessions.log_in_another(request) if request.method == LOG_IN else self._call.replay(request)
@@ -114,14 +131,24 @@ class Worker:
             sys.settrace(None)
 
     @contextmanager
+    def _listen(self, statement: hook.Statement) -> Iterator[None]:
+        try:
+            with self._around(statement):
+                yield
+        except Exception:
+            self._effects.note(statement, has_failed=True)
+            raise
+        self._effects.note(statement, has_failed=False)
+
+    @contextmanager
     def _around(self, statement: hook.Statement) -> Iterator[None]:
         connection, is_ending = id(statement.connection), statement.cursor is None
         self._has_committed |= statement.sql == "COMMIT"
         if not self._order.is_watched or (is_ending and connection not in self._open):
             yield
             return
-        model = for_django.saved_model(sys._getframe(3)) if "UPDATE " in statement.sql else ""
-        frames = self._assignments.behind(statement.sql) or application_frames()
+        model = for_django.saved_model(sys._getframe()) if "UPDATE " in statement.sql else ""
+        frames = self._assignments.behind(statement.sql) or application_frames() or self._of_arguments()
         with self._lock:
             self._channel.send(Sent(connection, statement.text, frames, model))
             self._channel.recv()
@@ -131,6 +158,12 @@ class Worker:
             self._answer(statement, f"ERROR: {error}".splitlines()[0], _sqlstate(error))
             raise
         self._answer(statement, statement.result, is_empty=statement.row_count == 0)
+
+    def _of_arguments(self) -> tuple[Frame, ...]:
+        """The first line of a call's function stands for the caller that has read its arguments."""
+        call = self._call
+        is_reading = isinstance(call, DirectCall) and call.is_reading
+        return (call.facts.function,) if is_reading and call.facts and call.facts.function else ()
 
     def before_commands(self, connection: int, data: bytes) -> None:
         with self._lock:

@@ -1,0 +1,124 @@
+"""Decides whether a plain function is reached without a lock, so that its races fail the run.
+
+A helper may rely on its caller's lock, which its own test does not take. So we look for a way from a view, a
+task or a command to the helper on which nothing is locked: first among the stacks of the tests, and then in
+the source. A function that nothing in the project calls is an entry of its own, and its test is its caller.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from stormcellar.harness.races.code import digest_of
+from stormcellar.harness.races.operations import Operation, Reach, Suite
+from stormcellar.harness.races.replay.messages import Frame
+from stormcellar.harness.races.sources import Definition, Sources
+
+CALLERS_MAX: Final = 3
+
+
+def with_callers(suite: Suite, root: Path) -> list[Operation]:
+    """The suite's operations. Each call of a plain function says who calls it, and whether it is a helper."""
+    if not any(operation.function for operation in suite.operations):
+        return suite.operations
+    callers = Callers(Sources(root, suite.files, set(suite.tests.values())), suite.reaches)
+    return [callers.described(operation) for operation in suite.operations]
+
+
+class Callers:
+    def __init__(self, sources: Sources, reaches: set[Reach]) -> None:
+        self._sources = sources
+        self._reaches = defaultdict[tuple[str, str], list[tuple[Reach, int]]](list)
+        """The stacks that have each function, with its position."""
+        for reach in sorted(reaches):
+            for at, (file, _, name) in enumerate(reach.frames):
+                self._reaches[file, name].append((reach, at))
+        self._words: dict[Frame, tuple[bool, str]] = {}
+
+    def described(self, operation: Operation) -> Operation:
+        if operation.function is None:
+            return operation
+        if operation.function not in self._words:
+            self._words[operation.function] = self._describe(operation.function)
+        is_helper, callers = self._words[operation.function]
+        signature = digest_of(operation.signature, "helper") if is_helper else operation.signature
+        return replace(operation, is_helper=is_helper, callers=callers, signature=signature)
+
+    def _describe(self, frame: Frame) -> tuple[bool, str]:
+        if (function := self._sources.around(frame)) is None:
+            return True, "its source could not be read"
+        if (way := self._open_way(function, set())) is not None:
+            if way:
+                return False, f"reached without a lock from {' > '.join(way)}"
+            return (
+                False,
+                ""
+                if function.is_entry
+                else "called by nothing in the project, and without a lock by its test",
+            )
+        places = list(dict.fromkeys(map(_place, self._all_callers(function))))
+        more = f" and {len(places) - CALLERS_MAX} more" if len(places) > CALLERS_MAX else ""
+        if places:
+            return True, f"called by {', '.join(places[:CALLERS_MAX])}{more}"
+        return True, "called by a framework" if function.is_hook else "its test holds a lock"
+
+    def _open_way(self, function: Definition, visited: set[Definition]) -> list[str] | None:
+        """The callers through which it is reached without a lock, from the outside in."""
+        if function in visited:
+            return None
+        visited.add(function)
+        if function.is_entry:
+            return []
+        reaches = self._reaches_of(function)
+        for reach, at in reaches:
+            if not reach.is_locked and (way := self._seen_way(reach, at, visited)) is not None:
+                return way
+        seen = {reach.frames[at - 1] for reach, at in reaches if at}
+        for reference in self._sources.references(function):
+            caller = reference.caller
+            if reference.is_route:
+                return []
+            if caller is None or not reference.is_certain or reference.frame in seen:
+                continue
+            is_open = not self._sources.may_lock(caller, reference.frame[1], function)
+            if is_open and (way := self._open_way(caller, visited)) is not None:
+                return [*way, _place(reference.frame)]
+        is_called = function.is_hook or any(self._all_callers(function))
+        return (
+            None if is_called or (reaches and all(reach.is_under_test_lock for reach, _ in reaches)) else []
+        )
+
+    def _seen_way(self, reach: Reach, at: int, visited: set[Definition]) -> list[str] | None:
+        """Takes a stack on which no lock was seen. The source may still show one that we cannot see."""
+        above = reach.frames[:at]
+        definitions = [self._sources.around(frame) for frame in reach.frames[: at + 1]]
+        for frame, caller, callee in zip(above, definitions, definitions[1:], strict=False):
+            if caller is None or self._sources.may_lock(caller, frame[1], callee, with_row_locks=False):
+                return None
+        if reach.is_of_entry:
+            return list(map(_place, above))
+        outermost = next((each for each in definitions[:at] if each and not each.is_wrapper), None)
+        way = self._open_way(outermost, visited) if outermost else None
+        return None if way is None else [*way, *map(_place, above)]
+
+    def _reaches_of(self, function: Definition) -> Sequence[tuple[Reach, int]]:
+        reaches = self._reaches.get((function.file, function.name), ())
+        return [(reach, at) for reach, at in reaches if self._sources.around(reach.frames[at]) is function]
+
+    def _all_callers(self, function: Definition) -> Iterator[Frame]:
+        yield from (reference.frame for reference in self._sources.references(function))
+        for reach, at in self._reaches_of(function):
+            for frame in reversed(reach.frames[:at]):
+                if (caller := self._sources.around(frame)) and not (caller.is_wrapper or caller is function):
+                    yield frame
+                    break
+
+
+def _place(frame: Frame) -> str:
+    file, line, name = frame
+    return f"{name} ({os.path.relpath(file)}:{line})"

@@ -1,0 +1,319 @@
+"""Reads from a project's source who refers to a function, and whether a function may hold a lock.
+
+It only knows names. So a reference is only certain if no other function can be meant, and anything that looks
+like a lock counts as one.
+"""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Set
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from stormcellar.harness.races.replay.messages import Frame
+from stormcellar.harness.races.senders import is_test_code
+
+DEPTH_MAX: Final = 2
+"""How far below a caller we look for a function that takes its lock."""
+_Function = ast.FunctionDef | ast.AsyncFunctionDef
+_SKIPPED_FOLDERS: Final = re.compile(r"\..*|.*-packages|node_modules|__pycache__|migrations|build|dist|docs")
+_ROW_LOCKS: Final = re.compile(r"for[_ ]update", re.IGNORECASE)
+_OTHER_LOCKS: Final = re.compile(
+    r"(?i:(?<![a-z])(red|file|f)?lock(s|ed|ing|f)?(?![a-z])|mutex|semaphore|exclusive|serializable|singleton)"
+    r"|[a-z]Lock|Lock[A-Z]|QueueOnce|^(rowcount|setnx|nx)$"
+)
+_ENTRY_DECORATORS: Final = re.compile(
+    r"(shared_|periodic_|db_)?task|actor|job|command|route|api_view|action|get|post|put|patch|delete|mutation"
+)
+_ENTRY_CLASSES: Final = re.compile(r"(View|ViewSet|Admin|Resource|Controller|Endpoint|Mutation|Consumer)$")
+_HANDLERS: Final = re.compile(
+    r"get|post|put|patch|delete|create|update|partial_update|destroy|perform_\w+|form_valid|save_model|mutate"
+)
+_BEFORE_HANDLERS: Final = ("dispatch", "setup", "initial", "get_object", "get_queryset", "__init__")
+_HOOK_DECORATORS: Final = re.compile(r"receiver|listens_for|connect(_via)?|setter|register|hookimpl|hook")
+_ROUTERS: Final = re.compile(r"(re_)?path|url|add_url_rule|add_(api_)?route|Route")
+_OF_ORMS: Final = "save delete create filter first all execute commit flush refresh merge send close write"
+_COMMON: Final = frozenset({*dir(dict), *dir(list), *dir(set), *dir(str), *_OF_ORMS.split()})
+"""The methods that libraries have, too."""
+_OF_LIBRARIES: Final = re.compile(r"session|db|objects|cache|query|queryset|connection|cursor|super")
+
+
+@dataclass(eq=False)
+class Definition:
+    """A function, or a method of its `owner`."""
+
+    file: str
+    node: _Function
+    owner: ast.ClassDef | None
+    is_nested: bool
+
+    @property
+    def name(self) -> str:
+        return self.node.name
+
+    @property
+    def lines(self) -> range:
+        first = min(each.lineno for each in (self.node, *self.node.decorator_list))
+        return range(first, (self.node.end_lineno or first) + 1)
+
+    @property
+    def is_entry(self) -> bool:
+        """Whether it is a view, a task or a command."""
+        if any(_ENTRY_DECORATORS.fullmatch(_last_name(each)) for each in self.node.decorator_list):
+            return True
+        names = [self.owner.name, *map(_last_name, self.owner.bases)] if self.owner else []
+        if self.name == "handle" and any(name.endswith("Command") for name in names):
+            return True
+        return bool(_HANDLERS.fullmatch(self.name)) and any(map(_ENTRY_CLASSES.search, names))
+
+    @property
+    def is_hook(self) -> bool:
+        """Whether it may be called without its name, as by a signal, or by a framework that it extends."""
+        if any(_HOOK_DECORATORS.fullmatch(_last_name(each)) for each in self.node.decorator_list):
+            return True
+        extends = any(_last_name(node) == "super" for node in ast.walk(self.node))
+        return self.name.startswith("__") or extends
+
+    @property
+    def is_wrapper(self) -> bool:
+        return self.is_nested and self.node.args.vararg is not None
+
+
+class Reference(NamedTuple):
+    """A place that names a function. Its `caller` is None outside of any function."""
+
+    frame: Frame
+    caller: Definition | None
+    is_certain: bool
+    is_route: bool
+
+
+class _File:
+    def __init__(self, path: str, text: str) -> None:
+        self.path, self._text = path, text
+
+    @cached_property
+    def tree(self) -> ast.Module:
+        with suppress(SyntaxError, ValueError):
+            return ast.parse(self._text)
+        return ast.Module([], [])
+
+    @cached_property
+    def parents(self) -> dict[ast.AST, ast.AST]:
+        return {child: node for node in ast.walk(self.tree) for child in ast.iter_child_nodes(node)}
+
+    @cached_property
+    def definitions(self) -> list[Definition]:
+        """The outer ones come first."""
+        return [
+            Definition(
+                self.path,
+                node,
+                parent if isinstance(parent, ast.ClassDef) else None,
+                isinstance(parent, _Function),
+            )
+            for node, parent in self.parents.items()
+            if isinstance(node, _Function)
+        ]
+
+    def around(self, line: int) -> Definition | None:
+        return next((each for each in reversed(self.definitions) if line in each.lines), None)
+
+
+class Sources:
+    """The code below `root` and the `loaded` files, without the tests. A file is parsed once it is needed."""
+
+    def __init__(self, root: Path, loaded: Iterable[str], of_tests: Set[str]) -> None:
+        self._files: dict[str, _File] = {}
+        self._mentioning = defaultdict[str, list[_File]](list)
+        self._defining = defaultdict[str, list[_File]](list)
+        self._references: dict[Definition, list[Reference]] = {}
+        for path in sorted({*_python_files(root), *loaded} - of_tests):
+            with suppress(OSError):
+                if not is_test_code(path):
+                    text = Path(path).read_text(errors="replace")
+                    self._files[path] = file = _File(path, text)
+                    for word in set(re.findall(r"\w+", text)):
+                        self._mentioning[word].append(file)
+                    for name in set(re.findall(r"\bdef (\w+)", text)):
+                        self._defining[name].append(file)
+
+    def around(self, frame: Frame) -> Definition | None:
+        """The innermost function that has this line."""
+        file = self._files.get(frame[0])
+        return file.around(frame[1]) if file else None
+
+    def references(self, function: Definition) -> list[Reference]:
+        """Leaves out those within the function itself."""
+        if function not in self._references:
+            files = [self._files[function.file]] if function.is_nested else self._mentioning[function.name]
+            found = [reference for file in files for reference in self._references_in(file, function)]
+            self._references[function] = [each for each in found if each.caller is not function]
+        return self._references[function]
+
+    def may_lock(
+        self, caller: Definition, line: int, callee: Definition | None, with_row_locks: bool = True
+    ) -> bool:
+        """Whether the caller may have taken a lock, or claimed a row, when it reaches this line. A view may
+        also get its locked row from its class."""
+        nodes = [node for node in _code_of(caller.node) if getattr(node, "lineno", 0) <= line]
+        for member in caller.owner.body if caller.owner else ():
+            if (
+                not isinstance(member, _Function | ast.Expr)
+                or getattr(member, "name", "") in _BEFORE_HANDLERS
+            ):
+                nodes += _code_of(member) if member is not caller.node else ()
+        for decorator in caller.owner.decorator_list if caller.owner else ():
+            nodes += ast.walk(decorator)
+        return self._has_lock(nodes, {caller, callee}, with_row_locks, DEPTH_MAX)
+
+    def _has_lock(
+        self, nodes: list[ast.AST], visited: set[Definition | None], with_row_locks: bool, depth: int
+    ) -> bool:
+        words = {word for node in nodes if (word := _word_of(node))}
+        row_locks = set(filter(_ROW_LOCKS.search, words))
+        others = words - row_locks - {"skip_locked"}
+        if (
+            (with_row_locks and row_locks)
+            or any(map(_OTHER_LOCKS.search, others))
+            or any(map(_claims, nodes))
+        ):
+            return True
+        for name in sorted(words - _COMMON) if depth else ():
+            for function in [each for each in self._definitions(name) if each not in visited]:
+                visited.add(function)
+                if self._has_lock(_code_of(function.node), visited, with_row_locks, depth - 1):
+                    return True
+        return False
+
+    def _definitions(self, name: str) -> list[Definition]:
+        return [
+            each for file in self._defining.get(name, ()) for each in file.definitions if each.name == name
+        ]
+
+    def _references_in(self, file: _File, function: Definition) -> Iterator[Reference]:
+        names = self._names_in(file, function)
+        for node, parent in file.parents.items():
+            if isinstance(node, ast.Name) and node.id in names and isinstance(node.ctx, ast.Load):
+                is_certain: bool | None = names[node.id]
+            elif isinstance(node, ast.Attribute) and node.attr == function.name:
+                is_certain = self._means(node, file, function)
+            else:
+                continue
+            if is_certain is not None:
+                line = node.end_lineno or node.lineno
+                caller = file.around(line)
+                is_route = isinstance(parent, ast.Call) and bool(_ROUTERS.fullmatch(_last_name(parent.func)))
+                frame = file.path, line, caller.name if caller else "the module"
+                yield Reference(
+                    frame, caller, is_certain, is_route and is_certain and node is not parent.func
+                )  # type: ignore[attr-defined]
+
+    def _names_in(self, file: _File, function: Definition) -> dict[str, bool]:
+        """The bare names by which a file may know a function, and whether each certainly stands for it."""
+        if function.owner:
+            return {}
+        if file.path == function.file:
+            return {function.name: True}
+        names = {}
+        for node in file.parents:
+            for alias in node.names if isinstance(node, ast.ImportFrom) else ():
+                if alias.name in (function.name, "*"):
+                    module = (getattr(node, "module", None) or "").rpartition(".")[2]
+                    if (is_certain := self._is_in_module(module, function)) is not None:
+                        names[alias.asname or function.name] = is_certain
+        return names
+
+    def _is_in_module(self, module: str, function: Definition) -> bool | None:
+        """Is None if the module has another function of that name."""
+        homes = [each for each in self._definitions(function.name) if not each.owner]
+        named = [each for each in homes if module == _module_name(each.file)]
+        if named and function not in named:
+            return None
+        return (named or homes) == [function]
+
+    def _means(self, node: ast.Attribute, file: _File, function: Definition) -> bool | None:
+        """Whether an attribute certainly is the function. Is None if it is something else."""
+        receiver, alike = _last_name(node.value), self._definitions(function.name)
+        if function.owner is None:
+            is_method = function.name in _COMMON or any(each.owner for each in alike)
+            if is_method and receiver != _module_name(function.file):
+                return None
+            return self._is_in_module(receiver, function)
+        if any(not each.owner and receiver == _module_name(each.file) for each in alike):
+            return None
+        caller = file.around(node.lineno)
+        if receiver in ("self", "cls") and caller and caller.owner is function.owner:
+            return True
+        owners = [each.owner for each in alike if each.owner]
+        resembling = [owner for owner in owners if _resembles(receiver, owner.name)]
+        if function.name not in _COMMON:
+            return function.owner in (resembling or owners) and len(resembling or owners) == 1
+        if function.owner in resembling:
+            return len(resembling) == 1
+        is_known = file in self._mentioning[function.owner.name]
+        return False if is_known and not _OF_LIBRARIES.fullmatch(receiver.strip("_")) else None
+
+
+def _python_files(root: Path) -> Iterator[str]:
+    for folder, folders, names in os.walk(root):
+        if "pyvenv.cfg" in names or "conda-meta" in folders:
+            folders.clear()
+            continue
+        folders[:] = [name for name in folders if not _SKIPPED_FOLDERS.fullmatch(name)]
+        yield from (os.path.join(folder, name) for name in names if name.endswith(".py"))
+
+
+def _module_name(file: str) -> str:
+    path = Path(file)
+    return path.parent.name if path.stem == "__init__" else path.stem
+
+
+def _resembles(variable: str, class_name: str) -> bool:
+    """For example, `repo` and `order_repository` resemble `OrderRepository`."""
+    letters = variable.replace("_", "").lower()
+    return len(letters) > 2 and letters in class_name.lower()
+
+
+def _code_of(function: ast.AST) -> list[ast.AST]:
+    """Its nodes without its docstrings and the messages of its exceptions."""
+    nodes, waiting = [], [function]
+    while waiting:
+        node = waiting.pop()
+        is_docstring = isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
+        if not (is_docstring or isinstance(node, ast.Raise)):
+            nodes.append(node)
+            waiting.extend(ast.iter_child_nodes(node))
+    return nodes
+
+
+def _last_name(node: ast.AST) -> str:
+    """Is `task` for `app.task(bind=True)`."""
+    if isinstance(node, ast.Call):
+        return _last_name(node.func)
+    return node.attr if isinstance(node, ast.Attribute) else node.id if isinstance(node, ast.Name) else ""
+
+
+def _word_of(node: ast.AST) -> str:
+    if isinstance(node, ast.Constant):
+        return node.value if isinstance(node.value, str) else ""
+    return (node.arg or "") if isinstance(node, ast.keyword) else _last_name(node)
+
+
+def _claims(node: ast.AST) -> bool:
+    """Whether it uses the result of a conditional update, or of `cache.add`."""
+    if not isinstance(node, ast.Assign | ast.If | ast.NamedExpr | ast.Return):
+        return False
+    for call in ast.walk(node.test if isinstance(node, ast.If) else node):
+        if isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute):
+            is_added = call.func.attr in ("add", "aadd") and "cache" in _last_name(call.func.value)
+            if is_added or call.func.attr in ("update", "aupdate"):
+                return True
+    return False
