@@ -22,6 +22,10 @@ LATE_ROUND: Final = 3
 """When the pairs within one view are searched, and those that write no common table."""
 PARTNERS_MAX: Final = 40
 """A conflicting pair is among the last ones if both of its requests have this many nearer partners."""
+CALL_PARTNERS_MAX: Final = 3
+CALL_REPEATS_MAX: Final = 2
+"""Many tests prepare their rows with direct calls. So a call has fewer partners, and only this many of the
+calls that look like it overlap themselves in every command."""
 FURTHER_MIN: Final = 100
 """The least number of these last pairs that one command plans."""
 
@@ -79,21 +83,29 @@ def pairs_of(suite: Suite) -> Pairs:
     chosen = [Pair("itself", operation, operation) for operation in distinct]
     chosen += [pair for pair in followers if not pair.is_late]
     others = [Pair("other", first, rest[0]) for first, *rest in alike if rest and _may_collide(first, first)]
-    chosen += [*others, *_broadest_first(list(_nearest_partners(distinct)))]
-    repeats = [own[at] for at in range(1, max(map(len, alike), default=0)) for own in alike if at < len(own)]
+    requests = [operation for operation in distinct if not operation.id.is_call]
+    chosen += [*others, *_broadest_first(list(_nearest_partners(requests)))]
+    chosen += _broadest_first(list(_partners_of_calls(distinct, set(map(_ids, chosen)))))
+    repeats = _repeats([own[: CALL_REPEATS_MAX + 1] if own[0].id.is_call else own for own in alike])
     chosen += [Pair("itself", operation, operation, is_late=True) for operation in repeats]
-    chosen += [pair for pair in followers if pair.is_late]
+    usual = {operation.id for operation in (*distinct, *repeats)}
+    for pair in followers:
+        if pair.is_late and all(id in usual or not id.is_call for id in _ids(pair)):
+            chosen.append(pair)
     writers = sum(map(len, alike))
     taken = {_ids(pair) for pair in chosen if pair.second.writes}
     return Pairs(chosen, writers * (writers + 1) // 2 - len(taken))
 
 
 def further_pairs(suite: Suite, chosen: Sequence[Pair]) -> Iterator[Pair]:
-    """The pairs that `pairs_of` has left out: first those of distinct requests, and of these first the ones
-    that use a common table."""
+    """The pairs that `pairs_of` has left out: first those of a call with itself, then those of distinct
+    requests, and of these first the ones that use a common table."""
     taken = set(map(_ids, chosen))
     operations = [operation for operation in _usable(suite) if operation.writes]
     distinct = [own[0] for own in _by_signature(operations)]
+    for operation in _repeats(_by_signature(operations)):
+        if (operation.id, operation.id) not in taken:
+            yield Pair("itself", operation, operation, is_late=True)
     for candidates, must_collide in product((distinct, operations), (True, False)):
         for one, two in _by_distance(len(candidates)):
             pair = Pair("other", candidates[one], candidates[two], is_late=True)
@@ -120,6 +132,23 @@ def _by_signature(operations: Sequence[Operation]) -> list[list[Operation]]:
         if operation.writes:
             alike.setdefault(operation.signature, []).append(operation)
     return list(alike.values())
+
+
+def _repeats(alike: Sequence[Sequence[Operation]]) -> list[Operation]:
+    """The second of each kind, then the third, and so on."""
+    return [own[at] for at in range(1, max(map(len, alike), default=0)) for own in alike if at < len(own)]
+
+
+def _partners_of_calls(
+    distinct: Sequence[Operation], taken: set[tuple[RequestId, RequestId]]
+) -> Iterator[Pair]:
+    partners = Counter[RequestId]()
+    for one, two in _nearest_first(distinct):
+        pair = Pair("other", distinct[one], distinct[two])
+        has_room = any(id.is_call and partners[id] < CALL_PARTNERS_MAX for id in _ids(pair))
+        if has_room and _ids(pair) not in taken and _may_collide(pair.first, pair.second):
+            partners.update(_ids(pair))
+            yield pair
 
 
 def _nearest_partners(distinct: Sequence[Operation]) -> Iterator[Pair]:
@@ -160,13 +189,15 @@ def _broadest_first(pairs: Sequence[Pair]) -> list[Pair]:
 
 def _followers(operations: Sequence[Operation]) -> Iterator[Pair]:
     """Pairs each request with the test's last writer, and with the last one of its own route. That includes a
-    refused request, because the refusal shows that the test has reached a limit."""
+    refused request, because the refusal shows that the test has reached a limit. A call between two requests
+    does not part them."""
     seen: set[tuple[str, str]] = set()
     for _, of_test in groupby(operations, lambda operation: operation.id.test):
         writers: list[Operation] = []
         for operation in of_test:
             of_route = [writer for writer in writers if writer.route == operation.route]
-            for earlier in dict.fromkeys((*writers[-1:], *of_route[-1:])):
+            of_kind = [writer for writer in writers if writer.id.is_call == operation.id.is_call]
+            for earlier in dict.fromkeys((*writers[-1:], *of_kind[-1:], *of_route[-1:])):
                 signatures = earlier.signature, operation.signature
                 if earlier.writes & (operation.reads | operation.writes):
                     yield Pair("follower", earlier, operation, is_late=signatures in seen)

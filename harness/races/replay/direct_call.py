@@ -164,7 +164,7 @@ def _response_of(result: Any) -> Response:
         return Response(status, (), b"")
     if getattr(result, "accepted_renderer", None) and result.accepted_renderer.format == "json":
         result.render()
-    if hasattr(result, "serialize_headers") and getattr(result, "is_rendered", True):
+    if hasattr(type(result), "serialize_headers") and getattr(result, "is_rendered", True):
         return response_of_django(result)
     if hasattr(result, "is_rendered"):
         return Response(status, (), b"")

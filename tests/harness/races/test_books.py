@@ -195,11 +195,11 @@ def test_later_work_belongs_to_request(observer, shop):
     assert operation.writes == {"stock", "orders"}
 
 
-def test_awaited_call_is_direct(tmp_path, observer, shop):
+def test_awaited_thread_is_not_searched(tmp_path, observer, shop):
     shop.app.test_client().post("/1")
     asyncio.run(awaited(shop.view0))
     result = result_of(tmp_path, observer.finish(), lambda pair: OUTCOMES[0])
     coverage = Coverage(result)
-    assert [write.reason for write in coverage.books.writes] == ["", *[books.DIRECT_CALL.reason] * 2]
+    assert [write.reason for write in coverage.books.writes] == ["", *[books.OF_SENDERS["aside"].reason] * 2]
     assert coverage.is_partial
     assert coverage.tally() == {"writes (1 searched, 0 need no try, 2 not searched)": 3}

@@ -540,7 +540,7 @@ def test_tests_run_only_once() -> None:
 
 def test_nothing_tried_does_not_pass() -> None:
     Path("test_plain.py").write_text("def test_plain(): pass")
-    assert "no test sent a request" in run("python -m pytest --races --junitxml junit.xml", 5)
+    assert "no test made a request" in run("python -m pytest --races --junitxml junit.xml", 5)
     assert len(ElementTree.parse("junit.xml").findall(".//failure")) == 1
 
 

@@ -15,7 +15,7 @@ from tests.harness.races.test_planning import TRIED, result_of_views, result_wit
 
 def played(crash=None):
     solo = SimpleNamespace(operation=SimpleNamespace(route="a"))
-    return SimpleNamespace(facts=SimpleNamespace(crash=crash), requests=[solo])
+    return SimpleNamespace(facts=SimpleNamespace(crash=crash), requests=[solo], has_helper=False)
 
 
 def runner(guess, proof):
