@@ -3,8 +3,9 @@
 from unittest import mock
 
 from django.test import TestCase
-from store import services
 from store.models import Bin, Door, Parcel
+
+from store import services
 
 
 class Depot(TestCase):
@@ -18,7 +19,7 @@ class Depot(TestCase):
     def test_ship(self):
         parcel = Parcel.objects.create(pk=5)
         services.ship(parcel)
-        self.assertRaises(ValueError, services.ship, parcel)
+        self.assertRaises(ValueError, services.ship, parcel)  # noqa: PT027
 
     def test_cancel(self):
         services.cancel(Parcel.objects.create(pk=8).pk)
