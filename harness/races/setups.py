@@ -17,7 +17,7 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.model import has_written
-from stormcellar.checkers.serial.statuses import status_words
+from stormcellar.checkers.serial.statuses import FAILED, status_words
 from stormcellar.harness.definitions.journey.derivation.mentions import login_of, with_login
 from stormcellar.harness.definitions.journey.derivation.usage import Query, Usage
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
@@ -300,7 +300,11 @@ class Setups:
             return None  # we do not know which rows went with the host's keys
         contents = self._load(self._database.mixed(_rows_of(ours), _rows_of(theirs), {SESSIONS: "add"}), ours)
         visitor = self.run_solo(guest.operation, Replay(theirs, request, is_guest=True), contents)
-        if visitor.execution.status in (429, 500):  # its worker may have used up a rate limit or a mock
+        if visitor.execution.status in (
+            429,
+            500,
+            FAILED,
+        ):  # its worker may have used up a rate limit or a mock
             self.replays.retire(theirs.address)
             visitor = self.run_solo(guest.operation, visitor.execution.replay, contents)
         if visitor.execution.status == 401:  # its token may have expired since its test
