@@ -66,6 +66,8 @@ class LikeOneAtATime:
             if each.f == "request"
         ]
         for found in findings_in(history):
+            if derivation := _result(history, "restore"):
+                found = replace(found, lines=[*found.lines, derivation])
             if found.kind != "other" or self.strict:
                 details = {
                     "finding": msgspec.to_builtins(found),

@@ -57,6 +57,17 @@ class RequestSummary(msgspec.Struct, frozen=True):
         return 400 <= self.status < 500 or not (self.is_read or self.works or self.status >= 500)
 
 
+class DerivedSummary(msgspec.Struct, frozen=True):
+    """A pair that was derived from the request with this `number`, and takes its place. Its second request
+    has the number `rival`, which is the same if the two are equal. `account` says how it was derived."""
+
+    name: str
+    kind: str
+    number: int
+    rival: int
+    account: str
+
+
 class Survey(msgspec.Struct, frozen=True):
     """What the search needs to know of a recording. Jobs need `pause_s`, and workers have rested for up to
     `rest_s` between two polls. `bookkeeping` has the tables that even a request for a missing page writes,
@@ -71,6 +82,7 @@ class Survey(msgspec.Struct, frozen=True):
     rest_s: float = 0.0
     writes: list[JourneyWrite] = []
     lost_by_jobs: list[str] = []
+    derived: list[DerivedSummary] = []
 
 
 class RecordedJourney(NamedTuple):

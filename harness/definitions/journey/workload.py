@@ -2,7 +2,8 @@
 
 Its set-up records the requests of the user's function. A try then consists of these operations:
 
-- `restore` puts back the contents before one request.
+- `restore` puts back the contents before one request. If its value names a derived pair, the try uses that
+  pair's contents and requests.
 - `request` sends one request. Its key is the request's number, with a letter if the try sends it twice.
 - `jobs` lets the jobs run that an earlier request has deferred.
 - `overlap-probe` asks for a missing page, to see whether the application responds during a hold. Such a try
@@ -37,6 +38,7 @@ from stormcellar.harness.definitions.database.function_session import service_va
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.journey.checker import NAME, OWN, PROBE, LikeOneAtATime
 from stormcellar.harness.definitions.journey.declaration import OWN_PARAMETERS, Journey
+from stormcellar.harness.definitions.journey.derived import derived_journeys
 from stormcellar.harness.definitions.journey.experiments import NEXT_SECOND_S, Experiments
 from stormcellar.harness.definitions.journey.messages import NO_PAGE, RecordedRequest
 from stormcellar.harness.definitions.journey.proxy import WARM_UP_S, Proxy
@@ -55,6 +57,7 @@ keep_attributes(__name__)
 SURVEY: Final = Op(process=0, f="survey", key="0")
 DEFERS: Final = "defers"
 """With this in its value, a request's jobs wait for the operation `jobs`."""
+DERIVED: Final = "derived"
 PROVED: Final = "proved"
 HORIZON_S: Final = {(True, True): 60.0, (True, False): 5.0, (False, True): 5.0, (False, False): 0.5}
 """The longest time for which a job is awaited, by whether the service has workers and whether it is
@@ -160,12 +163,19 @@ class JourneyWorkload(Workload):
         recording = surveyed(
             stage, self._recorder.stops, horizon_s, options.ignore, self._recorder.has_set_up
         )
+        derived = derived_journeys(stage, recording)
+        self._derived = {each.summary.name: each.summary for each in derived}
         experiments = Experiments(stage, recording)
         horizon_s = max(horizon_s, 2 * stage.pause_s)
         jitter_s = JITTER_S[node.is_simulated]
         self._setting = Setting(
             stage, recording, experiments, horizon_s, options.ignore, parts.mails, parts.calls, jitter_s
         )
+        self._settings = {"": self._setting}
+        for summary, own in derived:
+            self._settings[summary.name] = self._setting._replace(
+                recording=own, experiments=Experiments(stage, own)
+            )
         stage.pass_time(max(0.0, NEXT_SECOND_S - horizon_s))
 
     def horizon_s(self, is_simulated: bool) -> float:
@@ -208,12 +218,13 @@ class JourneyWorkload(Workload):
     def _perform(self, op: Op, node: Node) -> Any:
         stage, session = self._setting.stage, self._session
         if op.f == "survey":
-            return msgspec.to_builtins(self._setting.recording.survey)
+            survey = self._settings[""].recording.survey
+            return msgspec.to_builtins(msgspec.structs.replace(survey, derived=list(self._derived.values())))
         if op.f == "restore":
-            self._session, self._has_probed = Session(self._setting, self._position(op)), False
-        elif session is None:  # the run only records the journey, or shrinking has removed the restore
+            return self._begin_session(op)
+        if session is None:  # the run only records the journey, or shrinking has removed the restore
             return None
-        elif op.f == "request":
+        if op.f == "request":
             with stage.jobs_deferred() if DEFERS in (op.value or ()) else nullcontext():
                 return session.send(self._position(op), SocketTransport(node))
         elif op.f == "jobs":
@@ -228,6 +239,14 @@ class JourneyWorkload(Workload):
         else:
             session.settle(has_crashed=op.f == "recover")
         return None
+
+    def _begin_session(self, restore: Op) -> str | None:
+        """Returns how the try's pair was derived, if it was."""
+        if (name := derivation_of(restore)) not in self._settings:
+            raise LookupError(f"the journey no longer has the derived pair {name!r}")
+        self._setting = self._settings[name]
+        self._session, self._has_probed = Session(self._setting, self._position(restore)), False
+        return self._derived[name].account if name else None
 
     def _facts(self, session: Session, proved: Collection[str] | None) -> Facts | None:
         """A guess only stands if the try fails anyway, and only with findings that are already `proved`.
@@ -278,6 +297,11 @@ def only_repeats(answer: Judged | Undecided, proved: Collection[str], is_strict:
 def number_of(op: Op) -> int:
     """The number of the request that an operation names. Requests count from 1."""
     return int((op.key or "").rstrip("abcdefgh"))
+
+
+def derivation_of(op: Op) -> str:
+    """The name of the derived pair that a restore is for, or nothing."""
+    return str(op.value.get(DERIVED, "")) if op.f == "restore" and op.value else ""
 
 
 def _check_ignored(ignore: Sequence[str], stage: Stage) -> None:

@@ -31,7 +31,13 @@ from stormcellar.harness.definitions.journey.checker import (
     survey_in,
 )
 from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey
-from stormcellar.harness.definitions.journey.workload import DEFERS, SURVEY, JourneyWorkload, number_of
+from stormcellar.harness.definitions.journey.workload import (
+    DEFERS,
+    SURVEY,
+    JourneyWorkload,
+    derivation_of,
+    number_of,
+)
 from stormcellar.harness.definitions.journey.writes import why_unreadable
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.draft import Draft
@@ -43,6 +49,7 @@ from stormcellar.harness.search.aim import journey_books as entries
 from stormcellar.harness.search.aim.attempts import Attempt, Rank
 from stormcellar.harness.search.aim.background import BackgroundTries
 from stormcellar.harness.search.aim.cycles import Risk, holds_of
+from stormcellar.harness.search.aim.derived_pairs import DerivedTries, is_derived
 from stormcellar.harness.search.aim.journey_books import Bookkeeper, Statement, as_gap
 from stormcellar.harness.search.aim.observations import (
     SLACK_NS,
@@ -86,6 +93,7 @@ class JourneyPlanner(Planner):
         self._survey = Survey([], 0.0, False, [], [])
         self._alone: dict[int, Observation] = {}
         self._of_workers = BackgroundTries(self, CRASHES_MAX)
+        self._derived = DerivedTries(self)
         self._overlap = Overlap()
         self._routine: Routine | None = None
         self._stops: RequestStops | None = None
@@ -125,13 +133,18 @@ class JourneyPlanner(Planner):
         self.pace = Pace(
             round(survey.pause_s * 1e9) + SLACK_NS // 6, COLD_NS, rest_ns=round(survey.rest_s * 1e9)
         )
+        self._derived = DerivedTries(self, survey.derived)
         for operations in self._near:
-            self.add(Look(operations, max(1, len(operations) - 2)), place=-1)
+            if is_derived(operations):
+                self._derived.begin_near(derivation_of(operations[0]))
+            else:
+                self.add(Look(operations, max(1, len(operations) - 2)), place=-1)
 
     def begin(self) -> None:
         for number, request in enumerate(self._survey.requests, 1):
             if request.repeats:
                 self.add(_look(number, [], [number, number] if self._may_write(number) else [number]))
+        self._derived.begin()
 
     def add(self, task: Task, place: int = 0) -> None:
         if isinstance(task, Look):
@@ -141,14 +154,18 @@ class JourneyPlanner(Planner):
     def begin_near(self, operations: Sequence[Op]) -> None:
         own = [Op(process=0, f=op.f, key=op.key) for op in operations if op.f in ("restore", "request")]
         if len(own) > 1:
-            self._near.append(own)
+            self._near.append(operations if is_derived(operations) else own)
 
     def learn(self, look: Look, seen: Sequence[Observation]) -> None:
         if len(seen) < len(look.operations):
             return
         self._unobserved = [other for other in self._unobserved if other is not look]
         self._working.update(step.name.sender for each in seen for step in each.of_jobs if step.changes)
-        own = list(map(self._labelled, for_any_worker(seen, self._workload.parts.workers)[look.needed :]))
+        seen = for_any_worker(seen, self._workload.parts.workers)
+        if is_derived(look.operations):
+            self._derived.learn(seen[-1])
+            return
+        own = list(map(self._labelled, seen[look.needed :]))
         number = number_of(own[0].op)
         if len({each.label for each in own}) == 1 and number not in self._alone:
             self._alone[number] = own[0]
@@ -180,7 +197,8 @@ class JourneyPlanner(Planner):
             if any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
                 may_write = all(request.works or request.may_be_refused for request in requests)
                 is_early = self._is_new((one.signature, other.signature)) and may_write
-                self._add_pair(first, [], first, second, Rank.SECOND_LOOK if is_early else Rank.LONG_HOLD)
+                early = Rank.LIKELY if _is_refusal(*requests) else Rank.SECOND_LOOK
+                self._add_pair(first, [], first, second, early if is_early else Rank.LONG_HOLD)
             elif holds_of(one, other) or holds_of(other, one):
                 self._add_pair(first, [], first, second, Rank.UNLIKELY)
         for node in self._workload.parts.programs:
@@ -551,9 +569,17 @@ def _look(base: int, between: Sequence[int], numbers: Sequence[int]) -> Look:
 
 
 def _numbers(task: Task) -> set[int]:
-    """The requests that a task is about. Any earlier ones only prepare them."""
+    """The requests that a task is about. Any earlier ones only prepare them. A derived pair counts for its
+    original."""
     operations = task.operations if isinstance(task, Look) else task.draft.operations
+    if is_derived(operations):
+        return {number_of(operations[0])}
     return {number_of(op) for op in [op for op in operations if op.f == "request"][-2:]}
+
+
+def _is_refusal(earlier: RequestSummary, later: RequestSummary) -> bool:
+    """Whether they are a success and its own refusal, which is the likeliest pair to race."""
+    return earlier.works and later.may_be_refused and earlier.route == later.route
 
 
 def _held_step(task: Task) -> StepName | None:

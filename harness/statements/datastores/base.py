@@ -18,6 +18,7 @@ from stormcellar.checkers.serial.changes import Change
 from stormcellar.harness.statements.accesses import Access
 from stormcellar.harness.statements.datastores.catalog import HasCatalog
 from stormcellar.harness.statements.datastores.errors import NotRestorable
+from stormcellar.harness.statements.datastores.pairing import Keyed
 from stormcellar.harness.statements.wire import Content, ProtocolName, Wire
 
 SHAPES_CACHED: Final = 4_096
@@ -143,6 +144,14 @@ class HasPartitions(Protocol):
 
     def keep_apart(self, names: Collection[str]) -> None:
         """The partitions among these tables and `table.column` count as tables of their own from now on."""
+
+
+@runtime_checkable
+class HasRows(Protocol):
+    """A `State` whose contents are tables."""
+
+    def rows(self, contents: Any, table: str) -> list[Keyed]:
+        """Takes one of the names in `columns`. Of a large table, it may only return the newer rows."""
 
 
 class Saved:

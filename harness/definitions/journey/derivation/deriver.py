@@ -65,7 +65,7 @@ def derive(player: Player, original: Play, usage: Usage) -> list[Derived]:
         return []
     deriver = _Deriver(player, original, usage)
     distinct: dict[object, Derived] = {}
-    for derived in chain(deriver.limits(), deriver.mirror_images(), deriver.actors()):
+    for derived in chain(deriver.mirror_images(), deriver.limits(), deriver.actors()):
         distinct.setdefault((id(derived.contents), derived.first, derived.second), derived)
     return list(distinct.values())
 

@@ -108,6 +108,10 @@ class MySQLState:
             for name, table in self.read().tables.items()
         }
 
+    def rows(self, contents: MySQLContents, table: str) -> list[Keyed]:
+        stored = [own for name, own in contents.tables.items() if self._public_name(name) == table]
+        return [row for own in stored for row in _keyed(own.layout, own.rows)]
+
     def expired(self, before: MySQLContents, after: MySQLContents) -> MySQLContents:
         return after
 

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.harness.statements.datastores.catalog import Catalog
-from stormcellar.harness.statements.datastores.pairing import paired
+from stormcellar.harness.statements.datastores.pairing import Keyed, paired
 from stormcellar.harness.statements.datastores.patience import PATIENCE_S, Patience
 from stormcellar.harness.statements.datastores.postgres.catalog import read_facts
 from stormcellar.harness.statements.datastores.postgres.client import Login, identifier
@@ -63,6 +63,14 @@ class PostgresState:
             for name, database in self.read().items()
             for table in database.tables.values()
         }
+
+    def rows(self, contents: PostgresContents, table: str) -> list[Keyed]:
+        found = []
+        for name, database in contents.items():
+            for own in database.tables.values():
+                if self._public_name(name, self._root(own.relation)) == table:
+                    found += [Row(own.relation, record).parsed() for record in own.rows]
+        return found
 
     def expired(self, before: PostgresContents, after: PostgresContents) -> PostgresContents:
         return after

@@ -79,6 +79,9 @@ class SQLiteState:
     def columns(self) -> Mapping[str, Sequence[str]]:
         return {name: table.columns for name, table in self.read().tables.items()}
 
+    def rows(self, contents: SQLiteContents, table: str) -> list[Keyed]:
+        return list(_only(contents.tables.get(table, Table()), Table()))
+
     def expired(self, before: SQLiteContents, after: SQLiteContents) -> SQLiteContents:
         return after
 
