@@ -8,6 +8,7 @@ import io
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import Context
 from functools import cache
 from importlib import import_module
 from typing import Any, Final
@@ -39,6 +40,8 @@ class Call(ABC):
         self.request = RecordedRequest(method, f"{path}?{query}" if query else path, headers, b"")
         self.status = 500
         self.facts: CallFacts | None = None
+        self.context: Context | None = None
+        """The context variables with which each replay begins, unless they are to be empty."""
 
     @property
     def body(self) -> bytes:

@@ -42,15 +42,13 @@ class DirectCall(Call):
         self._positional, self._named = names[: code.co_argcount], names[code.co_argcount :]
         self._more, self._keywords = more or "", keywords or ""
         self._arguments = Arguments({name: values[name] for name in filter(None, (*names, more, keywords))})
-        self._context = contextvars.copy_context()
+        self.context = contextvars.copy_context()
         self._sessions = for_sqlalchemy.PresentSessions()
         self._depths = for_django.depths_of_transactions()
         self._atomic: set[str] = set()
         self.body = self._arguments.body
         self.error: BaseException | None = None
         """The exception with which its last replay has ended."""
-        self.is_reading = False
-        """Whether a replay is reading its arguments."""
 
     # In its test -------------------------------------------------------------------------------------
 
@@ -91,7 +89,7 @@ class DirectCall(Call):
         except ValueError:
             return Response(RAISED, (), b"")
         try:
-            if not self._read_arguments():
+            if not for_sqlalchemy.run(self._sessions.reading, self._arguments.read_instances):
                 return Response(RETURNED if self.facts.status in (RETURNED, RAISED) else 404, (), b"")
             result = self._call(values, self.facts.atomic)
             if error := _swallowed(result):
@@ -101,13 +99,6 @@ class DirectCall(Call):
             is_expected = type(error).__name__ == self.facts.exception
             return Response(RAISED if is_expected or _is_refusal(error) else FAILED, (), b"")
         return _response_of(result)
-
-    def _read_arguments(self) -> bool:
-        self.is_reading = True
-        try:
-            return for_sqlalchemy.run(self._sessions.reading, self._arguments.read_instances)
-        finally:
-            self.is_reading = False
 
     def _call(self, values: dict[str, Any], atomic: tuple[str, ...]) -> object:
         arguments = [*(values[name] for name in self._positional), *values.get(self._more, ())]
@@ -124,10 +115,7 @@ class DirectCall(Call):
         async def await_call() -> Any:
             return await call()
 
-        context = self._context.copy()
-        if not self._is_async:
-            return context.run(call)
-        return event_loop().run_until_complete(event_loop().create_task(await_call(), context=context))
+        return event_loop().run_until_complete(await_call()) if self._is_async else call()
 
 
 def _is_refusal(error: BaseException) -> bool:

@@ -73,7 +73,8 @@ class Worker:
             self._channel.send(os.getpid())
             while True:
                 self._order = self._channel.recv()
-                ended = self._replay()
+                context = self._call.context
+                ended = self._replay() if context is None else context.copy().run(self._replay)
                 with self._lock:
                     self._order = Order(self._call.request)
                     self._channel.send(ended)
@@ -148,7 +149,7 @@ class Worker:
             yield
             return
         model = for_django.saved_model(sys._getframe()) if "UPDATE " in statement.sql else ""
-        frames = self._assignments.behind(statement.sql) or application_frames() or self._of_arguments()
+        frames = self._assignments.behind(statement.sql) or application_frames() or self._of_caller()
         with self._lock:
             self._channel.send(Sent(connection, statement.text, frames, model))
             self._channel.recv()
@@ -159,11 +160,10 @@ class Worker:
             raise
         self._answer(statement, statement.result, is_empty=statement.row_count == 0)
 
-    def _of_arguments(self) -> tuple[Frame, ...]:
-        """The first line of a call's function stands for the caller that has read its arguments."""
-        call = self._call
-        is_reading = isinstance(call, DirectCall) and call.is_reading
-        return (call.facts.function,) if is_reading and call.facts and call.facts.function else ()
+    def _of_caller(self) -> tuple[Frame, ...]:
+        """The first line of a call's function stands for its caller, who reads the arguments and commits."""
+        facts = self._order.facts
+        return (facts.function,) if facts and facts.function else ()
 
     def before_commands(self, connection: int, data: bytes) -> None:
         with self._lock:
