@@ -1,4 +1,4 @@
-"""`pytest --races`: a search for races with the requests that a test suite already sends.
+"""`pytest --races`: a search for races with the requests and the calls that a test suite makes.
 
 Read `plugin.py` first, and then `search.py`. docs/ARCHITECTURE.md follows one pair of requests through this
 package, and docs/design/races.md gives the reasons.
@@ -8,13 +8,14 @@ In the process of the tests, which run as usual, and may have none of our depend
 plugin      the hooks of pytest; `stormcellar.django_runner` is the same for `manage.py test`
 flags       its options on the command line
 lending     what `harness races` lends to a project that has not installed us, with `private_sqlglot`
-operations  notes each request with the tables that it uses
-senders     tells the tests' set-up from the other writes outside of requests
+operations  notes each request and each direct call with the tables that it uses
+senders     tells the tests' set-up from their direct calls, by their `stacks`; `call_log` numbers these calls
 handover    passes all that to the search, and waits for its summary
 
 In Stormcellar's own Python:
 
 search_process   the other end of the handover
+callers     decides from the stacks and the `sources` whether a function may rely on its caller's lock
 pairs       orders the pairs of requests that can overlap, and divides them into batches
 search      starts the loop for the pairs with tries left (`memory`, `code`), and keeps the ledger
 phase       gives the loop its jobs and suspects from a `batch_process` (`results`), and decides when to stop
@@ -27,6 +28,7 @@ repetition  the command that repeats a finding
 In the sandbox of a batch:
 
 batch       starts the database, and has the batch's tests run again (`rerun`) to capture their requests
+call_tracer notices there where a direct call begins and ends
 likeness    compares that database with the tests' own, and says how they differ
 several_databases   lets the search treat the databases of an application as one
 setups      finds rows on which both requests of a pair work

@@ -5,6 +5,9 @@ Read `copies.py` first, and then `replays.py`, which gives the copies their orde
 In the process of the tests:
 
 calls, clients, views   a request of a test client, the hooks that catch it, and the application's routes
+direct_call, arguments, instances   a call that a test makes into the project, and what it is given
+effect_hooks            notes the mocks that a replay calls, and the tasks that it queues
+orm_hooks               sees the changes and the locks that have no statement of their own
 hook                    sees and holds each statement of Django or SQLAlchemy
 for_django, for_sqlalchemy   what leads each ORM to the private server, and out of the test's transaction
 redis_hook, for_redis   what sees the commands to Redis, and leads them to the private server
@@ -21,7 +24,8 @@ In the process of the search:
 databases/              the private database, and the rows that a request has found
 private_redis           the private Redis, and the keys that a request has found
 replays, alarms         the sending of requests, and the way of their statements through the gate
-messages, side_effects  what both sides share: the protocol, and the mails and caches
+messages, side_effects  what both sides share: the protocol, and the mails, caches and effects
+mock_calls              tells a mock that acts from one that reads
 sandbox                 the namespaces around all of this
 tracing/                the same sandbox on a machine that allows no namespaces
 """

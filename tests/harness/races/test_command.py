@@ -538,6 +538,28 @@ def test_tests_run_only_once() -> None:
     assert not Path("developer.sqlite3").exists() or not Path("developer.sqlite3").stat().st_size
 
 
+def test_direct_calls_of_django() -> None:
+    copy("depot")
+    output = run("python manage.py test checks --testrunner stormcellar.django_runner.Races", 1)
+    assert set(re.findall(r"Found race: .* in store\.services\.(\w+)", output)) == {
+        "announce",
+        "cancel",
+        "visit",
+    }
+    assert "extra call of courier.send_sms" in output
+    assert "courier.reserve_slot" not in output
+    assert "A: call store.services.cancel (returned)" in output
+    assert re.search(r"call store.models.Bin.take: .*; called by pick", output)
+    assert "Not searched" not in output
+
+
+def test_direct_calls_of_sqlalchemy() -> None:
+    copy("accounts")
+    output = run("python -m pytest checks.py --races-once", 1)
+    assert re.findall(r"Found race: (.*?):", output) == ["accounts.points too low in bank.Account.reward"]
+    assert "Not searched" not in output
+
+
 def test_nothing_tried_does_not_pass() -> None:
     Path("test_plain.py").write_text("def test_plain(): pass")
     assert "no test made a request" in run("python -m pytest --races --junitxml junit.xml", 5)

@@ -17,6 +17,8 @@ from stormcellar.harness.races.operations import Operation, RequestId, Suite, op
 from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.output import Output, by_cause
 from stormcellar.harness.races.pairs import (
+    CALL_PARTNERS_MAX,
+    CALL_REPEATS_MAX,
     COPIES_MAX,
     PARTNERS_MAX,
     Pair,
@@ -351,3 +353,27 @@ def test_rejected_fixtures_have_remedy(
     result = result_of_views(tmp_path, BLOCKED | {"lacks_replay": lacks_replay})
     result.suite.vendors.add(vendor)
     assert ("--races-db sqlite" in "".join(Output(result, "pytest").lines())) == is_advised
+
+
+def call(test: str, name: str, number: int = 0) -> Operation:
+    statements = [Statement("sqlite", None, text) for text in ("SELECT n FROM a", "UPDATE a SET n = 1")]
+    return operation_of(RequestId(test, "call", "call test+1", number), f"call {name}", 290, statements)
+
+
+def test_calls_get_few_pairs_at_first():
+    distinct = [call(f"test{number}", f"function{number}") for number in range(30)]
+    alike = [call(f"other{number}", "prepare") for number in range(30)]
+    suite = suite_of(*distinct, *alike)
+    pairs = pairs_of(suite)
+    kinds = [pair.kind for pair in pairs.chosen]
+    assert kinds.count("itself") == 31 + CALL_REPEATS_MAX
+    assert kinds.count("other") <= 31 * CALL_PARTNERS_MAX
+    further = list(further_pairs(suite, pairs.chosen))
+    assert further[0].kind == "itself"
+    assert len(further) == pairs.left_out
+
+
+def test_call_does_not_part_requests():
+    sql = "SELECT n FROM a", "UPDATE a SET n = 1"
+    first, last = operation("test", "buy", *sql), operation("test", "pay", *sql, number=1)
+    assert ("follower", "buy", "pay") in chosen(first, call("test", "prepare"), last)

@@ -1,0 +1,70 @@
+"""Whether a plain function is reached without a lock, so that its races fail the run."""
+
+import pytest
+
+from stormcellar.harness.races.callers import with_callers
+from stormcellar.harness.races.operations import Operation, Reach, RequestId, Suite
+
+MODELS = """
+class Silo:
+    def take(self):
+        pass
+"""
+FROM_VIEW = "\n@app.post('/grind')\ndef view():\n    grind()"
+
+
+def described(folder, source, *reaches):
+    """Each reach says whether `grind` had a lock when it called `take` in its second line."""
+    (folder / "models.py").write_text(MODELS)
+    (folder / "mill.py").write_text(source)
+    take, grind = (str(folder / "models.py"), 3, "take"), (str(folder / "mill.py"), 3, "grind")
+    operation = Operation(RequestId("test", "call", "call test+1", 0), "call take", 290, "", function=take)
+    seen = {Reach((grind, take), True, is_locked) for is_locked in reaches}
+    [operation] = with_callers(Suite(operations=[operation], reaches=seen), folder)
+    return operation
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "",
+        "def grind():\n    silo.take()",
+        "def grind():\n    silo.take()" + FROM_VIEW,
+        "def grind():\n    silo.take()\n    Silo.objects.select_for_update()",
+        "def grind():\n    'Takes no lock.'\n    block = clock()\n    silo.take()",
+        "def safe():\n    with lock:\n        silo.take()\ndef grind():\n    silo.take()",
+    ],
+)
+def test_caller_without_lock_is_shown(tmp_path, source):
+    assert not described(tmp_path, source).is_helper
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "def grind():\n    Silo.objects.select_for_update().get().take()" + FROM_VIEW,
+        "def grind():\n    session.get(Silo, 1, with_for_update=True).take()",
+        "def grind():\n    with redis.lock('silo'):\n        silo.take()",
+        "@advisory_lock('silo')\ndef grind():\n    silo.take()",
+        "def fetch():\n    return run('FOR UPDATE')\ndef grind(silo=Depends(fetch)):\n    silo.take()",
+        "def grind():\n    silo.take()\ndef outer():\n    with FileLock(path):\n        grind()",
+        "def grind():\n    if jobs.filter(state='new').update(state='mine'):\n        silo.take()",
+        "class Mill(View):\n    rows = silos.select_for_update()\n    def post(self):\n        silo.take()",
+        "@receiver(post_save)\ndef grind():\n    silo.take()",
+        "class Queue:\n    def take(self): ...\ndef grind():\n    thing.take()",
+    ],
+)
+def test_doubtful_helper_names_its_caller(tmp_path, source):
+    operation = described(tmp_path, source)
+    assert operation.is_helper
+    assert "mill.py" in operation.callers
+
+
+def test_stacks_decide_a_conditional_lock(tmp_path):
+    source = "def grind():\n    if voucher: vouchers.select_for_update()\n    silo.take()"
+    assert described(tmp_path, source, True).is_helper
+    assert not described(tmp_path, source, True, False).is_helper
+
+
+def test_unseen_lock_still_counts(tmp_path):
+    assert described(tmp_path, "def grind():\n    with FileLock(path):\n        silo.take()", False).is_helper
