@@ -14,6 +14,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     Cluster,
     Evidence,
     Kill,
+    Launches,
     Pause,
     Power,
     Stop,
@@ -31,7 +32,9 @@ ELECTION_LIMIT_S: Final = 12.0
 
 async def start_again(op: Op, cluster: Kill) -> Evidence:
     """Starts the nodes of the operation that do not run. Any fault may have ended them, so it is no evidence
-    that the fault of the operation took effect."""
+    that the fault of the operation took effect. A script whose start is going to fail asks for a `launch`."""
+    if op.value.get("launch") and isinstance(cluster, Launches):
+        return await cluster.launch(nodes_of(op))
     started = await cluster.start(nodes_of(op))
     return Evidence(False, started.detail)
 

@@ -1,4 +1,4 @@
-"""The differences that a failed request or a crash explains by itself.
+"""The differences that a failed request, a crash or a stall explains by itself.
 
 Each excuse covers single rows or values, for a reason that the facts show. None covers a whole table.
 """
@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from stormcellar.checkers.serial.changes import Change, bare_name
-from stormcellar.checkers.serial.facts import Crash, Facts, Outcome, Reply
+from stormcellar.checkers.serial.facts import Crash, Facts, Outcome, Reply, Stall
 from stormcellar.checkers.serial.model import Difference, Row, has_written
 from stormcellar.checkers.serial.times import NUMBER, TIME
 from stormcellar.checkers.serial.values import Mismatch
@@ -23,6 +23,8 @@ _ID: Final = re.compile(r"(^|_)p?id$|[a-z]Id$")
 _ATTEMPTS: Final = re.compile(
     r"attempt|retr[yi]|(?<![a-z])tr(y|ies)|deliver(y_?count|ies)|receive_?count|read_ct"
 )
+_FENCE: Final = re.compile(r"fenc|token|epoch|generation|lease")
+_HOLDER: Final = re.compile(r"owner|holder|worker|(locked|claimed|leased|taken)_?by")
 
 
 def beyond_failures(
@@ -128,9 +130,35 @@ def beyond_expiring_keys(differences: Sequence[Difference], facts: Facts) -> lis
     return [each for each in differences if not (each.is_extra_new_row and each.got in left)]
 
 
+def beyond_expired_keys(differences: Sequence[Difference]) -> list[Difference]:
+    """A stall may outlast the time to live of other keys than its lock, such as those of a cache."""
+
+    def has_expired(each: Difference) -> bool:
+        return each.kind == "missing" and ":" in each.table and each.expected.get("expires") == "yes"
+
+    return [difference for difference in differences if not has_expired(difference)]
+
+
+def beyond_leases(differences: Sequence[Difference], stall: Stall) -> list[Difference]:
+    """A lease that has changed hands has another holder, and has been taken more often. That shows in what
+    the first holder wrote before it stalled, and in the copies of a fencing token, which only their names
+    tell from other numbers. A change that was not the lease's is judged by the try that stalls before it."""
+
+    def is_of_lease(difference: Difference, mismatch: Mismatch) -> bool:
+        column = mismatch.path[1]
+        name = " ".join(mismatch.path if ":" in difference.table else mismatch.path[1:]).lower()
+        has_grown = (_growth(mismatch.expected, mismatch.got) or 0) > 0
+        own = [change for change in stall.so_far if change.place == (difference.table, difference.key)]
+        if any(column in change.values and has_written(change, column) for change in own):
+            return has_grown or bool(_HOLDER.search(name))
+        return has_grown and bool(_FENCE.search(name))
+
+    return [left for each in differences for left in _without(each, partial(is_of_lease, each))]
+
+
 def beyond_redelivery(differences: Sequence[Difference], got: Outcome, facts: Facts) -> list[Difference]:
-    """Delivery at least once is correct, so after a crash, a mail may come twice, and a job may have needed
-    more attempts and have logged each of them."""
+    """Delivery at least once is correct, so after a crash or a stall, a mail may come twice, and a job may
+    have needed more attempts and have logged each of them."""
     left = []
     for difference in differences:
         is_mail = difference.table in facts.mails and _is_repeated_mail(difference, got)
@@ -142,7 +170,8 @@ def beyond_redelivery(differences: Sequence[Difference], got: Outcome, facts: Fa
 def _logs_delivery(difference: Difference, got: Outcome, facts: Facts) -> bool:
     """Whether an extra row is a further entry in a log of deliveries. One that repeats an amount is not,
     because a table of payments may never be read, either."""
-    logs = map(bare_name, facts.crash.logs_of_deliveries if facts.crash else ())
+    fault = facts.crash or facts.stall
+    logs = map(bare_name, fault.logs_of_deliveries if fault else ())
     if not difference.is_extra_new_row or bare_name(difference.table) not in logs:
         return False
     entries = [change.values for change in got.changes if change.place == (difference.table, "")]

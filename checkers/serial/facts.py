@@ -16,6 +16,7 @@ Order = tuple[int, ...]
 Manner = Literal[
     "plain", "shifted", "spaced", "delayed", "latest", "rested", "continued", "expired", "grafted"
 ]
+Interruption = Literal["kill", "shutdown", "failed start"]
 
 
 class Reply(Struct, frozen=True, omit_defaults=True):
@@ -71,7 +72,9 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
 
     Three more manners use the contents that the try has left. `continued` begins with them, and so does
     `expired`, but without the new keys that have a time to live. `grafted` puts their rows in place just
-    before the reads, so that only the caches come from the serial order."""
+    before the reads, so that only the caches come from the serial order.
+
+    `pause_s` passes before the last request, or after the only one, as it did in a try with a stall."""
 
     base: int
     order: Order
@@ -79,6 +82,7 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
     manner: Manner = "plain"
     round: int = 0
     table: str = ""
+    pause_s: float = 0.0
 
     @property
     def serves_any_try(self) -> bool:
@@ -143,12 +147,32 @@ class Habits(Struct, frozen=True, omit_defaults=True):
 class Crash(Struct, frozen=True, omit_defaults=True):
     """`when_answered` has the try's changes at the moment when its last request ended. `acknowledged` has
     those of the journey's earlier requests. If the workers had not finished by the horizon, they got
-    `waited_s`. They write to `logs_of_deliveries` whenever they get a job, even if its work is done."""
+    `waited_s`. They write to `logs_of_deliveries` whenever they get a job, even if its work is done.
+
+    After a `failed start`, the program `keeps_failing` if the request got an error again and again."""
 
     when_answered: tuple[Change, ...] = ()
     acknowledged: tuple[Change, ...] = ()
     waited_s: float = 0.0
     logs_of_deliveries: tuple[str, ...] = ()
+    cause: Interruption = "kill"
+    keeps_failing: bool = False
+
+
+class Stall(Struct, frozen=True, omit_defaults=True):
+    """A request or a job has waited for longer than `lease_s`, and had made the changes `so_far` by then.
+    The `known` findings also show without that wait. `logs_of_deliveries` is as for a `Crash`."""
+
+    lease_s: float
+    is_in_job: bool = False
+    known: tuple[str, ...] = ()
+    so_far: tuple[Change, ...] = ()
+    logs_of_deliveries: tuple[str, ...] = ()
+
+    @property
+    def length_s(self) -> float:
+        """It includes a second for clocks that only count whole ones."""
+        return round(1.05 * self.lease_s + 1, 3)
 
 
 class Facts(Struct, frozen=True, omit_defaults=True):
@@ -173,3 +197,4 @@ class Facts(Struct, frozen=True, omit_defaults=True):
     allows_newer_values: bool = False
     effects: str = ""
     """The table whose rows are only counted. See `effects.py`."""
+    stall: Stall | None = None

@@ -5,16 +5,17 @@ This is linearizability with the application as its own model (Burckhardt and ot
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 
 from msgspec.structs import replace
 
+from stormcellar.checkers.serial.circumstances import unjudged_stall, with_circumstances
 from stormcellar.checkers.serial.effects import repeated_effects
-from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome
+from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Stall
 from stormcellar.checkers.serial.findings import Judged, Needs, SerialAnomaly, Undecided
 from stormcellar.checkers.serial.model import Difference
-from stormcellar.checkers.serial.references import QUICK, Missing, Reference, References
+from stormcellar.checkers.serial.references import QUICK, Candidate, Missing, Reference, References
 from stormcellar.checkers.serial.replies import Replies
 from stormcellar.checkers.serial.rows import CannotTell, Rows
 from stormcellar.old_names import keep_attributes
@@ -30,7 +31,7 @@ def judge(facts: Facts, play: Callable[[Experiment], Outcome] | None = None) -> 
     except Missing as missing:
         return Needs(missing.experiments)
     except CannotTell as doubt:
-        return doubt.answer
+        return doubt.answer if facts.stall is None else Judged((unjudged_stall(doubt.answer, facts.stall),))
 
 
 def completed(facts: Facts, play: Callable[[Experiment], Outcome]) -> Facts:
@@ -61,15 +62,29 @@ def has_serial_data(facts: Facts, of_jobs: Collection[str] | None = None) -> boo
 def _judged(facts: Facts, play: Callable[[Experiment], Outcome] | None) -> Judged:
     references = References(facts, play)
     rows = Rows(facts, references)
+    replies = Replies(facts, references, rows)
     if facts.crash is not None:
         nearest = references.nearest(rows.commits.allowed, rows.distance)
-        findings = rows.of_crash(nearest)
+        findings = list(replies.lasting_errors()) if facts.crash.keeps_failing else rows.of_crash(nearest)
     else:
-        replies = Replies(facts, references, rows)
         nearest = references.nearest(rows.commits.allowed, replies.distance)
         findings = [*_of_overlap(nearest, rows, replies), *repeated_effects(facts, references)]
+    if facts.stall is not None and any(finding.kind != "error" for finding in findings):
+        paused = next(filter(replies.fits, _paused(facts.stall, references, rows)), None)
+        if paused is not None:
+            nearest, findings = paused, _of_overlap(paused, rows, replies)
+    findings = [with_circumstances(finding, facts) for finding in findings]
     findings.sort(key=lambda finding: finding.harm)
     return Judged(tuple(findings), tuple(rows.uncompared(nearest)), rows.commits.needs_proof)
+
+
+def _paused(stall: Stall, references: References, rows: Rows) -> Iterator[Reference]:
+    """The orders with a pause as long as the stall. Time alone may explain an outcome, for example because a
+    rate limit has ended. Each play takes that time, so there are no more than two of an order."""
+    for depth in range(QUICK + 1):
+        for spans, experiment in rows.commits.allowed():
+            if experiment.order and experiment.jobs == "each":
+                yield from references.of(Candidate(spans, replace(experiment, pause_s=stall.length_s)), depth)
 
 
 def _of_overlap(nearest: Reference, rows: Rows, replies: Replies) -> list[SerialAnomaly]:

@@ -51,6 +51,26 @@ class Replies:
             return (*of_rows, 0, 0)
         return (*of_rows, len(self._other_statuses(reference)), len(self._mismatches(reference)))
 
+    def fits(self, reference: Reference) -> bool:
+        """Whether it explains the data, the replies and the reads afterwards. This asks for no plays."""
+        if any(self.distance(reference)):
+            return False
+        samples = reference.model.samples
+        return not any(self._read_mismatches(position, samples) for position in self._references.got.reads)
+
+    def lasting_errors(self) -> Iterator[SerialAnomaly]:
+        """Those of a program that `keeps_failing`."""
+        for span, reply in self._got.items():
+            usual = [play.replies_to(span)[0] for play in self._references.first_plays()]
+            if reply.is_error and not any(each.is_error for each in usual):
+                route = self._rows.routes([span])
+                sentence = (
+                    f"it keeps running, but {route} still gets {reply.status or 'no response'} a minute later"
+                )
+                yield about_replies(
+                    "failed start", route, sentence, self._serial_statuses(), Harm.LASTING_ERROR
+                )
+
     def timed_out(self) -> list[Span]:
         """The requests that gave up waiting while the search held a statement."""
         found = []

@@ -28,7 +28,7 @@ class CannotTell(Exception):
 
 
 class Compared(NamedTuple):
-    """The differences that count, and the `lesser` ones that a crash or a refusal explains."""
+    """The differences that count, and the `lesser` ones that a fault or a refusal explains."""
 
     wrong: list[Difference]
     lesser: list[SerialAnomaly]
@@ -185,15 +185,21 @@ class Rows:
         wrong, renaming = reference.model.compare(got, renaming)
         if wrong and failed:
             wrong = excuses.beyond_failures(wrong, failed, self._facts, self._references.usual_changes)
-        if not wrong or (crash := self._facts.crash) is None:
-            return Compared(wrong, [], renaming)
-        lesser = []
+        lesser: list[SerialAnomaly] = []
 
         def keep_only(left: list[Difference], family: str, claim: str) -> list[Difference]:
             if excused := [difference for difference in wrong if difference not in left]:
                 lesser.append(_anomaly(family, claim, reference, excused, Harm.LESSER))
             return left
 
+        if wrong and (stall := self._facts.stall) is not None:
+            wrong = keep_only(excuses.beyond_expired_keys(wrong), "expiring", "a key expires meanwhile")
+            if stall.is_in_job:
+                left = excuses.beyond_redelivery(wrong, got, self._facts)
+                wrong = keep_only(left, "repeat", "a mail or the attempt of the job is repeated")
+            wrong = keep_only(excuses.beyond_leases(wrong, stall), "lease", "its lease changes hands")
+        if not wrong or (crash := self._facts.crash) is None:
+            return Compared(wrong, lesser, renaming)
         harmless = [each for each in self._of_restart(wrong) if not excuses.destroys(each, crash)]
         left = [difference for difference in wrong if difference not in harmless]
         wrong = keep_only(left, "start", "no serial order changes these rows, so the restart may have")

@@ -6,7 +6,7 @@ appears in the history and in the fault ledger like any other.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -14,12 +14,14 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.core.interfaces.cluster import Side
 from stormcellar.harness.core.interleaving.naming import Named
-from stormcellar.harness.core.interleaving.turns import WAIT_NS, Moment, Turn
+from stormcellar.harness.core.interleaving.turns import EITHER, WAIT_NS, Moment, Turn
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.case import Case
 
 START_NS: Final = 120_000_000_000
 """The longest that a script waits for a node to start again."""
+SIGNAL_NS: Final = 200_000_000
+"""The time in which a program handles a signal."""
 ARRIVAL: Final[dict[Side, Moment]] = {"request": "sent", "response": "answered"}
 
 
@@ -34,6 +36,22 @@ class Draft:
         self.turns = list(turns)
         self.faults: dict[str, None] = {}
         self._next = max([first_index, *(op.index + 1 for op in self.operations)])
+
+    def copy(self) -> Draft:
+        draft = Draft(self.operations, self.turns)
+        draft.faults |= self.faults
+        return draft
+
+    def for_any_of(self, workers: Sequence[str]) -> Draft:
+        """A copy in which these workers count as one, as they do in the names of a job's steps."""
+        draft = self.copy()
+        for at, turn in enumerate(draft.turns):
+            if turn.step and turn.step.sender in workers:
+                draft.turns[at] = replace(turn, step=replace(turn.step, sender=EITHER.join(workers)))
+        for at, op in enumerate(draft.operations):
+            if op.process == NEMESIS and op.value and {*op.value["nodes"]} <= {*workers}:
+                draft.operations[at] = replace(op, value={**op.value, "nodes": list(workers)})
+        return draft
 
     def case(self, plan: Plan) -> Case:
         """A thread takes its operations in order, so they are sorted by their turns."""
@@ -77,6 +95,25 @@ class Draft:
 
     def restart(self, node: str) -> None:
         self.finish(self._inject("kill", "kill", target="one", nodes=[node]))
+        self.finish(self._inject("kill", "start", target="one", nodes=[node]), START_NS)
+
+    def shut_down_before(self, step: Named, wait_ns: int = WAIT_NS) -> None:
+        """Sends SIGTERM to the sender while it waits for the step, and restarts it once it has exited."""
+        senders = step.name.senders
+        self.reach("sent", step, wait_ns)
+        stop = self._inject("restart", "stop", target="one", nodes=senders)
+        self.pause(SIGNAL_NS)
+        self.reach("request", step, 0)
+        self.finish(stop, START_NS)
+        self.finish(self._inject("restart", "restart-start", target="one", nodes=senders), START_NS)
+
+    def fail_start(self, node: str, step: Named, wait_ns: int, retry_ns: int) -> None:
+        """Restarts the node, and loses the request of a step of its start. If the node has exited `retry_ns`
+        later, it is started again."""
+        self.finish(self._inject("kill", "kill", target="one", nodes=[node]))
+        self.finish(self._inject("kill", "start", target="one", nodes=[node], launch=True))
+        self.lose(step, "request", wait_ns)
+        self.pause(retry_ns)
         self.finish(self._inject("kill", "start", target="one", nodes=[node]), START_NS)
 
     def _strike(self, fault: str, step: Named, side: Side, wait_ns: int, **more: int) -> None:

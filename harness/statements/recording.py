@@ -57,6 +57,8 @@ class Recording:
     sources: Mapping[str, str] = field(default_factory=dict)
     uses: Sequence[VariableUse] = ()
     """Only a script with a `watch` has these, and they are not stored."""
+    epoch_ns: int = 0
+    """What the nodes' clocks showed when that of the steps was at 0. It is not stored."""
 
     def source(self, file: str, line: int) -> str:
         """The text of a line, which is empty if its file cannot be read."""

@@ -269,6 +269,11 @@ ATTRIBUTES = {
         "Limits": "harness.search.phase:Budget",
         "Search": "harness.search.fuzz.search:RandomRuns",
     },
+    "harness.search.aim.holds": {
+        "TIMEOUT_MAX_S": "harness.search.aim.stalls",
+        "long_holds": "harness.search.aim.stalls:Stalls",
+    },
+    "harness.search.aim.background": {"distinct_steps": "harness.search.aim.observations"},
     "harness.search.aim.search": {
         "AimedSearch": "harness.search.aim.search:AimedTries",
         "THREADS": "harness.search.aim.planners",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 from typing import Final
 
@@ -56,7 +57,7 @@ class ScriptedCluster(LocalCluster):
 
     def recording(self, start_ns: int) -> Recording:
         steps = [it for it in self._tap.steps.recorded if (it.answered_ns or it.sent_ns) >= start_ns]
-        return Recording(steps, (), start_ns)
+        return Recording(steps, (), start_ns, epoch_ns=time.time_ns() - self._tap.now)
 
     @property
     def _is_relayed(self) -> bool:

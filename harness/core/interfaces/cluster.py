@@ -253,6 +253,12 @@ class Kill(Protocol):
 
 
 @runtime_checkable
+class Launches(Protocol):
+    async def launch(self, nodes: tuple[str, ...]) -> Evidence:
+        """Starts killed processes without waiting for them. They may exit until `start` is called."""
+
+
+@runtime_checkable
 class Stop(Kill, Protocol):
     async def stop(self, nodes: tuple[str, ...]) -> Evidence:
         """Ends the processes gracefully (SIGTERM); `start` starts them again."""

@@ -46,7 +46,7 @@ has no number. Format 2 added `max_skew_s` to plans, `incidents` to events, and 
 search. Format 3 added `steps.jsonl`, the turns of a script to schedules, and shared choices to the operations
 of a scenario. Format 4 added typed notes to results, verdicts and evidence. Format 5 added commits, cookies
 and logs to the facts of a journey's try, and the note `NotCompared`.
-It also added a journey's writes to its survey."""
+It also added a journey's writes to its survey, and stalls and the causes of crashes to the facts."""
 SCHEDULE: Final = "schedule.jsonl"
 """The operations and faults of a shrunk run, in its directory."""
 

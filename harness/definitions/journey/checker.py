@@ -23,7 +23,7 @@ from stormcellar.harness.definitions.journey.survey import Survey
 
 NAME: Final = "journey"
 PROBE: Final = "overlap-probe"
-OWN: Final = ("survey", "restore", "request", "jobs", PROBE, "settle", "recover", "compare")
+OWN: Final = ("survey", "restore", "request", "jobs", PROBE, "stall", "settle", "recover", "compare")
 """The operations of a journey. Any others are rules."""
 OLD_ENDING: Final = " and more"
 OLD_COLUMNS_MAX: Final = 3

@@ -70,7 +70,7 @@ class Comparison:
         if checks_restore or self._only_shows_harm(experiment):
             return self._experiments.alone(experiment.order[-1])
         if experiment.manner in REPETITIONS:
-            return self._play(Experiment(experiment.base, experiment.order, experiment.jobs))
+            return self._play(replace(experiment, manner="plain", round=0, table=""))
         return self._play(experiment)
 
     def _only_shows_harm(self, experiment: Experiment) -> bool:

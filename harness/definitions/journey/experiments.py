@@ -69,7 +69,11 @@ class Experiments:
             stage.restore(stage.expired(base, left.contents))
         else:
             stage.restore(base, [experiment.table] if experiment.table else manner == "shifted")
-        replies = [self._send(experiment, step) for step in range(len(experiment.order))]
+        replies = []
+        for step in range(len(experiment.order)):
+            replies.append(self._send(experiment, step))
+            if experiment.pause_s and step == max(0, len(experiment.order) - 2):
+                stage.pass_time(experiment.pause_s)
         if manner == "delayed":
             stage.steer(Traffic.repeat_waits, False)
         elif manner == "latest":

@@ -10,7 +10,16 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.serial.changes import Change
-from stormcellar.checkers.serial.facts import Crash, Experiment, Facts, Outcome, Reply, Span
+from stormcellar.checkers.serial.facts import (
+    Crash,
+    Experiment,
+    Facts,
+    Interruption,
+    Outcome,
+    Reply,
+    Span,
+    Stall,
+)
 from stormcellar.checkers.serial.judge import has_serial_data
 from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.definitions.journey.comparison import Comparison
@@ -27,6 +36,8 @@ HOLDS_S: Final = 2.0
 job."""
 RECLAIM_MAX_S: Final = 930.0
 """In the simulator, a queue may take this long to give a crashed worker's job out again."""
+RETRIES_S: Final = (1.0, 4.0, 15.0, 40.0)
+"""After a failed start, a request that gets an error is sent again after each of these pauses."""
 JITTER_S: Final = {True: 0.04, False: 0.4}
 """How much the time of a request varies, in the simulator and on real processes."""
 
@@ -61,6 +72,8 @@ class Session:
         self._events = count()
         self._when_broken: Sequence[Change] = ()
         self._crash: Crash | None = None
+        self._stall: Stall | None = None
+        self._concluded: Comparison | None = None
         self._was_held = False
         self._known = setting.recording.known
         self._waited_s = self._changed_s = 0.0
@@ -92,10 +105,28 @@ class Session:
 
         return end
 
-    def settle(self, has_crashed: bool = False) -> None:
+    def stall(self, stall: Stall) -> None:
+        """Lets the time pass while the script holds a statement."""
+        self._stall = replace(stall, so_far=tuple(self._stage.changes(self._before)))
+        self._stage.pass_time(stall.length_s)
+
+    def conclude_failed_start(self) -> None:
+        """Settles, and takes the try's outcome at once. The owner can then restart the program, which may be
+        too damaged to play the serial orders."""
+        self.settle(has_crashed=True, cause="failed start")
+        self._concluded = comparison = self.comparison()
+        failed = [span.position for span, reply in self._replies.items() if reply.is_error]
+        if failed and self._keeps_failing(failed[-1]):
+            assert comparison.facts.crash is not None
+            crash = replace(comparison.facts.crash, keeps_failing=True)
+            comparison.facts = replace(comparison.facts, crash=crash)
+
+    def settle(self, has_crashed: bool = False, cause: Interruption = "kill") -> None:
         """Waits for the jobs. If some of their work seems to be missing then, a job may still be on its way,
         such as one that is retried, so the wait continues up to the horizon. After a crash, a worker may
         repair any table."""
+        if self._concluded is not None:
+            return
         self._was_held = bool(self._stage.steer(Traffic.end_try))
         if self.is_judged or has_crashed:
             self._note_commits()
@@ -104,7 +135,7 @@ class Session:
             self._known = tuple([replace(known, has_job=not known.is_read) for known in self._known])
         if has_crashed:
             acknowledged = self._stage.changes(self._setting.recording.before(0), self._before)
-            self._crash = Crash(tuple(self._when_broken), tuple(acknowledged))
+            self._crash = Crash(tuple(self._when_broken), tuple(acknowledged), cause=cause)
         self._stage.release_jobs()
         self._stage.settle()
         if has_crashed:
@@ -120,6 +151,8 @@ class Session:
 
     def comparison(self) -> Comparison:
         """Reads what the try has left, and sends the journey's reads."""
+        if self._concluded is not None:
+            return self._concluded
         experiments, left = self._setting.experiments, self._left()
         facts = self._so_far(left.contents)
         facts = replace(facts, got=replace(facts.got, reads=experiments.send_reads()))
@@ -137,6 +170,13 @@ class Session:
             self._setting.experiments.play(plain, left)
             if length:
                 self._setting.experiments.play(replace(plain, manner="shifted"), left)
+
+    def _keeps_failing(self, position: int) -> bool:
+        for pause_s in RETRIES_S:
+            self._stage.sleep(pause_s)
+            if not self._stage.send(self._setting.recording.stops[position].request).is_error:
+                return False
+        return True
 
     def _note_commits(self) -> None:
         spans = list(self._replies)
@@ -183,11 +223,11 @@ class Session:
         return False
 
     def _so_far(self, contents: Contents) -> Facts:
-        setting, crash = self._setting, self._crash
-        if crash is not None and self._stage.workers and (logs := setting.recording.habits.logs):
-            crash = replace(
-                crash, logs_of_deliveries=self._stage.steer(Traffic.logs_of_deliveries, logs) or ()
-            )
+        setting, crash, stall = self._setting, self._crash, self._stall
+        if (crash or stall) and self._stage.workers and (logs := setting.recording.habits.logs):
+            of_deliveries = self._stage.steer(Traffic.logs_of_deliveries, logs) or ()
+            crash = crash and replace(crash, logs_of_deliveries=of_deliveries)
+            stall = stall and replace(stall, logs_of_deliveries=of_deliveries)
         spans = sorted(self._replies, key=lambda span: span.began)
         replies = tuple([self._replies[span] for span in spans])
         got = Outcome(replies, tuple(self._stage.changes(self._before, contents)), self._began_s, time.time())
@@ -197,6 +237,7 @@ class Session:
             tuple(spans),
             got,
             crash=crash,
+            stall=stall,
             habits=setting.recording.habits,
             ignored=setting.ignored,
             mails=setting.mails,

@@ -8,7 +8,9 @@ Its set-up records the requests of the user's function. A try then consists of t
 - `jobs` lets the jobs run that an earlier request has deferred.
 - `overlap-probe` asks for a missing page, to see whether the application responds during a hold. Such a try
   is not compared.
-- `settle`, or `recover` after a crash, waits for all jobs.
+- `stall` lets a lease expire while the script holds a statement. The held request has the same value.
+- `settle`, or `recover` after a crash, waits for all jobs. The value of `recover` names any other cause than
+  a kill.
 - `compare` plays the serial orders, and returns the facts, from which the checker judges. In a search, its
   value lists the findings that earlier tries have proved.
 """
@@ -26,7 +28,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.checkers.serial.facts import Facts
+from stormcellar.checkers.serial.facts import Facts, Stall
 from stormcellar.checkers.serial.findings import Judged, Undecided
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import once, phases
@@ -46,7 +48,7 @@ from stormcellar.harness.definitions.journey.recording import Recorder
 from stormcellar.harness.definitions.journey.session import JITTER_S, Session, Setting
 from stormcellar.harness.definitions.journey.stage import Stage
 from stormcellar.harness.definitions.journey.survey import WATCH_S, surveyed
-from stormcellar.harness.definitions.journey.transports import SocketTransport
+from stormcellar.harness.definitions.journey.transports import TIMEOUT_S, SocketTransport
 from stormcellar.harness.definitions.scenario.set_up import UnusableStep, run_function
 from stormcellar.harness.definitions.scenario.workload import ScenarioWorkload
 from stormcellar.harness.statements.datastores.base import HasPartitions, State
@@ -59,6 +61,9 @@ DEFERS: Final = "defers"
 """With this in its value, a request's jobs wait for the operation `jobs`."""
 DERIVED: Final = "derived"
 PROVED: Final = "proved"
+STALL: Final = "stall"
+CAUSE: Final = "cause"
+AFTER_FAILED_START: Final = Op(process=0, f="recover", key="0r", value={CAUSE: "failed start"})
 HORIZON_S: Final = {(True, True): 60.0, (True, False): 5.0, (False, True): 5.0, (False, False): 0.5}
 """The longest time for which a job is awaited, by whether the service has workers and whether it is
 simulated."""
@@ -201,8 +206,9 @@ class JourneyWorkload(Workload):
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """The comparison comes last, because it changes the databases."""
-        has_crashed = any(op.process == NEMESIS for op in history)
-        wait = Op(f="recover" if has_crashed else "settle", key="0w", final=True)
+        faults = {op.f for op in history if op.process == NEMESIS}
+        cause = {CAUSE: "shutdown"} if "stop" in faults else None
+        wait = Op(f="recover" if faults else "settle", key="0w", value=cause, final=True)
         rules = [self._rules.final_generator([])] if self._rules else []
         value = None
         if self.proved is not None:
@@ -226,7 +232,9 @@ class JourneyWorkload(Workload):
             return None
         if op.f == "request":
             with stage.jobs_deferred() if DEFERS in (op.value or ()) else nullcontext():
-                return session.send(self._position(op), SocketTransport(node))
+                return session.send(self._position(op), SocketTransport(node, _timeout_s(op)))
+        elif op.f == STALL:
+            session.stall(msgspec.convert(op.value[STALL], Stall))
         elif op.f == "jobs":
             stage.release_jobs()
         elif op.f == PROBE:
@@ -236,8 +244,10 @@ class JourneyWorkload(Workload):
             if not self._has_probed:
                 facts = self._facts(session, op.value[PROVED] if op.value else None)
                 return {"facts": msgspec.to_builtins(facts, str_keys=True)}
+        elif op.value == AFTER_FAILED_START.value:
+            session.conclude_failed_start()
         else:
-            session.settle(has_crashed=op.f == "recover")
+            session.settle(op.f == "recover", op.value[CAUSE] if op.value else "kill")
         return None
 
     def _begin_session(self, restore: Op) -> str | None:
@@ -302,6 +312,12 @@ def number_of(op: Op) -> int:
 def derivation_of(op: Op) -> str:
     """The name of the derived pair that a restore is for, or nothing."""
     return str(op.value.get(DERIVED, "")) if op.f == "restore" and op.value else ""
+
+
+def _timeout_s(request: Op) -> float:
+    """The client of a stalled request waits for its response, however long the stall is."""
+    stall = (request.value or {}).get(STALL)
+    return TIMEOUT_S + (2 * msgspec.convert(stall, Stall).length_s if stall else 0)
 
 
 def _check_ignored(ignore: Sequence[str], stage: Stage) -> None:

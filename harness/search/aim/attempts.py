@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable
-from enum import IntEnum
+from collections.abc import Hashable, Sequence
+from enum import Enum, IntEnum
 from hashlib import sha256
 from typing import Final, Literal, NamedTuple, get_args
 
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.search.aim.observations import Observation, Seen
 
 Part = Literal["twins", "holds", "steps", "idle", "variations"]
 PARTS: Final[tuple[Part, ...]] = get_args(Part)
@@ -40,6 +41,27 @@ class Rank(IntEnum):
     """A second fault. The aimed tries count as finished without these."""
 
 
+class FaultKind(Enum):
+    """The one list of faults. The values are for the sentence that says which were not tried."""
+
+    CRASH = "crashes"
+    LOSS = "lost connections"
+    STALL = "stalls beyond a lease"
+    SHUTDOWN = "SIGTERM during a job"
+    FAILED_START = "failed starts"
+    SECOND_CRASH = "second crashes"
+
+
+class CrashSite(NamedTuple):
+    """A crash comes after `step`, which is one of the `steps` of a run without it. If that step belongs to no
+    job, the draft `before` leads through the crash, up to the operation `seen`."""
+
+    step: Seen
+    steps: Sequence[Seen]
+    seen: Observation
+    before: Draft | None = None
+
+
 class Attempt(NamedTuple):
     """Attempts with the same `identity` try the same thing, so only the first is played. The coverage counts
     each `subject` once, such as a pair of operations with all of its holds. With `is_calm` set to False,
@@ -64,6 +86,8 @@ class Attempt(NamedTuple):
     lines: Hashable = None
     """The source lines between which it holds a request. Within a rank, all lines get their first try before
     any get a second one."""
+    fault: FaultKind | None = None
+    site: CrashSite | None = None
 
     @property
     def digest(self) -> str:

@@ -13,9 +13,10 @@ from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.search.aim.attempts import Attempt, Part, Rank
 from stormcellar.harness.search.aim.cycles import REPEATS_MAX, Hold, Risk, holds_of
 from stormcellar.harness.search.aim.observations import FINISH_NS, Observation, Seen
+from stormcellar.old_names import keep_attributes
 
-TIMEOUT_MAX_S: Final = 120.0
-"""A request is not held beyond a time to live that is longer than this."""
+keep_attributes(__name__)
+
 HOLD_MAX_NS: Final = 15_000_000_000
 """A request waits no longer for a job, because servers give up on it after some 30 seconds."""
 
@@ -40,9 +41,9 @@ def race(hold: Hold, first: Observation, *others: Observation) -> Attempt | None
     held, draft = hold.seen, first.prepared()
     own = draft.start(first.op)
     draft.reach("sent", held.of(own), held.wait_ns)
-    _run_beside(draft, first.op, others, held)
+    run_beside(draft, first.op, others, held)
     draft.reach("request", held.of(own))
-    _finish(draft, own, first.pause_ns)
+    finish(draft, own, first.pause_ns)
     identity = *paths, held.name.shape, 0 if held.is_job else held.name.number
     return Attempt(part, rank, identity, draft, subject, is_likely=hold.risk <= Risk.READ_BACK)
 
@@ -66,7 +67,7 @@ def overtaking_jobs(seen: Observation) -> Iterator[Attempt]:
             draft.reach("sent", held.of(own), held.wait_ns)
             draft.reach("answered", last.of(own), min(seen.pause_ns, HOLD_MAX_NS))
             draft.reach("request", held.of(own))
-            _finish(draft, own, seen.pause_ns)
+            finish(draft, own, seen.pause_ns)
             yield Attempt("holds", Rank.LIKELY, (seen.signature, held.name), draft, (seen.label, "its job"))
 
 
@@ -79,7 +80,7 @@ def repeated_jobs(seen: Observation) -> Iterator[Attempt]:
             draft.reach("sent", held.of(own), held.wait_ns)
             draft.pause(seen.pause_ns)
             draft.reach("request", held.of(own))
-            _finish(draft, own, seen.pause_ns)
+            finish(draft, own, seen.pause_ns)
             yield Attempt("twins", Rank.PAIR, ("repeated", held.name), draft, (seen.label, "its job"))
 
 
@@ -89,30 +90,8 @@ def side_by_side(first: Observation, second: Observation) -> Attempt:
     draft = first.prepared()
     own, other = draft.start(first.op), draft.start(on_thread(second.op, 1))
     draft.finish(other, FINISH_NS)
-    _finish(draft, own, first.pause_ns)
+    finish(draft, own, first.pause_ns)
     return Attempt("twins", Rank.PAIR, ("side by side", first.label), draft, (first.label, second.label))
-
-
-def long_holds(first: Observation, other: Observation) -> Iterator[Attempt]:
-    """Delays the next change after a step that has set a time to live or a timeout, until that has expired
-    and the other operation has run. That is how a lock with a TTL fails."""
-    if first.op.key in earlier_of(other.op).values():
-        return
-    for steps in (first.own, first.of_jobs):
-        for at, setting in enumerate(steps):
-            timeouts_s = [each for each in setting.footprint.timeouts_s if each <= TIMEOUT_MAX_S]
-            held = next((step for step in steps[at + 1 :] if step.changes and step.meets(other.steps)), None)
-            if held is None or not timeouts_s:
-                continue
-            expired_ns = round(max(timeouts_s) * 1.05e9) + first.wait_ns
-            draft = first.prepared()
-            own = draft.start(first.op)
-            draft.delay(held.of(own), "request", expired_ns + other.wait_ns + other.pause_ns, held.wait_ns)
-            draft.pause(expired_ns)
-            _run_beside(draft, first.op, [other], held)
-            _finish(draft, own, first.pause_ns)
-            identity = first.label, other.label, setting.kind, held.kind
-            yield Attempt("holds", Rank.LONG_HOLD, identity, draft, tuple(sorted([first.label, other.label])))
 
 
 def on_thread(op: Op, thread: int) -> Op:
@@ -122,7 +101,7 @@ def on_thread(op: Op, thread: int) -> Op:
     return replace(op, process=thread, value={**(op.value or {}), CLIENT_OF: op.process})
 
 
-def _run_beside(draft: Draft, op: Op, others: Sequence[Observation], held: Seen) -> None:
+def run_beside(draft: Draft, op: Op, others: Sequence[Observation], held: Seen) -> None:
     """The others' jobs only get their time if they matter, because a long hold may end in a timeout."""
     threads = [thread for thread in range(len(others) + 1) if thread != op.process]
     for thread, other in zip(threads, others, strict=False):
@@ -132,6 +111,6 @@ def _run_beside(draft: Draft, op: Op, others: Sequence[Observation], held: Seen)
             draft.pause(other.pause_ns if held.is_job else min(other.pause_ns, HOLD_MAX_NS))
 
 
-def _finish(draft: Draft, operation: int, pause_ns: int) -> None:
+def finish(draft: Draft, operation: int, pause_ns: int) -> None:
     draft.finish(operation, FINISH_NS)
     draft.pause(pause_ns)

@@ -1,5 +1,5 @@
 """The planner of a journey: each request and each job against itself and against those that it conflicts
-with, and a crash after each of its steps.
+with, and the faults that `faults.py` chooses.
 
 Two routes may send the same statements and still differ in what they do with the results. So equal statements
 only move a try to the end of the list, and never remove it.
@@ -33,6 +33,7 @@ from stormcellar.harness.definitions.journey.checker import (
 from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey
 from stormcellar.harness.definitions.journey.workload import (
     DEFERS,
+    STALL,
     SURVEY,
     JourneyWorkload,
     derivation_of,
@@ -46,10 +47,10 @@ from stormcellar.harness.one_run.report.explanation.causes import race_cause
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.search.aim import holds
 from stormcellar.harness.search.aim import journey_books as entries
-from stormcellar.harness.search.aim.attempts import Attempt, Rank
-from stormcellar.harness.search.aim.background import BackgroundTries
+from stormcellar.harness.search.aim.attempts import Attempt, FaultKind, Rank
 from stormcellar.harness.search.aim.cycles import Risk, holds_of
 from stormcellar.harness.search.aim.derived_pairs import DerivedTries, is_derived
+from stormcellar.harness.search.aim.faults import FaultPlanner
 from stormcellar.harness.search.aim.journey_books import Bookkeeper, Statement, as_gap
 from stormcellar.harness.search.aim.observations import (
     SLACK_NS,
@@ -60,10 +61,10 @@ from stormcellar.harness.search.aim.observations import (
 )
 from stormcellar.harness.search.aim.overlap import Overlap
 from stormcellar.harness.search.aim.planner import Allowed, Look, Planner
+from stormcellar.harness.search.aim.reach import Reach
 from stormcellar.harness.search.aim.request_stops import RequestStops
 from stormcellar.harness.search.aim.routes import means_to_write, only_refused
 from stormcellar.harness.search.aim.routine import Routine
-from stormcellar.harness.search.aim.step_faults import step_faults
 
 LEAD_NS: Final = {True: 2_500_000_000, False: 1_200_000_000}
 """The least time for which idle workers are watched, in the simulator and on real processes."""
@@ -86,14 +87,14 @@ class JourneyPlanner(Planner):
     1."""
 
     def __init__(self, workload: JourneyWorkload, allowed: Allowed, is_simulated: bool = True) -> None:
-        super().__init__(allowed._replace(faults=[name for name in allowed.faults if name == "kill"]))
+        super().__init__(allowed)
         self.accepted_file = workload.journey.options.accepted
         self._workload = workload
         self._is_simulated = is_simulated
         self._survey = Survey([], 0.0, False, [], [])
         self._alone: dict[int, Observation] = {}
-        self._of_workers = BackgroundTries(self, CRASHES_MAX)
         self._derived = DerivedTries(self)
+        self._faults = FaultPlanner(self, Reach(False, CRASHES_MAX, is_simulated, workload.steps_end_ns))
         self._overlap = Overlap()
         self._routine: Routine | None = None
         self._stops: RequestStops | None = None
@@ -177,7 +178,7 @@ class JourneyPlanner(Planner):
         for step in tried.recording.steps:
             if step.receiver in self._workload.parts.servers and (why := why_unreadable(step)):
                 self._unreadable.setdefault(step.receiver, why)
-        self._of_workers.follow_up(task, tried)
+        self._faults.follow_up(task, tried)
         if isinstance(task, Attempt) and (probe := self._overlap.learn(task, tried)):
             self.add(probe)
         if self._stops is not None and task is self._stops.watch:
@@ -204,15 +205,17 @@ class JourneyPlanner(Planner):
         for node in self._workload.parts.programs:
             draft = one_by_one([_restore(len(self._survey.requests) + 1)], 0)
             draft.restart(node)
-            self.add(Attempt("steps", Rank.LONG_HOLD, ("restart", node), draft, ("restart", node)))
+            restart = Attempt("steps", Rank.LONG_HOLD, ("restart", node), draft, ("restart", node))
+            self.add(restart._replace(fault=FaultKind.CRASH))
+            self._faults.aim_at_start(node, restart)
         if self._is_simulated and self._alone:
             self._add_last_ranks()
 
     def _add_last_ranks(self) -> None:
         """Plans the crashes of polls and timers, and the stops of threads."""
         with_jobs = [seen for number, seen in self._alone.items() if self._request(number).has_job]
-        for crash in self._routine.crashes(with_jobs) if self._routine else ():
-            self.add(crash)
+        if self._routine is not None:
+            self._faults.aim_at_routine(self._routine.lasting(with_jobs))
         self._stops = RequestStops([self._alone[number] for number in sorted(self._alone)])
         self.add(self._stops.watch)
 
@@ -232,9 +235,7 @@ class JourneyPlanner(Planner):
         """Plans what needs no other request."""
         seen, request = own[0], self._request(number_of(own[0].op))
         if request.works or (request.writes and not request.is_read):
-            if self._is_simulated:  # the restart of a real worker only ends once it has sent something
-                self._of_workers.learn(seen)
-            crashes = step_faults(seen, self.allowed.faults, is_retried=False)
+            crashes = self._faults.learn(seen)
             self._add_each(look, [crash._replace(rank=self._rank_of_crash(crash)) for crash in crashes])
             self._add_each(look, [*holds.overtaking_jobs(seen), *holds.repeated_jobs(seen)])
             if self._routine is not None:
@@ -261,6 +262,7 @@ class JourneyPlanner(Planner):
                 rank = max(look.rank, Rank.LIKELY) if is_early else LATE[is_twin]
             ranked.append(attempt._replace(rank=rank, lines=hold.lines))
         self._add_each(look, ranked)
+        self._faults.learn_pair(first, second)
         if second.op.f == "request":
             self._add_waiting_job(look, first, second)
             self._add_other_places(look, first, second)
@@ -476,7 +478,7 @@ class JourneyPlanner(Planner):
             notes.append(f"{note} ({falling})" if falling else note)
         if failing := [request for request in requests if request.status >= 500]:
             notes.append(f"a server error came even one at a time for {_routes(failing)}")
-        return [*notes, *self._notes_on_workers()] if self._alone else notes
+        return [*notes, *self._notes_on_workers(), *self._faults.notes()] if self._alone else notes
 
     def _notes_on_workers(self) -> Iterator[str]:
         workers = self._workload.parts.workers
@@ -493,6 +495,9 @@ class JourneyPlanner(Planner):
 
     # The failures ------------------------------------------------------------------------------------
 
+    def excuse(self, task: Task, tried: Tried) -> str:
+        return self._faults.excuse(task, tried)
+
     def is_minimal(self, case: Case) -> bool:
         """Whether shrinking could take nothing away. A try can only be shrunk if it sends other requests
         before those that overlap. Before the stop of a thread, these set its variables."""
@@ -506,10 +511,12 @@ class JourneyPlanner(Planner):
 
     def rank(self, failed: Tried) -> tuple[int, ...]:
         """Among findings of equal harm, one that spoils more tables comes first. Next is one of two routes,
-        which shows more than a double click does, and then a shorter try."""
+        which shows more than a double click does, and then a shorter try, and a shorter stall."""
         if (found := _finding_of(failed)) is None:
-            return 0, 0, 0, 0
-        return found.harm, -len(found.tables), -len(routes_in(failed.history)), len(failed.case.operations)
+            return 0, 0, 0, 0, 0
+        operations = failed.case.operations
+        stall_ms = sum(round(1000 * op.value[STALL]["lease_s"]) for op in operations if op.f == STALL)
+        return found.harm, -len(found.tables), -len(routes_in(failed.history)), len(operations), stall_ms
 
     def origin(self, failed: Tried) -> Hashable:
         """Is equal for findings of one kind that come from a hold at the same statement, in requests of the

@@ -18,6 +18,7 @@ from stormcellar.harness.core.interleaving.turns import EITHER, StepName
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
+from stormcellar.harness.statements.deadlines import leases_s
 from stormcellar.harness.statements.footprints import Footprint, footprint
 from stormcellar.harness.statements.step import Step
 
@@ -26,6 +27,8 @@ SLACK_NS: Final = 60_000_000
 """An operation that takes this much longer than twice its usual time is waiting for something."""
 FINISH_NS: Final = 60_000_000_000
 """The longest that a script waits for an operation which nothing holds."""
+BOOT_NS: Final = 3_000_000_000
+"""What a program sends within this time after its restart belongs to its start."""
 _GENERATED: Final = re.compile(r"[0-9a-f]*\d[0-9a-f-]*", re.IGNORECASE)
 
 Kind = tuple[str, str, str]
@@ -60,6 +63,8 @@ class Seen(NamedTuple):
     commits_changes: bool = False
     late_ns: int = 0
     """How much later it may come in another try, because its worker has only just polled."""
+    sent_s: float = 0.0
+    """What its sender's clock showed."""
 
     @property
     def kind(self) -> Kind:
@@ -68,6 +73,15 @@ class Seen(NamedTuple):
     @property
     def changes(self) -> bool:
         return self.commits_changes or any(access.changes for access in self.footprint.accesses)
+
+    @property
+    def leases_s(self) -> set[float]:
+        return leases_s(self.step, self.sent_s) if self.step.store else set()
+
+    @property
+    def patterns(self) -> frozenset[str]:
+        """The tables that it names, or the keys without their numbers."""
+        return frozenset(_pattern(access.name) for access in self.footprint.accesses) - {EVERYTHING}
 
     @property
     def wait_ns(self) -> int:
@@ -131,6 +145,20 @@ class Observation:
         return [seen for seen in self.steps if seen.is_job]
 
     @cached_property
+    def work_of_jobs(self) -> list[Seen]:
+        """The changes of its jobs, without the bookkeeping of a broker such as Redis."""
+        changes = [seen for seen in self.of_jobs if seen.changes and not seen.name.finds]
+        queues = {seen.name.receiver for seen in self.of_jobs[:1] if not seen.step.uses_tables}
+        return [seen for seen in changes if seen.name.receiver not in queues] or changes
+
+    @cached_property
+    def workers(self) -> list[str]:
+        """The nodes that have run its jobs, and that have served none of its steps."""
+        serving = {seen.name.receiver for seen in self.steps}
+        senders = dict.fromkeys(seen.step.sender for seen in self.of_jobs)
+        return [sender for sender in senders if sender not in serving]
+
+    @cached_property
     def requests(self) -> list[Seen]:
         """The operation's requests to the service."""
         return [seen for seen in self.steps if self._is_request(seen)]
@@ -180,10 +208,11 @@ def one_by_one(operations: Sequence[Op], pause_ns: int, draft: Draft | None = No
 class Background:
     """The kinds of step that nodes also send when they have nothing to do. `beats` are those that return
     something even then, such as a heartbeat. The others are polls, and a poll that returns something has
-    found a job."""
+    found a job. `with_leases` has a step of each kind that names a length of time."""
 
     kinds: set[Kind] = field(default_factory=set)
     beats: set[Kind] = field(default_factory=set)
+    with_leases: dict[Kind, Seen] = field(default_factory=dict)
 
     def learn(self, tried: Tried) -> None:
         """Takes the steps that nodes sent before the first operation."""
@@ -193,6 +222,9 @@ class Background:
                 self.kinds.add(_kind(name))
                 if step.answered_ns is not None and step.answered_ns < first_ns and not step.is_empty:
                     self.beats.add(_kind(name))
+        for seen in distinct_steps(tried, 0, tried.history[0].time):
+            if seen.leases_s:
+                self.with_leases.setdefault(seen.kind, seen)
 
     def add_beats(self, kinds: Collection[Kind]) -> None:
         self.kinds.update(kinds)
@@ -214,12 +246,32 @@ def observations_of(tried: Tried, pace: Pace, background: Background) -> Iterato
         ]
         of_jobs = _of_jobs(tried.names, background, began_ns, ended_ns + pace.pause_ns)
         steps = [
-            Seen(name, step.operation is None, step, footprint(step), at_ns - began_ns, late_ns=pace.rest_ns)
+            _seen(tried, step, name, at_ns - began_ns)._replace(late_ns=pace.rest_ns)
             for at_ns, step, name in sorted([*own, *of_jobs], key=lambda timed: timed[0])
         ]
         yield Observation(
             operations[:position], op, event.outcome, ended_ns - began_ns, with_commits(steps), pace, op.f
         )
+
+
+def steps_between(tried: Tried, from_ns: int, until_ns: int) -> list[Seen]:
+    """The steps that nodes sent for no operation, between these times of the history."""
+    steps = []
+    for step, (operation, name) in tried.names.of_requests.items():
+        sent_ns = step.sent_ns - tried.recording.start_ns
+        if operation is None and name.sender != CLIENTS and from_ns <= sent_ns < until_ns:
+            steps.append(_seen(tried, step, name, sent_ns - from_ns))
+    return with_commits(steps)
+
+
+def distinct_steps(tried: Tried, from_ns: int, until_ns: int) -> list[Seen]:
+    """The first of each kind among the `steps_between` these times that got their responses by then."""
+    first: dict[Kind, Seen] = {}
+    for seen in steps_between(tried, from_ns, until_ns):
+        answered_ns = seen.step.answered_ns
+        if answered_ns is not None and answered_ns - tried.recording.start_ns < until_ns:
+            first.setdefault(seen.kind, seen)
+    return list(first.values())
 
 
 def for_any_worker(observations: Sequence[Observation], workers: Sequence[str]) -> Sequence[Observation]:
@@ -271,6 +323,11 @@ def _of_jobs(
             yield step.sent_ns, step, asked.name
         elif found is not None and _kind(found.name) not in background.beats:
             yield step.answered_ns, step, found.name
+
+
+def _seen(tried: Tried, step: Step, name: StepName, after_ns: int) -> Seen:
+    sent_s = (tried.recording.epoch_ns + step.sent_ns) / 1e9
+    return Seen(name, step.operation is None, step, footprint(step), after_ns, sent_s=sent_s)
 
 
 def _kind(name: StepName) -> Kind:

@@ -14,7 +14,7 @@ from stormcellar.harness.search.aim.planner import Allowed, Planner
 from stormcellar.harness.search.aim.scenarios import ScenarioPlanner
 
 PLANNERS: Final[Sequence[type[Planner]]] = (JourneyPlanner, ScenarioPlanner)
-STEP_FAULTS: Final = ("reset", "kill", "slow")
+STEP_FAULTS: Final = ("reset", "kill", "slow", "restart")
 THREADS: Final = 3
 
 

@@ -1,4 +1,4 @@
-"""A journey's tries for the steps that nodes repeat even when they are idle, in their polls and timers.
+"""The steps that nodes repeat even when they are idle, in their polls and timers.
 
 A periodic job may send the same statements whether or not it has work, so an observation cannot tell that
 they belong to a request. Each of its changes is therefore aimed at by itself.
@@ -8,28 +8,69 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from stormcellar.checkers.history import Op
 from stormcellar.harness.core.interleaving.naming import Named
+from stormcellar.harness.core.interleaving.turns import StepName
+from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried
 from stormcellar.harness.search.aim.attempts import Attempt, Rank
-from stormcellar.harness.search.aim.background import BOOT_NS, distinct_steps
-from stormcellar.harness.search.aim.observations import FINISH_NS, Observation, Seen, one_by_one
-from stormcellar.harness.search.aim.step_faults import failures_of
+from stormcellar.harness.search.aim.observations import (
+    BOOT_NS,
+    FINISH_NS,
+    Kind,
+    Observation,
+    Seen,
+    distinct_steps,
+    one_by_one,
+    steps_between,
+)
 
 RESTORE_NS: Final = 500_000_000
 """A step is not held this early in a try, because its locks would keep the restore waiting."""
 
 
+class RoutineStep(NamedTuple):
+    """How a script gets to `step`, which is one of the `steps` of an idle service: within `wait_ns` after the
+    draft `before`, it is sent under this `name`. After a poll, the `preparation` and the operation `seen` can
+    show whether the service still works."""
+
+    step: Seen
+    steps: Sequence[Seen]
+    before: Draft
+    name: StepName
+    wait_ns: int
+    seen: Observation
+    preparation: Sequence[Op] = ()
+    is_poll: bool = True
+
+
+def routine_after(idle: Tried, polls: Collection[Kind], seen: Observation) -> Iterator[RoutineStep]:
+    """The steps of a scenario's try that has left the service idle after its operations."""
+    busy = [op for op in idle.case.operations if op.key is not None]
+    last_ns = max(op.time for op in idle.history if op.key is not None and not op.final)
+    window = last_ns + seen.pause_ns, idle.history[-1].time
+    steps = steps_between(idle, *window)
+    for step in distinct_steps(idle, *window):
+        wait_ns = step.wait_ns + BOOT_NS
+        if step.kind in polls:
+            yield RoutineStep(step, steps, Draft(), replace(step.name, number=1), wait_ns, seen, seen.before)
+        else:
+            before = one_by_one(busy, seen.pause_ns)
+            yield RoutineStep(step, steps, before, step.name, wait_ns, seen, is_poll=False)
+
+
 class Routine:
-    """Takes the steps that nodes have sent before the first operation of an `idle` try. `changes` has one of
-    each kind that writes."""
+    """Takes the steps that a journey's nodes have sent before the first operation of an `idle` try. `changes`
+    has one of each kind that writes."""
 
     def __init__(self, idle: Tried) -> None:
         self._idle_ns = idle.history[0].time
         self.changes = [step for step in distinct_steps(idle, 0, self._idle_ns) if step.changes]
+        self._steps = steps_between(idle, 0, self._idle_ns)
         self._counts = Counter(replace(name, number=0) for _, name in idle.names.of_requests.values())
 
     def holds(self, seen: Observation, stores: Collection[str]) -> Iterator[Attempt]:
@@ -47,16 +88,14 @@ class Routine:
                 subject = seen.label, "a periodic job"
                 yield Attempt("holds", Rank.PAIR, ("routine", seen.label, step.kind), draft, subject)
 
-    def crashes(self, with_jobs: Sequence[Observation]) -> Iterator[Attempt]:
-        """A node crashes after each lasting change, such as taking a lock. A request with a job then shows
-        whether it still works. The crash after a poll that has found nothing would only be a restart."""
+    def lasting(self, with_jobs: Sequence[Observation]) -> Iterator[RoutineStep]:
+        """The steps that have changed something, such as taking a lock, each with a request that has a
+        job."""
         for step in self.changes:
-            if with_jobs and "crash" in failures_of(step) and self._has_changed_something(step):
+            if with_jobs and self._has_changed_something(step):
                 seen = max(with_jobs, key=lambda seen: step.meets(seen.steps))
-                draft, subject = seen.prepared(), ("routine", step.kind)
-                draft.crash_after(self._later(step), self._wait_ns)
-                one_by_one([seen.op], seen.pause_ns, draft)
-                yield Attempt("steps", Rank.BACKGROUND, subject, draft, subject)
+                name = self._later(step).name
+                yield RoutineStep(step, self._steps, seen.prepared(), name, self._wait_ns, seen)
 
     def _has_changed_something(self, step: Seen) -> bool:
         if not step.commits_changes:

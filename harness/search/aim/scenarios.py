@@ -19,8 +19,9 @@ from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.search.aim import holds
 from stormcellar.harness.search.aim.attempts import Attempt, Rank
-from stormcellar.harness.search.aim.background import BackgroundTries
+from stormcellar.harness.search.aim.faults import FaultPlanner
 from stormcellar.harness.search.aim.observations import (
+    CLIENTS,
     FINISH_NS,
     SLACK_NS,
     Kind,
@@ -30,9 +31,9 @@ from stormcellar.harness.search.aim.observations import (
     one_by_one,
 )
 from stormcellar.harness.search.aim.planner import Allowed, Look, Planner
-from stormcellar.harness.search.aim.second_faults import SecondFaults
+from stormcellar.harness.search.aim.reach import Reach
+from stormcellar.harness.search.aim.routine import routine_after
 from stormcellar.harness.search.aim.sequences import IDS_APART, joined, reuses_result, sequence_of
-from stormcellar.harness.search.aim.step_faults import step_faults
 from stormcellar.harness.search.aim.thread_stops import ThreadStops
 
 REPEATS: Final = 6
@@ -62,8 +63,7 @@ class ScenarioPlanner(Planner):
         self.random = Random(f"aims of {seed}")
         self.operations = [name for name, each in declared.items() if each.kind == "operation"]
         self.invariants = [name for name, each in declared.items() if each.kind == "invariant"]
-        self._of_workers = BackgroundTries(self, CRASHES_MAX)
-        self._second_faults = SecondFaults(self)
+        self._faults = FaultPlanner(self, Reach(has_rules=True, crashes_max=CRASHES_MAX))
         self._first_id = self.new_id()
         self._thread_stops = ThreadStops([], 0, [])
         self._idle_ns = 0
@@ -132,12 +132,11 @@ class ScenarioPlanner(Planner):
         for each in own:
             self._seen.setdefault(each.op.f, []).append(each)
             if (declared := self.declared[each.op.f]).kind == "operation":
-                self._of_workers.learn(each)
                 self.add_all(holds.overtaking_jobs(each), look)
-                self.add_all(step_faults(each, self.allowed.faults, declared.retry), look)
+                self.add_all(self._faults.learn(each, declared.retry), look)
         for position, (first, second) in enumerate(pairwise(own)):
             self.add_all(holds.races(first, second), look, position)
-            self.add_all(holds.long_holds(first, second), look, position)
+            self._faults.learn_pair(first, second)
         self._add_pairs()
 
     def follow_up(self, task: Look | Attempt, tried: Tried) -> None:
@@ -146,13 +145,17 @@ class ScenarioPlanner(Planner):
                 for attempt in self._thread_stops.attempts(tried):
                     self.add(attempt)
             return
-        self._second_faults.note(task, tried)
-        self._of_workers.follow_up(task, tried)
-        if task.rank == Rank.IDLE:
-            self._of_workers.aim_at_routine(tried)
+        self._faults.follow_up(task, tried)
+        if task.rank == Rank.IDLE and (seen := self._faults.typical) is not None:
+            self._faults.aim_at_routine(routine_after(tried, self.background.kinds, seen))
+
+    def notes(self) -> list[str]:
+        return self._faults.notes()
 
     def excuse(self, task: Look | Attempt, tried: Tried) -> str:
         """If a sequence that uses a result twice breaks a rule, its beginning is observed instead."""
+        if why := self._faults.excuse(task, tried):
+            return why
         declared, cause = self.declared, tried.trial.reason
         operations = [op for op in tried.case.operations if isinstance(op.process, int)]
         position = reuses_result(declared, operations)
@@ -185,9 +188,17 @@ class ScenarioPlanner(Planner):
         has_rivals = len({kind[1:] for kind in kinds}) < len(kinds)
         for more in range(RIVAL_SEEDS if has_rivals else 1):
             self.add(Attempt("idle", Rank.IDLE, (more,), draft, is_calm=False, later_seed=more))
+        for program in self._programs():
+            self._faults.aim_at_start(program)
         idle_ns = self._idle_ns // IDLE_ROUNDS + WATCH_NS if "idle" in self.allowed.parts else 0
         self._thread_stops = self._new_thread_stops()
         self.add(self._thread_stops.watch(idle_ns))
+
+    def _programs(self) -> list[str]:
+        """The nodes that were seen to send something."""
+        steps = [step for observed in self._seen.values() for seen in observed for step in seen.steps]
+        senders = {sender for sender, _, _ in (*self.background.kinds, *(step.kind for step in steps))}
+        return sorted(senders - {CLIENTS})
 
     def _new_thread_stops(self) -> ThreadStops:
         repeated = [name for name in self.operations if name not in self._single_use] * REPEATS

@@ -1,4 +1,5 @@
-"""Each step fails once: its request is lost, its response is lost, or its sender crashes just after it."""
+"""Each step fails once: its request is lost, its response is lost, or its sender crashes just after it. A
+worker is also shut down in the middle of its job."""
 
 from __future__ import annotations
 
@@ -8,8 +9,8 @@ from typing import Final, Literal
 
 from stormcellar.harness.core.interleaving.naming import Named
 from stormcellar.harness.one_run.draft import Draft
-from stormcellar.harness.search.aim.attempts import Attempt, Rank
-from stormcellar.harness.search.aim.observations import CLIENTS, FINISH_NS, Observation, Seen
+from stormcellar.harness.search.aim.attempts import Attempt, CrashSite, FaultKind, Rank
+from stormcellar.harness.search.aim.observations import BOOT_NS, CLIENTS, FINISH_NS, Observation, Seen
 
 Failure = Literal["request", "response", "crash"]
 FAULTS: Final[dict[Failure, str]] = {"crash": "kill", "response": "reset", "request": "reset"}
@@ -36,7 +37,32 @@ def step_faults(seen: Observation, faults: Collection[str], is_retried: bool) ->
                 is_likely = step.is_job or any(map(_is_decisive, steps[steps.index(step) + 1 :]))
                 subject = "" if step.is_job else seen.label, step.kind, step.step.is_empty, failure
                 rank = _rank(step, failure)
-                yield Attempt("steps", rank, (*subject, context), draft, subject, is_likely=is_likely)
+                site = CrashSite(step, seen.of_jobs, seen) if failure == "crash" and step.is_job else None
+                attempt = Attempt("steps", rank, (*subject, context), draft, subject, is_likely=is_likely)
+                yield attempt._replace(fault=kind_of(failure), site=site)
+
+
+def crashes_in(seen: Observation) -> list[Seen]:
+    """The steps of its jobs after which a crash leaves something new."""
+    claimed = _after_claims(seen)
+    return [step for step in seen.of_jobs if "crash" in failures_of(step) or step in claimed]
+
+
+def shutdowns(seen: Observation) -> Iterator[Attempt]:
+    """A worker gets SIGTERM before the first change of its job's work, and before each lasting one."""
+    for step in seen.work_of_jobs:
+        if step.step.sender in seen.workers and (step is seen.work_of_jobs[0] or _is_decisive(step)):
+            draft = seen.prepared()
+            own = draft.start(seen.op)
+            draft.shut_down_before(step.of(own), step.wait_ns)
+            draft.finish(own, FINISH_NS)
+            draft.pause(BOOT_NS + seen.pause_ns)
+            subject = "shutdown", step.kind
+            yield Attempt("steps", Rank.LONG_HOLD, subject, draft, subject, fault=FaultKind.SHUTDOWN)
+
+
+def kind_of(failure: Failure) -> FaultKind:
+    return FaultKind.CRASH if failure == "crash" else FaultKind.LOSS
 
 
 def failures_of(step: Seen, is_request: bool = False) -> tuple[Failure, ...]:

@@ -354,7 +354,7 @@ class ProgramCluster(
             for use in host.uses
             if use.time_ns >= start_ns
         ]
-        return Recording(steps, stops, start_ns, uses=uses)
+        return Recording(steps, stops, start_ns, uses=uses, epoch_ns=self._clients.clock.read(0))
 
     def held_up_s(self) -> float:
         return max(host.held_up_s for host in self._hosts.values())
@@ -431,6 +431,12 @@ class ProgramCluster(
         back = [name for name in down if name in serving]
         said = f"{', '.join(back) or 'no node'} responded again" if down else "no node was down"
         return Evidence(bool(down) and back == down, said)
+
+    async def launch(self, nodes: tuple[str, ...]) -> Evidence:
+        down = [host for host in self._named(nodes) if host.state() == "down"]
+        for host in down:
+            host.start()
+        return Evidence(False, f"started: {listed(host.name for host in down)}")
 
     def _died(self, node: str, why: str) -> None:
         """A program may exit when its disk is full, so that counts like a kill."""

@@ -68,7 +68,10 @@ def accesses(words: Sequence[str]) -> list[Access]:
 
 
 def times_to_live_s(words: Sequence[str]) -> list[float]:
+    """Includes the idle time after which an entry of a stream is claimed."""
     name = words[0].upper()
+    if name in ("XAUTOCLAIM", "XCLAIM"):
+        return [int(amount) / 1000 for amount in words[4:5] if amount.isdecimal()]
     options = words[3:] if name == "SET" else words[2:] if name == "GETEX" else [name, *words[2:3]]
     return [
         int(amount) * _UNITS_S[unit.upper()]
