@@ -211,10 +211,10 @@ def _replayed(stage: Stage, stop: Stop, losses: Losses, watch_s: float, horizon_
     its session again. A change that is missing may only be late, so it gets the whole horizon."""
 
     def effect_of(play: _Alone) -> Effect:
-        effect = Effect(play.reply, play.with_jobs)
+        effect = Effect(play.reply, [*play.own, *play.with_jobs])  # a job may delete its row in a queue
         if stop.effect and play.reply.status == stop.status and losses.of_request(stop.effect, effect):
             stage.sleep(horizon_s)
-            return Effect(play.reply, stage.changes(stop.before))
+            return Effect(play.reply, [*play.own, *stage.changes(stop.before)])
         return effect
 
     first = _alone(stage, stop, watch_s)
