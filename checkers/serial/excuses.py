@@ -23,7 +23,7 @@ _ID: Final = re.compile(r"(^|_)p?id$|[a-z]Id$")
 _ATTEMPTS: Final = re.compile(
     r"attempt|retr[yi]|(?<![a-z])tr(y|ies)|deliver(y_?count|ies)|receive_?count|read_ct"
 )
-_FENCE: Final = re.compile(r"fenc|token|epoch|generation|lease")
+_FENCE: Final = re.compile(r"fenc|token(?!s)|epoch|generation|(?<![a-z])lease")
 _HOLDER: Final = re.compile(r"owner|holder|worker|(locked|claimed|leased|taken)_?by")
 
 

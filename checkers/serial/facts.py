@@ -71,8 +71,9 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
     - `rested` comes after a minute without any request, if the place can skip that time.
 
     Three more manners use the contents that the try has left. `continued` begins with them, and so does
-    `expired`, but without the new keys that have a time to live. `grafted` puts their rows in place just
-    before the reads, so that only the caches come from the serial order.
+    `expired`, but without the new keys that have a time to live, and after the leases in its rows have ended.
+    `grafted` puts their rows in place just before the reads, so that only the caches come from the serial
+    order.
 
     `pause_s` passes before the last request, or after the only one, as it did in a try with a stall."""
 

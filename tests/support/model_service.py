@@ -8,6 +8,8 @@ import random
 import zlib
 from functools import partial
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Crash, Facts, Known, Outcome, Reply, Span
 from stormcellar.checkers.serial.judge import completed, judge
@@ -85,19 +87,23 @@ class ModelService:
         self._handlers, self._more = (first, second or first), more
         self._known = tuple(Known(route, route) for route in routes)
 
-    def race(self, steps):
+    def race(self, steps, stall=None):
         """Holds the first request after this many steps, while the second one runs until it ends or
-        blocks."""
+        blocks. A `stall` comes first."""
         self.db.restore(self.db.old)
         began_s, running = self.db.now(), [self._begin(0), self._begin(1)]
         has_lock = LOCK in [running[0].step() for _ in range(steps)] and running[0].reply is None
+        if stall:
+            stall = replace(stall, so_far=self.db.changes())
+            self.db.clock_s += stall.length_s
         while running[1].reply is None and not (running[1].step() == LOCK and has_lock):
             pass
         self.db.clock_s += HOLD_S
         ended = 2 if running[1].reply else 4
         replies = [request.finish() for request in running]
         first, second = (tuple(sorted(request.committed)) for request in running)
-        return self.facts((Span(0, 0, 3, False, first), Span(1, 1, ended, False, second)), replies, began_s)
+        spans = Span(0, 0, 3, False, first), Span(1, 1, ended, False, second)
+        return self.facts(spans, replies, began_s, stall=stall)
 
     def crash(self, steps, at_start=lambda db: None, acknowledged=(), logs_of_deliveries=()):
         self.db.restore(self.db.old)
@@ -108,11 +114,11 @@ class ModelService:
         at_start(self.db)
         return self.facts((Span(0, 0, 1),), [request.reply or Reply(0)], began_s, crash)
 
-    def facts(self, spans, replies, began_s, crash=None):
+    def facts(self, spans, replies, began_s, crash=None, stall=None):
         """Those of a try that has left the present tables."""
         left = dict(self.db.data)
         got = Outcome(tuple(replies), self.db.changes(), began_s, self.db.now(), self._reads())
-        facts = Facts(self._known, 0, spans, got, crash=crash, **self._more)
+        facts = Facts(self._known, 0, spans, got, crash=crash, stall=stall, **self._more)
         return self.completed(facts, partial(self._play, left, began_s))
 
     def completed(self, facts, play):
@@ -129,6 +135,7 @@ class ModelService:
         for position in experiment.order:
             db.clock_s += 1.05 if manner == "spaced" else 0
             replies.append(self._begin(position).finish(HOLD_S if manner == "delayed" else 0))
+            db.clock_s += experiment.pause_s if len(replies) == 1 else 0
         changes = db.changes()
         if manner == "grafted":
             db.data = dict(left)

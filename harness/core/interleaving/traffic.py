@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from stormcellar.harness.core.interleaving.gate import Clock
 from stormcellar.harness.statements.commits import committed_tables, logs_among, logs_of_deliveries
-from stormcellar.harness.statements.deadlines import delays_s
+from stormcellar.harness.statements.deadlines import delays_s, leases_s
 from stormcellar.harness.statements.step import Step
 from stormcellar.harness.statements.traces.recorder import CLIENTS
 
@@ -143,6 +143,14 @@ class Traffic:
         found: list[float] = []
         for step in self._of_workers.values():
             found += delays_s(step, now_s - (self._clock.now - step.sent_ns) / 1e9)
+        return found
+
+    def leases_in_rows_s(self, now_s: float) -> set[float]:
+        """The leases that the SQL statements of the try's requests have named."""
+        found: set[float] = set()
+        for step in self._of_try:
+            if step.operation is not None and step.uses_tables:
+                found |= leases_s(step, now_s - (self._clock.now - step.sent_ns) / 1e9)
         return found
 
     def committed(self, operations: Sequence[int | None]) -> list[tuple[str, ...] | None]:

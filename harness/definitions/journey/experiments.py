@@ -12,6 +12,8 @@ from stormcellar.harness.definitions.journey.survey import RecordedJourney
 
 NEXT_SECOND_S: Final = 1.05
 REST_S: Final = 65.0
+LEASE_MAX_S: Final = {True: 930.0, False: 12.0}
+"""The longest lease for whose end a retry waits, in the simulator and on real processes."""
 KEPT_MAX: Final = 2_000
 
 
@@ -67,6 +69,9 @@ class Experiments:
             stage.restore(left.contents)
         elif manner == "expired":
             stage.restore(stage.expired(base, left.contents))
+            leases_s = stage.steer(Traffic.leases_in_rows_s, time.time()) or ()
+            if short_s := [lease_s for lease_s in leases_s if lease_s <= LEASE_MAX_S[stage.is_simulated]]:
+                stage.pass_time(max(short_s) + NEXT_SECOND_S)
         else:
             stage.restore(base, [experiment.table] if experiment.table else manner == "shifted")
         replies = []

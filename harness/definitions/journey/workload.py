@@ -284,7 +284,10 @@ class JourneyWorkload(Workload):
         return self._rules.completed(op) if self._rules and op.key is None else op
 
     def steps_end_ns(self, history: Sequence[Op]) -> int | None:
-        return next((op.time for op in history if op.f == "compare"), None)
+        def is_end(op: Op) -> bool:
+            return op.f == "compare" or (op.key == AFTER_FAILED_START.key and op.type != "invoke")
+
+        return next((op.time for op in history if is_end(op)), None)
 
     def is_read_only(self, op: Op) -> bool:
         return op.f not in OWN

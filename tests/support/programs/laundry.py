@@ -17,7 +17,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import psycopg
 
-BUG, LEASE_S = os.environ["BUG"], float(os.environ["LEASE_S"])
+BUG, LEASE_S = os.environ["BUG"], 5
 TABLES = """CREATE TABLE cards (id int PRIMARY KEY, spent int, turn int, locked_until float);
 CREATE TABLE jobs (id text PRIMARY KEY, attempts int DEFAULT 0, claimed_at float);
 CREATE TABLE washed (id text); CREATE TABLE locks (name text PRIMARY KEY); CREATE TABLE prices (cents int);
@@ -39,13 +39,13 @@ def read_prices():
 
 
 def pay(db):
-    now = time.time()
+    now, price = time.time(), prices[0][0]
     take = "UPDATE cards SET turn = turn + 1, locked_until = %s WHERE locked_until < %s RETURNING turn, spent"
     if not (card := db.execute(take, [now + LEASE_S, now]).fetchone()):
         return 409
     turn, spent = card
     write = "UPDATE cards SET spent = %s, locked_until = 0 WHERE turn = %s OR %s"
-    return 200 if db.execute(write, [spent + prices[0][0], turn, BUG == "card"]).rowcount else 409
+    return 200 if db.execute(write, [spent + price, turn, BUG == "card"]).rowcount else 409
 
 
 def wash(db):

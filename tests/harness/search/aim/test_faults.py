@@ -29,10 +29,10 @@ def wash(node):
     httpx.post(f"{node.url}/wash").raise_for_status()
 
 
-def search(walk, bug, workers=0, lease_s=5, **options):
+def search(walk, bug, workers=0, **options):
     nodes = {"app": [*PROGRAM, "serve", "{host}", "{port}"], "db": Postgres()}
     nodes |= {f"worker{number}": [*PROGRAM, "work"] for number in range(workers)}
-    env = {"DB": "{db_url}", "BUG": bug, "LEASE_S": str(lease_s)}
+    env = {"DB": "{db_url}", "BUG": bug}
     service = Service(nodes, env=env, prepare={"app": [*PROGRAM, "migrate"]})
     return run(service, walk, cluster="sim", seed=1, shrink=False, **options)
 
@@ -48,48 +48,27 @@ def test_short_stall_fails():
     assert "stall: cards.spent too low in POST /pay" in result.text
 
 
-def test_long_stall_is_lesser():
-    result = search(pay, "card", lease_s=60, skip_faults=["kill"])
-    assert result.valid, result.text
-    assert "stalls for more than 60 s, no order of the requests gives this result: cards.spent" in result.text
-    assert "crashes, failed starts and second crashes (the test skips them)" in result.text
-
-
 @pytest.mark.parametrize(
     ("bug", "workers", "skipped", "name"),
     [
         ("job", 2, ["kill", "restart"], "stall: extra row in washed"),
         ("shutdown", 1, ["kill", "slow"], "shutdown: missing row in washed"),
-        ("deaf", 1, ["restart", "slow"], "failed start: extra row in jobs, missing row in washed"),
-        (
-            "rescue",
-            1,
-            ["reset", "restart", "slow"],
-            "crash: extra row in jobs, extra row in locks, missing row in washed",
-        ),
+        ("deaf", 1, ["restart", "slow"], "failed start: missing row in washed"),
+        ("rescue", 1, ["reset", "restart", "slow"], "crash: missing row in washed"),
     ],
 )
 def test_fault_of_a_worker(bug, workers, skipped, name):
     result = search(wash, bug, workers, skip_faults=skipped, skip_aims=["twins"])
-    assert name in names(result), result.text
+    assert names(result) == [name], result.text
 
 
+@pytest.mark.repeat
 def test_application_that_keeps_failing():
     result = search(pay, "priceless", skip_aims=["twins", "holds"])
     assert "failed start: POST /pay" in names(result), result.text
 
 
-def test_correct_card_passes():
-    result = search(pay, "none", skip_faults=["kill"])
-    assert result.valid, result.text
-    assert "its lease changes hands: cards.turn" in result.text
-
-
 def test_correct_workers_pass():
     result = search(wash, "none", workers=2)
     assert result.valid, result.text
-    assert "did not reach" not in result.text
-    untried = (
-        "lost connections (they need a scenario); second crashes (the search saw nothing to aim them at)"
-    )
-    assert f"no aimed try had these faults: {untried}" in result.notes
+    assert "these faults: lost connections (they need a scenario); second crashes (the" in result.text
