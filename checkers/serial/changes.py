@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Final, Literal
 
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
+
+FILES: Final = "{data}"
+"""Stands for the data folders of the service's programs. The name of each table of files begins with it."""
+SESSION_FILES: Final = f"{FILES}/(sessions)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +34,15 @@ class Change:
     def place(self) -> tuple[str, str]:
         """Is equal for changes of one old row, and for the new rows of one table."""
         return self.table, "" if self.kind == "new" else self.key
+
+
+def is_of_files(table: str) -> bool:
+    return table.startswith(f"{FILES}/")
+
+
+def is_of_sql(table: str) -> bool:
+    """False for keys and for files, whose changes no transaction commits."""
+    return ":" not in table and not is_of_files(table)
 
 
 def bare_name(table: str) -> str:

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import Final
 
-from stormcellar.checkers.serial.changes import Change, bare_name
+from stormcellar.checkers.serial.changes import SESSION_FILES, Change, bare_name, is_of_sql
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.facts import Experiment, Facts, Span
 from stormcellar.checkers.serial.messages import Data, match_content, match_notices
@@ -110,7 +110,7 @@ class Commits:
         usually writes. Is None if its statements cannot show that."""
         usual = [effect for candidate in self._orders for effect in self._effects_of(candidate, span)]
         work = list(filter(self._is_work, usual)) or usual
-        tables = {effect.table for effect in work if ":" not in effect.table}
+        tables = {effect.table for effect in work if is_of_sql(effect.table)}
         tables -= {*self._facts.mails, *self._facts.calls}
         if span.committed is None or not tables:
             return None
@@ -120,7 +120,8 @@ class Commits:
         return list(filter(self._is_work, self._effects_of(candidate, span)))
 
     def _is_work(self, effect: Difference) -> bool:
-        return not (effect.only_has_other_times or effect.table == SESSIONS or self.is_log(effect.table))
+        is_session = effect.table in (SESSIONS, SESSION_FILES)
+        return not (effect.only_has_other_times or is_session or self.is_log(effect.table))
 
     def _effects_of(self, candidate: Candidate, span: Span) -> list[Difference]:
         """How the rows after a request of this order differ from those before it."""

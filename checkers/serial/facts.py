@@ -6,7 +6,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from stormcellar.checkers.serial.changes import Change, bare_name
+from stormcellar.checkers.serial.changes import Change, bare_name, is_of_sql
 
 NO_RESPONSE: Final = 0
 READS: Final = ("GET", "HEAD", "OPTIONS")
@@ -130,8 +130,10 @@ class Span(Struct, frozen=True, omit_defaults=True):
         return other.began < self.began and self.ended < other.ended
 
     def may_have_written(self, table: str) -> bool:
-        """The statements that we know only show tables, and no keys."""
-        return self.committed is None or ":" in table or bare_name(table) in map(bare_name, self.committed)
+        """The statements that we know only show tables, and no keys or files."""
+        if self.committed is None or not is_of_sql(table):
+            return True
+        return bare_name(table) in map(bare_name, self.committed)
 
 
 class Habits(Struct, frozen=True, omit_defaults=True):

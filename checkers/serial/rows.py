@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.serial import excuses
-from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial import excuses, files
+from stormcellar.checkers.serial.changes import Change, is_of_files
 from stormcellar.checkers.serial.commits import Commits
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
 from stormcellar.checkers.serial.findings import LINES_MAX, Harm, SerialAnomaly, Undecided, about_rows, listed
@@ -198,6 +198,10 @@ class Rows:
                 left = excuses.beyond_redelivery(wrong, got, self._facts)
                 wrong = keep_only(left, "repeat", "a mail or the attempt of the job is repeated")
             wrong = keep_only(excuses.beyond_leases(wrong, stall), "lease", "its lease changes hands")
+        left = [difference for difference in wrong if not files.is_of_session(difference)]
+        wrong = keep_only(left, "session", "the file of a session differs from that of a serial order")
+        left = [difference for difference in wrong if not self._is_orphan(difference, got)]
+        wrong = keep_only(left, "orphan", "a file is left over to which no row refers")
         if not wrong or (crash := self._facts.crash) is None:
             return Compared(wrong, lesser, renaming)
         harmless = [each for each in self._of_restart(wrong) if not excuses.destroys(each, crash)]
@@ -214,6 +218,11 @@ class Rows:
         left = excuses.beyond_redelivery(wrong, got, self._facts)
         wrong = keep_only(left, "repeat", "a crash repeats a mail or the attempt of a job")
         return Compared(wrong, lesser, renaming)
+
+    def _is_orphan(self, difference: Difference, got: Outcome) -> bool:
+        if not is_of_files(difference.table):
+            return False
+        return files.is_orphan(difference, got.changes, self._references.usual_changes)
 
     def _beyond_records(self, compared: Compared, refused: Sequence[Span], reference: Reference) -> Compared:
         """A refused request may leave entries in a log that records refusals, and a message in its session.
@@ -314,6 +323,9 @@ class Rows:
             return []
         self.check_repeatable(once, after_retry.wrong)
         claim = "a retry after the crash gives another result than a single request"
+        if any(map(files.is_of_session, once.model.compare(self._references.got)[0])):
+            claim = "a crash before the file of its session is saved lets a retry repeat the request"
+            return [_anomaly("session", claim, once, after_retry.wrong, Harm.LESSER)]
         return [_anomaly("retry", claim, once, after_retry.wrong, Harm.HALF_DONE)]
 
     def _forgotten(self, position: int) -> set[str]:

@@ -65,7 +65,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     many = partial(add, action="append")
     add("--script", metavar="SHELL", help="a shell command that sends the requests to $BASE_URL")
     add("--set-up", metavar="SHELL", help="one that runs before it, and whose requests are not searched")
-    many("--ignore", metavar="NAME", help="* do not compare this table or table.column")
+    many("--ignore", metavar="NAME", help="* do not compare this table, table.column or {data}/path")
     many("--compare", metavar="NODE", help="* also compare redis, which otherwise counts as a cache")
     add("--accepted", metavar="FILE", help=f"the names of known findings (default: {ACCEPTED_FILE})")
     add("--settle", metavar="TIME", help="the longest time for which a job is awaited")

@@ -13,6 +13,7 @@ import msgspec
 
 import stormcellar
 from stormcellar.duration import positive_seconds
+from stormcellar.harness.commands import php_sessions
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.definitions.journey.declaration import JourneyOptions
 from stormcellar.harness.definitions.service.description import READY_S, Service
@@ -85,7 +86,8 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True, rename="kebab"):
         return Service(
             programs,
             clients=[APP],
-            env={"PHP_CLI_SERVER_WORKERS": PHP_WORKERS, **env},
+            env={"PHP_CLI_SERVER_WORKERS": PHP_WORKERS, **php_sessions.variables(self.start), **env},
+            files=php_sessions.FILES,
             prepare={APP: prepare} if prepare else (),
             cwd=cwd,
             ready=self.ready,

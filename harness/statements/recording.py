@@ -14,7 +14,8 @@ import msgspec
 from stormcellar.harness.statements.step import Origin, Step, StepMishap
 from stormcellar.harness.statements.wire import Content, ProtocolName
 
-FORMAT: Final = 1
+FORMAT: Final = 2
+"""Format 1 has no steps with the protocol `file`."""
 SOURCE_LINES: Final = range(-2, 4)
 """The lines that are kept around each place, because a call may take several."""
 

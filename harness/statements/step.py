@@ -1,7 +1,8 @@
 """Steps: the requests that nodes and clients send to other nodes, each with its response.
 
-A step is an SQL statement, a Redis command, an HTTP request, or a write in a protocol that we do not know.
-The search holds, orders and loses single steps, and the explanation of a failure lists them.
+A step is an SQL statement, a Redis command, an HTTP request, a simulated program's use of a file, or a write
+in a protocol that we do not know. The search holds, orders and loses single steps, and the explanation of a
+failure lists them.
 """
 
 from __future__ import annotations
@@ -100,6 +101,11 @@ class Step:
     @property
     def uses_keys(self) -> bool:
         return self.store is not None and not self.store.has_tables
+
+    @property
+    def uses_files(self) -> bool:
+        """Such a step also `uses_keys`, which are the names of the files."""
+        return self.protocol == "file"
 
     @property
     def roles(self) -> Role:

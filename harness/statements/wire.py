@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import Literal
 
-ProtocolName = Literal["sql", "mysql", "sqlite", "redis", "http", "other"]
+ProtocolName = Literal["sql", "mysql", "sqlite", "redis", "file", "http", "other"]
 
 
 class Content(ABC):

@@ -30,6 +30,8 @@ class StepFaults(ABC):
     nodes: tuple[str, ...]
     needs_steps = False
     """Whether the run asks for steps even where recording them has a cost."""
+    with_restored_files: tuple[str, ...] = ()
+    """The nodes whose folders `{data}` the workload restores. Their uses of those files are steps."""
     _loses_power = False
     _halted: tuple[str, ...] = ()
     """The nodes that this fault has stopped, and has not started again."""

@@ -174,6 +174,6 @@ def _gap(survey: Survey) -> str:
     if not any(request.writes for request in requests):
         return (
             "the journey changed nothing in the databases that are compared; check that the application uses "
-            "the run's database, and not a file or a database of its own"
+            "the run's database, and not a database of its own or a file outside of {data}"
         )
     return ""

@@ -85,11 +85,11 @@ def journey(
     Besides `node`, the function can ask for `set_up`, and for any node, fake or placeholder by its name. The
     requests within `with set_up:` only prepare the others, for example by logging in.
 
-    `ignore` lists tables, and columns as `table.column`, whose contents do not matter. Beside PostgreSQL,
-    Redis counts as a cache unless `compare` names its node. `accepted` is a file with the names of known
-    findings, relative to the function's own file. A job is awaited for at most the time `settle`. With
-    `strict`, lesser differences fail the test, too. The rules of the scenario `rules` are checked after each
-    try."""
+    `ignore` lists tables, and columns as `table.column`, whose contents do not matter. It can also name a
+    file or a folder, as in `{data}/thumbnails`. Beside PostgreSQL, Redis counts as a cache unless `compare`
+    names its node. `accepted` is a file with the names of known findings, relative to the function's own
+    file. A job is awaited for at most the time `settle`. With `strict`, lesser differences fail the test,
+    too. The rules of the scenario `rules` are checked after each try."""
     for name, value in (("ignore", ignore), ("compare", compare)):
         if isinstance(value, str) or not all(isinstance(each, str) for each in value):
             raise TypeError(f"{name} is {value!r}; it is a list of names")

@@ -1,8 +1,8 @@
 """Finds the work that a request did in the journey, but no longer does when it is replayed.
 
-A restore only brings back the databases. A checkout that has emptied a cart in a session file finds it empty
-from then on, and may still respond with the same status. Tries with such a replay pass without testing the
-checkout.
+A restore only brings back the databases and `{data}`. A checkout that has emptied a cart in memory finds it
+empty from then on, and may still respond with the same status. Tries with such a replay pass without testing
+the checkout.
 
 Other changes are rightly missing from a replay, because the application remembers having made them: the time
 of the last visit, a cache, or a row that is created on its first use. Those do not count as lost work. The

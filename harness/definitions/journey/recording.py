@@ -13,7 +13,9 @@ from http import HTTPStatus
 from itertools import takewhile
 from typing import Final, NamedTuple
 
+from stormcellar.checkers.serial.changes import FILES
 from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.definitions.journey.files import without_sessions
 from stormcellar.harness.definitions.journey.losses import Effect
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response, listed
 from stormcellar.harness.definitions.journey.stage import FIRST_LOOK_S, Contents, Stage, reply_of
@@ -82,18 +84,24 @@ class Recorder:
         if self._is_setting_up:
             return self._forward_set_up(request)
         stage.settle(BRIEF_S if stage.workers or stage.is_simulated else FIRST_LOOK_S, BRIEF_WAITS)
-        before, began_s = stage.read(), time.monotonic()
+        before = stage.read()
+        if stage.files is not None:
+            stage.files.before_request(request, before[FILES])
+        began_s = time.monotonic()
         if not self._is_noting:
             self._is_noting = True
             stage.steer(Traffic.begin_noting)
         self._label(Period(len(self.stops), "jobs"))
         with stage.jobs_deferred():
             response = stage.transport.send(request)
-        effect = Effect(reply_of(response, began_s), stage.changes(before))
+        effect = Effect(reply_of(response, began_s), without_sessions(stage.changes(before)))
         stop = Stop(request, response.status, before, frozenset(effect.tables), effect)
         is_left_out = self._skips_idle_reads and is_idle_read(stop, response, self.stops)
-        self._label(Period(LEFT_OUT if is_left_out else len(self.stops) + 1, "request"))
+        number = LEFT_OUT if is_left_out else len(self.stops) + 1
+        self._label(Period(number, "request"))
         stage.run_jobs()
+        if stage.files is not None:
+            stage.files.after_request(number)
         if is_left_out:
             return response
         if len(self.stops) >= REQUESTS_MAX:

@@ -83,6 +83,7 @@ class Session:
 
     def send(self, position: int, transport: Transport) -> int:
         """Returns the status, or raises OSError. Several threads may call it at once."""
+        self._stage.bring_session(self._setting.recording.stops[position].request)
         end, response = self.begin_request(position, traced_operation(traceparent.get())), None
         try:
             response = transport.send(self._setting.recording.stops[position].request)

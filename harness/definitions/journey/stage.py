@@ -9,12 +9,13 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any, Final
 
-from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.changes import FILES, Change
 from stormcellar.checkers.serial.facts import NO_RESPONSE, Reply
 from stormcellar.harness.core.interfaces.workload import Steer, steer_nothing
 from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.core.runner.patience import sleep_patiently
 from stormcellar.harness.definitions.fakes.effects import as_text
+from stormcellar.harness.definitions.journey.files import JourneyFiles
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response, listed
 from stormcellar.harness.definitions.journey.notices import cookies_of, visible_text
 from stormcellar.harness.definitions.journey.transports import Transport
@@ -50,8 +51,13 @@ class Stage:
     """Otherwise the text of an HTML page only shows whether its request was refused."""
     databases: Sequence[str] = ()
     """Those of the `states` that are no fakes."""
+    files: JourneyFiles | None = None
 
     # Data --------------------------------------------------------------------------------------------
+
+    def add_files(self, files: JourneyFiles) -> None:
+        self.files, self.states = files, {**self.states, FILES: files.state}
+        self.compared, self.databases = (*self.compared, FILES), (*self.databases, FILES)
 
     def read(self) -> Contents:
         with for_no_operation():
@@ -90,12 +96,17 @@ class Stage:
 
     def send(self, request: RecordedRequest, is_traced: bool = False) -> Reply:
         """If it `is_traced`, its steps can be told from those of a job in the same process."""
+        self.bring_session(request)
         began_s = time.monotonic()
         try:
             with nullcontext() if is_traced else for_no_operation():
                 return reply_of(self.transport.send(request), began_s, self.compares_pages)
         except OSError:
             return reply_of(None, began_s)
+
+    def bring_session(self, request: RecordedRequest) -> None:
+        if self.files is not None:
+            self.files.bring_session(request)
 
     @contextmanager
     def jobs_deferred(self, also_threads: bool = False) -> Iterator[None]:

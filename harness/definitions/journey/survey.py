@@ -15,6 +15,7 @@ from stormcellar.checkers.serial.facts import READS, Habits, Known, Outcome, Rep
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.times import NUMBER
 from stormcellar.harness.core.interleaving.traffic import Traffic
+from stormcellar.harness.definitions.journey.files import FileWrite, without_sessions
 from stormcellar.harness.definitions.journey.losses import Effect, Losses, responds_alike, tables_of
 from stormcellar.harness.definitions.journey.messages import NO_PAGE
 from stormcellar.harness.definitions.journey.recording import Stop
@@ -83,6 +84,8 @@ class Survey(msgspec.Struct, frozen=True):
     writes: list[JourneyWrite] = []
     lost_by_jobs: list[str] = []
     derived: list[DerivedSummary] = []
+    files: list[FileWrite] = []
+    """The changes of files that are not among the `writes`, or that are not compared."""
 
 
 class RecordedJourney(NamedTuple):
@@ -158,6 +161,7 @@ def surveyed(
         _summary(stop, plays[position], of_any, _lost(losses, recorded, replayed, position))
         for position, stop in enumerate(stops)
     ]
+    summaries = _with_work_in_sessions(summaries, plays)
     has_jobs = any(summary.has_job for summary in summaries)
     known = [
         Known(summary.title, summary.route, tuple(sorted(stop.tables)), has_jobs and _may_queue(summary))
@@ -171,6 +175,9 @@ def surveyed(
     survey = Survey(
         summaries, stage.pause_s, bool(stage.workers), bookkeeping, falling, rest_s, writes, lost_by_jobs
     )
+    if stage.files is not None:
+        files = stage.files.writes([play.with_jobs for play in plays], writes)
+        survey = msgspec.structs.replace(survey, files=files)
     of_jobs = {table for play in plays for table in play.of_jobs}
     alone = [Outcome((play.reply,), tuple(play.with_jobs), 0.0, 0.0) for play in plays]
     return RecordedJourney(stops, end, tuple(known), habits, survey, frozenset(of_jobs), alone)
@@ -270,10 +277,11 @@ def _of_missing_page(stage: Stage, stop: Stop) -> list[Change]:
     stage.restore(stop.before)
     reply = stage.send(stop.request._replace(method="GET", target=NO_PAGE, body=b""))
     stage.settle()
-    return stage.work_among(stage.changes(stop.before)) if 400 <= reply.status < 500 else []
+    return without_sessions(stage.work_among(stage.changes(stop.before))) if 400 <= reply.status < 500 else []
 
 
 def _summary(stop: Stop, play: _Alone, of_any: Sequence[Change], lost: Collection[str]) -> RequestSummary:
+    play = play._replace(own=without_sessions(play.own), with_jobs=without_sessions(play.with_jobs))
     does_more = not _written(play.with_jobs) <= _written(of_any) or len(play.with_jobs) > len(of_any)
     repeats = play.reply.status == stop.status
     return RequestSummary(
@@ -288,6 +296,18 @@ def _summary(stop: Stop, play: _Alone, of_any: Sequence[Change], lost: Collectio
         tables=tuple(sorted({change.table for change in play.own})),
         lost=tuple(sorted(lost)),
     )
+
+
+def _with_work_in_sessions(requests: list[RequestSummary], plays: Sequence[_Alone]) -> list[RequestSummary]:
+    """A request that only fills the file of its session, such as a cart, has worked. But so would a failed
+    login that leaves its message there, so this only holds once another request has changed other data."""
+    if not any(request.works for request in requests):
+        return requests
+    found = []
+    for request, play in zip(requests, plays, strict=True):
+        fills = request.status < 400 and not request.is_read and play.own != without_sessions(play.own)
+        found.append(msgspec.structs.replace(request, works=request.works or fills))
+    return found
 
 
 def _written(changes: Sequence[Change]) -> set[tuple[str, str]]:

@@ -28,6 +28,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.serial.changes import FILES, is_of_files
 from stormcellar.checkers.serial.facts import Facts, Stall
 from stormcellar.checkers.serial.findings import Judged, Undecided
 from stormcellar.checkers.verdict import Checker
@@ -42,6 +43,7 @@ from stormcellar.harness.definitions.journey.checker import NAME, OWN, PROBE, Li
 from stormcellar.harness.definitions.journey.declaration import OWN_PARAMETERS, Journey
 from stormcellar.harness.definitions.journey.derived import derived_journeys
 from stormcellar.harness.definitions.journey.experiments import NEXT_SECOND_S, Experiments
+from stormcellar.harness.definitions.journey.files import FileSettings, JourneyFiles
 from stormcellar.harness.definitions.journey.messages import NO_PAGE, RecordedRequest
 from stormcellar.harness.definitions.journey.proxy import WARM_UP_S, Proxy
 from stormcellar.harness.definitions.journey.recording import Recorder
@@ -86,6 +88,7 @@ class Parts:
     calls: tuple[str, ...] = ()
     workers: tuple[str, ...] = ()
     programs: tuple[str, ...] = ()
+    files: FileSettings = field(default_factory=FileSettings)
 
 
 class JourneyWorkload(Workload):
@@ -137,11 +140,13 @@ class JourneyWorkload(Workload):
         compared = (*parts.compared, *parts.mails, *parts.calls)
         stage = Stage(SocketTransport(node), states, compared, node.is_simulated, parts.workers, self.steer)
         stage.databases = databases
+        if owners := [values[parameter_name(name)] for name in parts.files.nodes]:
+            stage.add_files(JourneyFiles(parts.files, owners, self.journey.options.ignore))
         self._stage = stage
         self._recorder = Recorder(stage, self.journey.options.skips_idle_reads)
         self._proxy = Proxy(node, self._recorder.forward)
         _check_ignored(self.journey.options.ignore, stage)  # only now are its tables sure to exist
-        self.steer(Traffic.watch, parts.workers, parts.compared)
+        self.steer(Traffic.watch, parts.workers, (*parts.compared, FILES))
         if parts.workers:  # nothing shows when a worker is ready
             stage.sleep(WATCH_S[True, node.is_simulated])
 
@@ -331,6 +336,8 @@ def _check_ignored(ignore: Sequence[str], stage: Stage) -> None:
         for table, columns in state.columns().items():
             known |= {table, *(f"{table}.{column}" for column in columns)}
     for name in ignore:
+        if is_of_files(name) and stage.files is not None:
+            continue
         if name not in known and name.partition(":")[0].partition(".")[0] not in stage.compared:
             similar = "".join(f"; did you mean {other!r}?" for other in get_close_matches(name, known, 1))
             raise UnusableStep(

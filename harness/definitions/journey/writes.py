@@ -16,6 +16,7 @@ import msgspec
 from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.statements.accesses import Access
 from stormcellar.harness.statements.datastores.catalog import Catalog
+from stormcellar.harness.statements.datastores.files.names import table_of
 from stormcellar.harness.statements.helpers import skip_helpers
 from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.harness.statements.step import Origin, Step
@@ -104,6 +105,8 @@ def _writes_in(step: Step, request: int, is_own: bool, catalog: Catalog) -> Iter
                 routine=_routine(text, catalog),
                 inside=_inside(step, accesses, len(statements), catalog),
             )
+        elif step.uses_files:
+            write = msgspec.structs.replace(write, tables=tuple(map(table_of, tables)))
         yield write
 
 

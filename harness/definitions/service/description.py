@@ -42,7 +42,8 @@ HEALTH_S: Final = 2.5
 OBJECT_NODE: Final = (sys.executable, "-P", "-m", "stormcellar.harness.definitions.service.object_node")
 SUPERVISOR: Final = (sys.executable, "-P", str(Path(__file__).with_name("supervisor.py")))
 OWN_PORT: Final = ("port", "address")
-ABSOLUTE_PATH: Final = re.compile(r"(?:/[^/?:;\s]+)+")
+ABSOLUTE_PATH: Final = re.compile(r"(?<![\w}])(?:/[^/?:;\s]+)+")
+SEARCH_PATHS: Final = ("PATH", "PYTHONPATH", "LD_LIBRARY_PATH")
 USES_HTTP: Final = re.compile(r"\bnode\.url\b|https?://\{node\.")
 
 
@@ -254,11 +255,8 @@ class Service(CommandLine):
         """A simulated node keeps its copies of the project's files in its own directory, but it may
         change the real files in the temporary directory."""
         own = [node for node in nodes if node.name not in self.servers]
-        servers = [node.name for node in own if SERVER_PROGRAMS & set(_programs(self._by_node[node.name]))]
-        texts = [*self._env.values(), *(word for node in own for word in self._by_node[node.name])]
-        named = [
-            Path(path) for text in texts for path in ABSOLUTE_PATH.findall(text) if not os.path.isdir(path)
-        ]
+        servers = [node.name for node in own if self.runs_own_server(node.name)]
+        named = [path for path in self.named_paths() if not os.path.isdir(path)]
         has_copies = nodes[0].is_simulated and not self.cwd.is_relative_to(gettempdir())
         homes = [Path(node.home) for node in own]
         files = SqliteFiles([*homes, *self.shared, *named], [] if has_copies else [self.cwd])
@@ -267,6 +265,16 @@ class Service(CommandLine):
             return sorted({*servers, *(file.name for file in files.changed())}.difference(self.outside))
 
         return found
+
+    def runs_own_server(self, name: str) -> bool:
+        """Whether the user's command line starts a database on this node."""
+        return not SERVER_PROGRAMS.isdisjoint(_programs(self._by_node[name]))
+
+    def named_paths(self) -> list[Path]:
+        """The absolute paths that the programs are given, apart from those in which they look for code."""
+        texts = [text for name, text in self._env.items() if name not in SEARCH_PATHS]
+        texts += [word for name, words in self._by_node.items() if name not in self.servers for word in words]
+        return [Path(path) for text in texts for path in ABSOLUTE_PATH.findall(text)]
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Sequence[str]]:
         if node.name in self.servers:

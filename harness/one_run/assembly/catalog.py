@@ -37,6 +37,7 @@ from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.own_faults import declared_faults
 from stormcellar.harness.definitions.database.traits import Adapts, OpensSessions, Simulated
 from stormcellar.harness.definitions.journey.declaration import Journey
+from stormcellar.harness.definitions.journey.workload import JourneyWorkload
 from stormcellar.harness.definitions.scenario.declarations import class_of, is_scenario, marked_methods
 from stormcellar.harness.definitions.service.command_line import CommandLine
 from stormcellar.harness.definitions.service.description import Service
@@ -98,6 +99,8 @@ class Place(NamedTuple):
         cluster = self.place(plan, system, definition)
         if isinstance(cluster, StepFaults):
             cluster.needs_steps = FailsSteps in abilities(plan.fault_specs)
+            if isinstance(workload, JourneyWorkload):
+                cluster.with_restored_files = workload.parts.files.nodes
         return cluster
 
 

@@ -6,7 +6,8 @@ Every combination is either used or refused with the reason, whatever the place 
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Mapping
+import os
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from stormcellar.checkers.compose import check_checker
@@ -14,10 +15,11 @@ from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.verdict import Checker, Status
 from stormcellar.harness.core.interfaces.calls import ALIASES, named_in
 from stormcellar.harness.core.interfaces.workload import Workload
-from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.definitions.database.function_session import Function
 from stormcellar.harness.definitions.fakes.description import FakeSmtp
 from stormcellar.harness.definitions.journey.declaration import Journey
+from stormcellar.harness.definitions.journey.files import FileSettings
 from stormcellar.harness.definitions.journey.workload import JourneyWorkload, Parts
 from stormcellar.harness.definitions.scenario.declarations import class_of, is_scenario
 from stormcellar.harness.definitions.scenario.workload import ScenarioWorkload
@@ -118,7 +120,21 @@ def _parts(journey: Journey, plan: Plan, definition: Definition) -> Parts:
         calls=tuple([name for name, fake in service.fakes.items() if not isinstance(fake, FakeSmtp)]),
         workers=tuple([name for name in programs if name not in service.clients]),
         programs=tuple(programs),
+        files=_files(service, programs, plan),
     )
+
+
+def _files(service: Service, programs: Sequence[str], plan: Plan) -> FileSettings:
+    """On any other cluster, the path of `{data}` is not one that the run has made on this machine."""
+    own = [name for name in programs if not (name in service.outside or service.runs_own_server(name))]
+    settings = FileSettings(tuple(own), tuple(service.outside))
+    if plan.cluster in SIMULATED:
+        return settings._replace(shared=tuple(service.shared))
+    if plan.cluster != "local":
+        return FileSettings()
+    named = service.named_paths()
+    files = [path for path in named if not os.path.isdir(path)]
+    return settings._replace(shared=tuple(files), projects=(service.cwd, *filter(os.path.isdir, named)))
 
 
 def _name_of(workload: object) -> str:

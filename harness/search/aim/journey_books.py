@@ -18,7 +18,9 @@ from stormcellar.harness.definitions.journey.survey import Survey
 from stormcellar.harness.definitions.journey.writes import LEFT_OUT, JourneyWrite
 from stormcellar.harness.one_run.analysis.node_errors import short_path
 from stormcellar.harness.one_run.report.books import Books, Entry, Write
+from stormcellar.harness.search.aim.journey_files import unseen_writes
 from stormcellar.harness.search.aim.observations import Observation, Seen
+from stormcellar.harness.statements.datastores.files.names import is_ignored
 
 Statement = tuple[str, str]
 """The receiver and the shape of a step."""
@@ -60,8 +62,8 @@ PERIODIC: Final = Entry(
     "Add such a request to the journey, or write a scenario.",
 )
 KEEP_IN_DATABASE: Final = (
-    "Only the databases are restored, so keep that state in one of them for the test, or move the request "
-    "into the set-up if it needs no search."
+    "Only the databases and the folder {data} are restored, so keep that state there for the test, or move "
+    "the request into the set-up if it needs no search."
 )
 NOT_REPLAYED: Final = Entry(
     "unsearched",
@@ -150,7 +152,7 @@ class Bookkeeper:
             entry = self._of_statement(write) or self._of_sender(write, number)
             place = f"{short_path(write.origin.file)}:{write.origin.line}" if write.origin else ""
             writes += [Write(place, write.statement, self._sender(write, number), *entry)] * write.times
-        return Books(writes)
+        return Books([*writes, *unseen_writes(self.survey, self.of_requests)])
 
     def _request_of(self, write: JourneyWrite) -> int | None:
         """The request that sends this statement when it is replayed, by itself or through a job. A slow job
@@ -170,7 +172,7 @@ class Bookkeeper:
         """The reason why no search can reach this write, if there is one."""
         if write.unreadable:
             return unreadable(write.receiver, write.unreadable)
-        if write.tables and all(table in self.ignored for table in write.tables):
+        if write.tables and all(is_ignored(table, self.ignored) for table in write.tables):
             return IGNORED
         if what := write.routine or write.inside:
             return unholdable(what)

@@ -17,6 +17,7 @@ import msgspec
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.operations import counted
+from stormcellar.checkers.serial.changes import FILES, is_of_files
 from stormcellar.checkers.serial.findings import SerialAnomaly
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces.workload import Workload
@@ -45,7 +46,7 @@ from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.report.books import Books, Entry
 from stormcellar.harness.one_run.report.explanation.causes import race_cause
 from stormcellar.harness.one_run.tries import Tried, Tries
-from stormcellar.harness.search.aim import holds
+from stormcellar.harness.search.aim import holds, journey_files
 from stormcellar.harness.search.aim import journey_books as entries
 from stormcellar.harness.search.aim.attempts import Attempt, FaultKind, Rank
 from stormcellar.harness.search.aim.cycles import Risk, holds_of
@@ -90,6 +91,7 @@ class JourneyPlanner(Planner):
         super().__init__(allowed)
         self.accepted_file = workload.journey.options.accepted
         self._workload = workload
+        self._compared = (*workload.parts.compared, FILES)
         self._is_simulated = is_simulated
         self._survey = Survey([], 0.0, False, [], [])
         self._alone: dict[int, Observation] = {}
@@ -195,7 +197,8 @@ class JourneyPlanner(Planner):
             theirs = [*other.own, *other.of_jobs]
             if not (self._may_write(first) or self._may_write(second)):
                 continue
-            if any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
+            shares_file = journey_files.share_unseen_file(self._survey, first, second)
+            if shares_file or any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
                 may_write = all(request.works or request.may_be_refused for request in requests)
                 is_early = self._is_new((one.signature, other.signature)) and may_write
                 early = Rank.LIKELY if _is_refusal(*requests) else Rank.SECOND_LOOK
@@ -239,7 +242,7 @@ class JourneyPlanner(Planner):
             self._add_each(look, [crash._replace(rank=self._rank_of_crash(crash)) for crash in crashes])
             self._add_each(look, [*holds.overtaking_jobs(seen), *holds.repeated_jobs(seen)])
             if self._routine is not None:
-                self._add_each(look, self._routine.holds(seen, self._workload.parts.compared))
+                self._add_each(look, self._routine.holds(seen, self._compared))
         if len(own) == 2 and not any(holds.races(*own)):
             self._add_each(look, [holds.side_by_side(*own)._replace(rank=Rank.LIKELY)])
 
@@ -251,7 +254,10 @@ class JourneyPlanner(Planner):
 
     def _add_holds(self, look: Look, first: Observation, second: Observation) -> None:
         is_twin, ranked = first.label == second.label, []
-        for place, hold in enumerate(holds_of(first, second)):
+        found = holds_of(first, second)
+        if journey_files.share_unseen_file(self._survey, number_of(first.op), number_of(second.op)):
+            found = journey_files.with_holds_for_unseen_file(first, found)
+        for place, hold in enumerate(found):
             if (attempt := holds.race(hold, first, second)) is None:
                 continue
             is_early = attempt.is_likely and (is_twin or place < EARLY_HOLDS)
@@ -272,11 +278,7 @@ class JourneyPlanner(Planner):
         observed, too, so that the job can run in the middle of it."""
         if "holds" not in self.allowed.parts or not self._survey.has_workers:
             return
-        writes = [
-            step
-            for step in first.of_jobs
-            if step.changes and step.name.receiver in self._workload.parts.compared
-        ]
+        writes = [step for step in first.of_jobs if step.changes and step.name.receiver in self._compared]
         if any(step.meets(writes) for step in second.own):
             deferring = msgspec.structs.replace(look.operations[-2], value={DEFERS: True})
             jobs = Op(process=0, f="jobs", key=f"{number_of(first.op)}g")
@@ -327,7 +329,7 @@ class JourneyPlanner(Planner):
 
     def _may_write(self, number: int) -> bool:
         """A request that deletes rows and inserts them again changes nothing by itself, but its twin may."""
-        compared = self._workload.parts.compared
+        compared = self._compared
         return self._request(number).writes or any(
             write.request == number and write.is_own and write.receiver in compared and not write.is_empty
             for write in self._survey.writes
@@ -376,8 +378,9 @@ class JourneyPlanner(Planner):
         for database, why in self._unreadable.items():
             yield entries.unreadable(database, why)
         fakes = {*self._workload.parts.mails, *self._workload.parts.calls}
-        if not survey.writes and any({*request.tables} - fakes for request in survey.requests):
-            yield entries.UNSEEN
+        changed = {table for request in survey.requests for table in request.tables} - fakes
+        if changed and not survey.writes:
+            yield journey_files.UNHELD if all(map(is_of_files, changed)) else entries.UNSEEN
         for request in survey.requests:
             if request.works and not request.repeats:
                 yield entries.unrepeated(request.route)
@@ -426,7 +429,7 @@ class JourneyPlanner(Planner):
             {number: self._entry_of(number, of_requests[number], waiting) for number in numbers},
             self._routine.changes if self._routine else (),
             {statement: self._progress(own, waiting) for statement, own in of_steps.items()},
-            self._workload.parts.compared,
+            self._compared,
             self._workload.journey.options.ignore,
         ).books()
 
@@ -465,6 +468,7 @@ class JourneyPlanner(Planner):
 
     def notes(self) -> list[str]:
         requests, notes = self._survey.requests, self._overlap.notes()
+        notes += journey_files.notes_on_files(self._survey)
         if unrepeated := [request for request in requests if not (request.repeats or request.works)]:
             notes.append(
                 f"{counted(len(unrepeated), 'request')} got another status when sent again, and so had no "

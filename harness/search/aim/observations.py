@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op, pair
+from stormcellar.checkers.serial.changes import is_of_files
 from stormcellar.harness.core.interleaving.naming import Named, Names
 from stormcellar.harness.core.interleaving.turns import EITHER, StepName
 from stormcellar.harness.one_run.draft import Draft
@@ -175,6 +176,7 @@ class Observation:
     def having_changed(self, tables: Collection[str]) -> Observation:
         """If the operation has changed a table that none of its statements seems to change, then we have
         misread one of them. We cannot tell which, so all of them conflict with everything."""
+        tables = [table for table in tables if not is_of_files(table)]
         accesses = [access for seen in self.own for access in seen.footprint.accesses if access.changes]
         named = {_last_name(access.name) for access in accesses} | {seen.name.receiver for seen in self.own}
         if EVERYTHING in named or all(_last_name(table.partition(":")[0]) in named for table in tables):

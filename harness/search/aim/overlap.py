@@ -18,6 +18,7 @@ from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.tries import Tried
 from stormcellar.harness.search.aim.attempts import Attempt, Rank
 from stormcellar.harness.search.aim.observations import CLIENTS, SLACK_NS
+from stormcellar.harness.statements.footprints import footprint
 from stormcellar.harness.statements.step import Step
 
 PROBE_NS: Final = 3_000_000_000
@@ -44,7 +45,7 @@ class Overlap:
         if held is None or held.arrived_ns is None:
             return None
         self._has_overlapped = any(step.sent_ns <= held.arrived_ns for step in _sent_for(other, tried))
-        if self._has_overlapped or self._probe is not None:
+        if self._has_overlapped or self._probe is not None or _only_stores_file(held, tried):
             return None
         draft = _probing(attempt.draft, position)
         self._probe = Attempt(attempt.part, Rank.LIKELY, (PROBE,), draft, only_observes=True)
@@ -80,6 +81,16 @@ def _sent_for(operation: int | None, tried: Tried) -> Iterator[Step]:
     """Includes the steps without a name, because a `BEGIN IMMEDIATE` may be all that a request can send."""
     positions = {position for position, index in tried.names.operations.items() if index == operation}
     return (step for step in tried.recording.steps if step.operation in positions and step.sender != CLIENTS)
+
+
+def _only_stores_file(held: Step, tried: Tried) -> bool:
+    """A hold at a file also stops an event loop that otherwise serves many requests at once. That only hides
+    something if the request has read the file which it writes."""
+    if not held.uses_files:
+        return False
+    own = [step for step in tried.recording.steps if step.operation == held.operation and step.uses_files]
+    read = {access.name for step in own if step.shape.startswith("read ") for access in footprint(step).reads}
+    return read.isdisjoint(access.name for step in own for access in footprint(step).writes)
 
 
 def _probing(draft: Draft, position: int) -> Draft:

@@ -70,6 +70,8 @@ def failures_of(step: Seen, is_request: bool = False) -> tuple[Failure, ...]:
     it makes no difference whether it arrived, and a crash after it is like one after the step before."""
     if is_request:
         return ("response",)
+    if step.step.uses_files:  # its call only comes after the response
+        return ()
     if not step.step.can_be_lost:
         return ("crash",) if _is_decisive(step) else ()
     after: tuple[Failure, ...] = ("response",) if step.name.sender == CLIENTS else ("crash", "response")

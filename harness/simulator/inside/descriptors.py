@@ -18,6 +18,7 @@ from typing import Any
 from stormcellar.harness.simulator.inside import polling
 from stormcellar.harness.simulator.inside.boundary import is_asking, refuse
 from stormcellar.harness.simulator.inside.endpoints import Endpoint
+from stormcellar.harness.simulator.inside.file_calls import file_calls, open_for_update
 from stormcellar.harness.simulator.inside.kernel import error, kernel
 from stormcellar.harness.simulator.inside.polling import open_files
 from stormcellar.harness.simulator.inside.replicas import inheritance
@@ -99,6 +100,8 @@ def _open(file: Any, *values: Any, **named: Any) -> Any:
         file = f"/proc/self/{file.removeprefix(own)}"
     if isinstance(file, int) and file in open_files:
         return _open_simulated(file, *values, **named)
+    if file_calls.folders and (updated := open_for_update(_real_open, file, *values, **named)):
+        return updated
     return _real_open(file, *values, **named)
 
 
@@ -224,6 +227,8 @@ def _letting_others_run(real: Callable[..., Any]) -> Callable[..., Any]:
     def lock(file: Any, operation: int, *values: Any) -> Any:
         if operation & fcntl.LOCK_UN:
             return real(file, operation, *values)
+        if file_calls.folders:
+            file_calls.report("lock", file_calls.name_of(file if isinstance(file, int) else file.fileno()))
         while True:
             try:
                 return real(file, operation | fcntl.LOCK_NB, *values)

@@ -16,6 +16,7 @@ from typing import Any
 
 from stormcellar.harness.simulator.inside import c_sockets, durable
 from stormcellar.harness.simulator.inside.boundary import refuse, refuse_escape
+from stormcellar.harness.simulator.inside.file_calls import file_calls
 from stormcellar.harness.simulator.inside.foreign_threads import ForeignThreads
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.origins import origins
@@ -109,11 +110,14 @@ _callbacks: list[Any] = []
 
 @contextmanager
 def _bookkeeping() -> Iterator[None]:
-    """Exempts the simulator's own files from a full disk and from the countdown of a kill."""
+    """Exempts the simulator's own files from a full disk and from the countdown of a kill. Its calls are
+    no steps, either."""
     preloaded().sim_exempt(1)
+    file_calls.is_paused = True
     try:
         yield
     finally:
+        file_calls.is_paused = False
         preloaded().sim_exempt(0)
 
 

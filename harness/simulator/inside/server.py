@@ -20,6 +20,7 @@ from stormcellar import marks
 from stormcellar.harness.simulator.inside import (
     boundary,
     coverage,
+    file_calls,
     files,
     forking,
     garbage,
@@ -133,6 +134,7 @@ def _take_over(order: Order, fds: list[int]) -> None:
     scheduler.lag_ns = round(order.lag_ms * 1e6)
     coverage.begin()
     files.begin(order)
+    file_calls.begin(order)
     rules = {rule[:1]: rule[1:] for rule in order.isolation.split("\x1f")}
     note_variables(journal.RULE in rules)
     sharing.hide(rules.get("c", "/dev/null"))

@@ -269,6 +269,7 @@ class ProgramCluster(
             self._hosts[node.name] = ProgramHost(*common, stations[node.name], programs, node.home, kept)
             self._hosts[node.name].lag_ms = self._conditions.lag
             self._hosts[node.name].reports_syncs = self.needs_steps
+            self._hosts[node.name].reports_files = node.name in self.with_restored_files
             if self.is_calm:
                 self._hosts[node.name].calm_down()
         self._clients = ClientsHost(*common, stations[CLIENTS], lambda: (), os.getcwd())
@@ -377,7 +378,8 @@ class ProgramCluster(
 
     def notes(self) -> list[str]:
         """The notes for the report, including the features that this machine does not allow."""
-        of_starts = self._starts.notes(Power in self.abilities) if self._hosts else []
+        purposes = Power in self.abilities, bool(self.with_restored_files)
+        of_starts = self._starts.notes(*purposes) if self._hosts else []
         return [*self._deaths.notes, *of_starts]
 
     async def show_stacks(self) -> None:

@@ -13,7 +13,9 @@ from stormcellar.harness.core.world.disk import DiskState
 from stormcellar.harness.core.world.network import Network
 from stormcellar.harness.core.world.world import MS, SECOND, World
 from stormcellar.harness.simulator.inside.durable import keep_all, lose_unsynced
+from stormcellar.harness.simulator.programs.file_steps import FileSteps
 from stormcellar.harness.simulator.programs.fork_server import Starter
+from stormcellar.harness.simulator.programs.member import Member
 from stormcellar.harness.simulator.programs.process import Process
 from stormcellar.harness.simulator.programs.wires import Station, Wires
 from stormcellar.harness.simulator.protocol import actions, events
@@ -62,7 +64,7 @@ class ProgramHost:
         self.station = station
         self.lag_ms = 0.0
         """The most by which its processes wake up late."""
-        self.reports_syncs = False
+        self.reports_syncs = self.reports_files = False
         self.held_up_s = 0.0
         """The time that its processes have lost to preemption and lag."""
         self.uses: list[actions.Used] = []
@@ -73,6 +75,7 @@ class ProgramHost:
         self.processes: dict[str, Process] = {}
         self._world = world
         self._wires = wires
+        self._file_steps = FileSteps(world, wires, station.name)
         self._hosts = dict(hosts)
         self._programs = programs
         self._on_death = on_death
@@ -117,6 +120,7 @@ class ProgramHost:
             isolation=self.isolation,
             lag_ms=self.lag_ms,
             reports_syncs=self.reports_syncs,
+            reports_files=self.reports_files,
         )
         name = self.name if program.name == "" else f"{self.name} ({program.name})"
         process = Process(self._world, program.server, self, name, self.for_new_process(order))
@@ -124,6 +128,9 @@ class ProgramHost:
         return process
 
     # `Owner` of its processes ------------------------------------------------------------------------
+
+    def use_file(self, member: Member, at: int, use: actions.UseFile) -> None:
+        self._file_steps.take(member, at, use)
 
     def for_new_process(self, order: Order) -> Order:
         self._last_pid += 1

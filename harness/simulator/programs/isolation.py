@@ -78,7 +78,7 @@ class Isolation:
         of_nodes = [f"n{folder}" for folder in self._copies.values()]
         return SEPARATOR.join([*self._rules, *of_nodes, f"c{self._clients_copies}"])
 
-    def notes(self, has_power_failures: bool) -> list[str]:
+    def notes(self, has_power_failures: bool, compares_files: bool = False) -> list[str]:
         """Names the files that may not be what the user takes them for: a copy that several were meant to
         share, and data that no power failure has reached. The processes' own notes come first."""
         changed = {name: self._changed(folder) for name, folder in self._copies.items()}
@@ -94,6 +94,11 @@ class Isolation:
             notes.append(
                 f"no power failure reaches {_some(written)} in the temporary directory; a node should keep "
                 "its data below `{data}`"
+            )
+        elif compares_files and (written := self._temporary_files()):
+            notes.append(
+                f"{_some(written)} in the temporary directory was neither restored nor compared; a node "
+                "should keep its data below `{data}`"
             )
         return notes
 

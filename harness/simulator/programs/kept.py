@@ -12,6 +12,7 @@ from typing import Final
 from stormcellar.checkers.history import Op
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.simulator.inside.durable import listing
 from stormcellar.harness.simulator.programs.clients import NoAnswer
 from stormcellar.harness.simulator.programs.cluster import CLIENTS, ProgramCluster
@@ -97,7 +98,7 @@ class KeptCluster(ProgramCluster):
         databases = self.database.states(self._running_database.nodes)
         for node in self._running_database.nodes:
             if node.name not in databases:
-                self._files[node.name] = _files(node.home)
+                self._files[node.name] = self._files_of(node)
                 shutil.copytree(
                     node.home, self._scratch / "saved" / node.name, symlinks=True, ignore=_special
                 )
@@ -107,7 +108,7 @@ class KeptCluster(ProgramCluster):
         """A program may have its files open, so it is restarted if they have changed."""
         await self._settle()
         nodes = [node for node in self._running_database.nodes if node.name in self._files]
-        changed = [node for node in nodes if _files(node.home) != self._files[node.name]]
+        changed = [node for node in nodes if self._files_of(node) != self._files[node.name]]
         for node in changed:
             self._hosts[node.name].kill()
             shutil.rmtree(node.home)
@@ -116,7 +117,12 @@ class KeptCluster(ProgramCluster):
         await self._clients.ask("restore")
         if changed:
             await self._start_first(tuple([node.name for node in changed]))
-            self._files |= {node.name: _files(node.home) for node in changed}
+            self._files |= {node.name: self._files_of(node) for node in changed}
+
+    def _files_of(self, node: Node) -> list[tuple[str, int]]:
+        """Leaves out those that the workload restores without a restart."""
+        is_restored = node.name in self.with_restored_files
+        return [file for file in _files(node.home) if not (is_restored and file[0].startswith("data/"))]
 
     async def _settle(self) -> None:
         for _ in range(round(SETTLE_MAX_S / QUIET_S)):

@@ -34,6 +34,7 @@ class Owner(Protocol):
         """The order with a new id, new seeds and the present state of the host."""
 
     def wall_offset(self) -> int: ...
+    def use_file(self, member: Member, at: int, use: actions.UseFile) -> None: ...
     def act(self, process: Process, at: int, action: actions.HostAction) -> None:
         """Carries out an action that the process has asked for."""
 
@@ -114,6 +115,8 @@ class Process:
             match action:
                 case actions.Share():
                     self._share(member, at, action)
+                case actions.UseFile():
+                    self._owner.use_file(member, at, action)
                 case actions.Watch(keys):
                     member.watched = frozenset(keys)
                 case actions.Loaded(modules):

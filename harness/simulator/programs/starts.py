@@ -126,12 +126,13 @@ class Starts:
         server = self._servers.bare_server if self._libraries.may_use_gevent else self._servers.server
         return Program(name, server(found[0]), found[1], env, cwd, log)
 
-    def notes(self, has_power_failures: bool) -> list[str]:
+    def notes(self, has_power_failures: bool, compares_files: bool = False) -> list[str]:
         """The notes for the report, including the features that this machine does not allow."""
         lacks = []
         if not all(server.has_fixed_addresses for server in self._servers.used.values()):
             lacks.append("personality(2) is forbidden here, so an order that depends on `id()` may differ")
-        return [*lacks, *(self._isolation.notes(has_power_failures) if self._isolation else [])]
+        of_files = self._isolation.notes(has_power_failures, compares_files) if self._isolation else []
+        return [*lacks, *of_files]
 
     def close(self) -> None:
         """Call it after all processes have been killed."""

@@ -131,6 +131,18 @@ class Loaded(NamedTuple):
     modules: list[str]
 
 
+class UseFile(NamedTuple):
+    """A thread waits for `events.Proceed` with this `number`, and then makes a `call` such as `read`. The
+    `names` are paths below `{data}`, and the last fields are as for `Send`."""
+
+    number: int
+    thread: int
+    call: str
+    names: tuple[str, ...]
+    traceparent: str
+    origins: tuple[tuple[str, int, str], ...]
+
+
 class Share(NamedTuple):
     """The new state of a shared object (`inside/replicas.py`). `audience` has the processes with replicas."""
 
@@ -239,7 +251,7 @@ HostAction = (
     ConnectionAction | Listen | Take | Unlisten | Receive | Unreceive | SendDatagram | Sync | HeldUp | Used
 )
 Call = NewPid | Fork | Spawn | IsRouted | Kill | GetGroup | SetGroup | GetSession | NewSession
-Action = HostAction | Loaded | Share | Watch | Reap | Exec | Refuse | Exit | Killed | Call
+Action = HostAction | Loaded | UseFile | Share | Watch | Reap | Exec | Refuse | Exit | Killed | Call
 
 _BY_NAME = {kind.__name__: kind for kind in get_args(Action)}
 

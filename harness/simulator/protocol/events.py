@@ -112,6 +112,12 @@ class Doom(NamedTuple):
     calls: int
 
 
+class Proceed(NamedTuple):
+    """The thread that has sent `actions.UseFile` with this number may continue."""
+
+    number: int
+
+
 # Other processes of the program ------------------------------------------------------------------------
 
 
@@ -158,6 +164,7 @@ Event = (
     | Stacks
     | Signal
     | Doom
+    | Proceed
     | Answer
     | ChildExited
     | Orphaned

@@ -43,6 +43,8 @@ class Order(NamedTuple):
 
     reports_syncs: bool = False
     """Whether a fault may strike at a sync. That costs two turns for each."""
+    reports_files: bool = False
+    """Whether the uses of files below `{data}` are steps. That costs a turn for each."""
 
 
 class Inheritance(NamedTuple):

@@ -26,24 +26,30 @@ class SqliteFiles:
 
     def __init__(self, own: Collection[Path], projects: Collection[Path] = ()) -> None:
         self._own, self._projects = own, projects
-        self._before = set(_stamps(self._files()))
+        self._before = stamps_in(self._own, self._projects)
 
     def present(self) -> list[Path]:
         return _databases_among(self._before)
 
     def changed(self) -> list[Path]:
-        return _databases_among(set(_stamps(self._files())) - self._before)
+        return _databases_among(stamps_in(self._own, self._projects) - self._before)
 
-    def _files(self) -> Iterator[str]:
-        for top in self._own:
-            yield from (str(top), f"{top}-wal")
-            for folder, _, names in os.walk(top):
-                yield from (os.path.join(folder, name) for name in names)
-        for top in self._projects:
-            for folder, inner, names in os.walk(top):
-                yield from (os.path.join(folder, name) for name in names)
-                is_deepest = len(Path(folder).relative_to(top).parts) == PROJECT_DEPTH
-                inner[:] = [name for name in inner if not (is_deepest or name[0] == "." or name in _NOT_DATA)]
+
+def stamps_in(own: Collection[Path], projects: Collection[Path]) -> set[tuple[str, int, int]]:
+    """The path, the time of the last change and the size of each file that `SqliteFiles` searches."""
+    return set(_stamps(_files(own, projects)))
+
+
+def _files(own: Collection[Path], projects: Collection[Path]) -> Iterator[str]:
+    for top in own:
+        yield from (str(top), f"{top}-wal")
+        for folder, _, names in os.walk(top):
+            yield from (os.path.join(folder, name) for name in names)
+    for top in projects:
+        for folder, inner, names in os.walk(top):
+            yield from (os.path.join(folder, name) for name in names)
+            is_deepest = len(Path(folder).relative_to(top).parts) == PROJECT_DEPTH
+            inner[:] = [name for name in inner if not (is_deepest or name[0] == "." or name in _NOT_DATA)]
 
 
 def _databases_among(stamps: Iterable[tuple[str, int, int]]) -> list[Path]:

@@ -105,7 +105,7 @@ def find_patterns(
     for stale in likeliest_first(stale_reads(scene), spoiled) if unexplained else ():
         read = stale.read
         concerned = unexplained & {read.access.name, *(_children_of(scene, read) & {only})}
-        if concerned and read.step.uses_tables and read.step.operation is not None:
+        if concerned and (read.step.uses_tables or read.step.uses_files) and read.step.operation is not None:
             unexplained -= concerned
             yield _stale_read(scene, Blame(stale), spoiled)
     for stale in on_trail:

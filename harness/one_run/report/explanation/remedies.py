@@ -100,6 +100,11 @@ SEND_AFTER_COMMIT: Final[Remedy] = {
     "Sequelize": "Send the task in transaction.afterCommit(), or through an outbox table.",
 }
 IN_ONE_SCRIPT: Final = "Read, check and write the key in one Lua script, or use WATCH and MULTI, and retry."
+LOCK_FILE: Final = (
+    "Wherever you change the file, open a separate lock file that is never replaced, and hold "
+    "fcntl.flock(lock, fcntl.LOCK_EX) from before the read until the write is closed. Write to a temporary "
+    "file and os.replace() it, so that readers need no lock."
+)
 STORE_ID: Final = (
     "Store the id of the request or job under a unique index, in the transaction of its effect, and skip "
     "the effect if the id is there."

@@ -25,6 +25,8 @@ _STATE: Final = re.compile(r"(\w+_)?(status|state|active)|(is|has)_\w+", re.IGNO
 
 def for_stale_read(scene: Scene, read: Touch, change: Touch) -> str:
     """Takes a read that has missed another actor's change."""
+    if read.step.uses_files:
+        return remedies.LOCK_FILE
     if read.step.uses_keys:
         return remedies.IN_ONE_SCRIPT
     own = _touches_of_actor(scene, read)

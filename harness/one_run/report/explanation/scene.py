@@ -76,7 +76,7 @@ class Touch(NamedTuple):
     def describe(self, other: Touch) -> str:
         """What both use, such as `items (name = 'book')` or `the key visits`."""
         if self.step.uses_keys:
-            return f"the key {self.access.name}"
+            return f"the {'file' if self.step.uses_files else 'key'} {self.access.name}"
         named = [
             (column, values) for column, values in self.rows_shared_with(other).items() if column[0] != "#"
         ]

@@ -36,7 +36,7 @@ def whole(step: Step) -> str:
 
 
 def short(step: Step) -> str:
-    if step.uses_keys:
+    if step.uses_keys and not step.uses_files:
         return _LONG_WORD.sub(lambda word: _cut(word[0]), step.text)
     if not step.uses_tables:
         return " ".join(step.text.split()) if step.protocol == "other" else step.text
