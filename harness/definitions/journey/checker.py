@@ -95,7 +95,7 @@ def names_in(history: Sequence[Op], found: SerialAnomaly) -> list[Name]:
     killed. A function would not do, because real processes do not show theirs."""
     if not found.errors:
         return [Name(as_line(found.name))]
-    facts = msgspec.convert(_result(history, "compare")["facts"], Facts)
+    facts = msgspec.convert(_result(history, "compare")["facts"], Facts, str_keys=True)
     overlapping = [span for span in facts.spans if any(map(span.overlaps, facts.spans))]
     held = min(overlapping or facts.spans[-1:], key=lambda span: span.began, default=None)
     where = f" in {facts.requests[held.position].route}" if held else ""

@@ -29,12 +29,10 @@ class FileSteps:
 
     def take(self, member: Member, at: int, use: actions.UseFile) -> None:
         names = [FILES + name for name in use.names]
-        purposes = set(map(purpose_of, names))
-        if purposes.issubset(LEFT_ALONE):
+        if all(purpose_of(name) in LEFT_ALONE for name in names):
             self._world.at(at, member.post, events.Proceed(use.number))
             return
-        is_locking = purposes == {"lock"} and len(names) == 1
-        text = call_text("lock" if is_locking else use.call, names).encode()
+        text = call_text(use.call, names).encode()
         dialogue, origins = self._dialogues[member.pid, use.thread], [Origin(*own) for own in use.origins]
         steps = self._wires.steps.request(dialogue, self._node, FILES, text, use.traceparent, origins, at)
         offer = partial(self._offer, steps, partial(self._answer, member, at, use, dialogue))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -61,7 +62,8 @@ def _stamps(paths: Iterable[str]) -> Iterator[tuple[str, int, int]]:
     for path in paths:
         with suppress(OSError):
             found = os.stat(path)
-            yield path, found.st_mtime_ns, found.st_size
+            if not stat.S_ISDIR(found.st_mode):
+                yield path, found.st_mtime_ns, found.st_size
 
 
 def _is_sqlite(path: Path) -> bool:

@@ -159,7 +159,12 @@ def _checked_names(scene: Scene) -> set[tuple[bool, str]]:
 
 def _after_commit(scene: Scene, write: Step, read: Step) -> Order | None:
     """The order in which the read sees the write. A transaction with a snapshot takes it at its first
-    statement, so that one has to wait."""
+    statement, so that one has to wait. The read of a file must not wait while it has a lock that the write
+    needs."""
+    if read.uses_files:
+        own = [touch for touch in scene.touches if scene.actor(touch.step) == scene.actor(read)]
+        locks = [touch.step for touch in own if touch.step.uses_files and touch.access.use == "lock"]
+        read = next((lock for lock in locks if scene.precedes(lock, read)), read)
     transaction = scene.transactions.get(read, [read])
     is_default = read.store is not None and read.store.has_snapshots
     if is_default or any("REPEATABLE READ" in step.shape.upper() for step in transaction):

@@ -10,7 +10,7 @@ from typing import Final
 
 from stormcellar.harness.statements.accesses import EVERYTHING, Access, Use
 from stormcellar.harness.statements.datastores.base import DataStore, Role
-from stormcellar.harness.statements.datastores.files.names import printable, table_of
+from stormcellar.harness.statements.datastores.files.names import printable, purpose_of, table_of
 from stormcellar.harness.statements.wire import Content, Wire
 
 _USES: Final[dict[str, Sequence[Use]]] = {
@@ -80,7 +80,8 @@ class FileStore(DataStore):
         call, names = _parsed(text)
         if call == "list":
             return [Access("read", EVERYTHING)]
-        return [Access(use, name) for use, name in zip(_USES[call], names, strict=True)]
+        uses = zip(_USES[call], names, strict=True)
+        return [Access("lock" if purpose_of(name) == "lock" else use, name) for use, name in uses]
 
     def timeouts_s(self, text: str) -> list[float]:
         return []
