@@ -18,6 +18,7 @@ from stormcellar.harness.definitions.journey.derivation.deriver import Derived, 
 from stormcellar.harness.definitions.journey.derivation.mentions import login_of
 from stormcellar.harness.definitions.journey.derivation.plays import Play
 from stormcellar.harness.definitions.journey.derivation.usage import Query, Usage
+from stormcellar.harness.definitions.journey.files import without_sessions
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
 from stormcellar.harness.definitions.journey.recording import Stop
 from stormcellar.harness.definitions.journey.stage import Contents, Stage
@@ -96,7 +97,8 @@ class _StagePlayer:
         queries, of_keys = stage.steer(_noted_queries, stage.databases) or ([], [])
         after = stage.read()
         changes = stage.work_among(stage.changes(contents, after))
-        own = [change for change in changes if change.table not in self._recording.survey.bookkeeping]
+        bookkeeping = self._recording.survey.bookkeeping
+        own = [change for change in without_sessions(changes) if change.table not in bookkeeping]
         accesses = [access for query in (*queries, *of_keys) for access in query.accesses]
         keys = [access.name for query in of_keys for access in query.accesses]
         play = Play(request, reply.status, contents, after, own, accesses)
@@ -144,5 +146,9 @@ def _noted_queries(traffic: Traffic, databases: Collection[str]) -> tuple[list[Q
     steps = [step for step in traffic.end_noting() if step.receiver in databases and step.sender != CLIENTS]
     return (
         [Query(step.text, footprint(step).accesses) for step in steps if step.uses_tables],
-        [Query(step.text, footprint(step).accesses) for step in steps if step.uses_keys],
+        [
+            Query(step.text, footprint(step).accesses)
+            for step in steps
+            if step.uses_keys and not step.uses_files
+        ],
     )

@@ -3,7 +3,7 @@ on those that are not compared."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from stormcellar.harness.definitions.journey.files import Fate
@@ -27,7 +27,7 @@ ENTRIES: Final[Mapping[Fate, Entry]] = {
         "Let the application keep its files in the folder {data}.",
     ),
 }
-NOTES: Final[Mapping[str, Collection[Fate]]] = {
+NOTES: Final[Mapping[str, tuple[Fate, ...]]] = {
     "these files were restored, but not compared": ("uncompared",),
     "these files were neither restored nor compared": ("elsewhere", "left alone"),
 }

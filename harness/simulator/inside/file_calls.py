@@ -109,7 +109,7 @@ class _Updated:
         return super().truncate(*arguments)  # type: ignore[misc]
 
 
-class _UpdatedText(_Updated, io.TextIOWrapper):  # type: ignore[misc]
+class _UpdatedText(_Updated, io.TextIOWrapper):
     mode = ""
 
 
