@@ -69,6 +69,27 @@ def test_api(operation):
         connection.execute(apps.Counter.__table__.insert().values(id=1))
     apps.flask.test_client().post("/api", json={"operation": operation})
 """
+SECOND_USER = """
+from box.models import Till
+from django.contrib.auth.models import User
+from django.http import HttpResponse
+from django.urls import path
+
+def join(request):
+    if not User.objects.filter(pk=request.user.pk, is_staff=False).update(is_staff=True):
+        return HttpResponse(status=409)
+    Till.objects.update(cents=Till.objects.get().cents + 5)
+    return HttpResponse(status=204)
+
+urlpatterns = [path("join", join)]
+
+def test_join(client, db, settings):
+    settings.ROOT_URLCONF = __name__
+    Till.objects.create()
+    User.objects.create_user("second")
+    client.force_login(User.objects.create_user("first"))
+    assert client.post("/join").status_code == 204
+"""
 VALUE_OF_PROCESS = """
 import apps, os
 from sqlalchemy import text
@@ -405,6 +426,23 @@ def test_operations_of_one_route_stay_apart() -> None:
     assert "value is 1 instead of 2" in output.partition("ACCEPTED 1: ")[2]
     assert Path("races-accepted.txt").read_text() == "race: counters.value too low in test_api.api > once\n"
     assert "> twice (test_api.py:" in run("python -m pytest --races-db sqlite", 1)
+
+
+def test_second_user_is_derived() -> None:
+    """A user only joins once, so the race needs the other one, whom the test never logs in."""
+    copy("cinema")
+    Path("test_join.py").write_text(SECOND_USER)
+    command = "python -m pytest --ds settings --races-db sqlite --junitxml junit.xml"
+    account = "one request is a copy of the other, with another login"
+    output = run(command, 1)
+    assert f"derived: {account}" in output
+    assert "of 1 pair of 1 writing request" in output
+    assert account in Path("junit.xml").read_text()
+    assert account in Path("runs/races/report.html").read_text()
+
+    output = run(f"{command} --races-accept", 0)
+    assert f"derived: {account}" in output
+    assert "Covered: 1 of 1 pair" in output
 
 
 def test_value_of_process_is_no_race() -> None:

@@ -28,6 +28,7 @@ from stormcellar.harness.races.pairs import (
     pairs_of,
     requests_of,
 )
+from stormcellar.harness.races.ranking import Promise, promise_of
 from stormcellar.harness.races.replay.databases.choice import KINDS, choose
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.races.rerun import Command
@@ -88,6 +89,19 @@ def test_refusal_meets_its_winner() -> None:
         operation("1", "login", "UPDATE users SET n = 1", number=1),
         operation("1", "buy", "SELECT FROM seats", status=409, number=2),
     ) == [("follower", "buy", "buy")]
+
+
+@pytest.mark.parametrize(
+    ("route", "sql", "promise"),
+    [
+        ("buy", "SELECT FROM seats", Promise.REFUSAL),
+        ("buy", "DELETE FROM seats", Promise.ORDINARY),
+        ("count", "SELECT FROM seats", Promise.ORDINARY),
+    ],
+)
+def test_own_refusal_comes_first(route: str, sql: str, promise: Promise) -> None:
+    winner = operation("1", "buy", "SELECT FROM seats", "INSERT INTO seats VALUES (1)")
+    assert promise_of(Pair("follower", winner, operation("1", route, sql, number=1))) is promise
 
 
 @pytest.mark.slow
