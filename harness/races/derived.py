@@ -12,8 +12,8 @@ from stormcellar.harness.definitions.journey.derivation.plays import Play
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
 from stormcellar.harness.definitions.journey.stage import Contents
 from stormcellar.harness.races.operations import Operation
-from stormcellar.harness.races.replay.messages import LOG_IN
-from stormcellar.harness.races.setups import PairSetup, Setups, SoloRun
+from stormcellar.harness.races.replay.messages import CALL, LOG_IN
+from stormcellar.harness.races.setups import USED_UP, PairSetup, Setups, SoloRun
 
 
 def derived_setups(setups: Setups, operation: Operation) -> Iterator[tuple[Derived, PairSetup]]:
@@ -34,6 +34,7 @@ class _ReplayPlayer:
     def __init__(self, setups: Setups, original: SoloRun) -> None:
         self._setups, self._original = setups, original
         self._replay = original.execution.replay
+        self.noun = "call" if self._replay.request.method == CALL else "request"
 
     def play(self, request: RecordedRequest, contents: Contents) -> Play:
         return _as_play(self.run(request, contents), contents)
@@ -41,7 +42,7 @@ class _ReplayPlayer:
     def run(self, request: RecordedRequest, contents: Contents) -> SoloRun:
         operation, replay = self._original.operation, self._replay._replace(request=request)
         solo = self._setups.run_solo(operation, replay, contents)
-        if solo.execution.status in (429, 500):  # its worker may have used up a rate limit or a mock
+        if solo.execution.status in USED_UP:
             self._setups.replays.retire(replay.capture.address)
             solo = self._setups.run_solo(operation, replay, contents)
         return solo

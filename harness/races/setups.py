@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from itertools import zip_longest
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.serial.changes import Change
@@ -44,6 +44,9 @@ from stormcellar.harness.statements.footprints import footprint
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
+
+USED_UP: Final = (429, 500, FAILED)
+"""A request may get these statuses because its worker has used up a rate limit or a mock."""
 
 
 class NotReplayable(Exception):
@@ -300,11 +303,7 @@ class Setups:
             return None  # we do not know which rows went with the host's keys
         contents = self._load(self._database.mixed(_rows_of(ours), _rows_of(theirs), {SESSIONS: "add"}), ours)
         visitor = self.run_solo(guest.operation, Replay(theirs, request, is_guest=True), contents)
-        if visitor.execution.status in (
-            429,
-            500,
-            FAILED,
-        ):  # its worker may have used up a rate limit or a mock
+        if visitor.execution.status in USED_UP:
             self.replays.retire(theirs.address)
             visitor = self.run_solo(guest.operation, visitor.execution.replay, contents)
         if visitor.execution.status == 401:  # its token may have expired since its test

@@ -62,6 +62,8 @@ def derived_journeys(stage: Stage, recording: RecordedJourney) -> list[DerivedJo
 class _StagePlayer:
     """Implements `Player` for the request at one `position`."""
 
+    noun = "request"
+
     def __init__(self, stage: Stage, recording: RecordedJourney, position: int) -> None:
         self._stage, self._recording, self._position = stage, recording, position
         self._stop, self._summary = recording.stops[position], recording.survey.requests[position]

@@ -476,7 +476,8 @@ class JourneyPlanner(Planner):
             )
         if refused := only_refused(requests, self._alone):
             notes.append(f"only refused, so their work was not tested: {_with_statuses(refused)}")
-        if requests and not any(request.may_be_refused for request in requests):
+        has_limit = any(pair.kind == "limit" for pair in self._survey.derived)
+        if requests and not (has_limit or any(request.may_be_refused for request in requests)):
             note = "no request of the journey was seen to be refused, so it may reach no limit"
             falling = ", ".join(self._survey.falling[:3])
             notes.append(f"{note} ({falling})" if falling else note)

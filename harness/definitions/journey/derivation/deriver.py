@@ -52,6 +52,9 @@ class Login(NamedTuple):
 
 
 class Player(Protocol):
+    noun: str
+    """What an account calls the request."""
+
     def play(self, request: RecordedRequest, contents: Contents) -> Play:
         """Restores the contents, and sends the request by itself."""
 
@@ -105,7 +108,7 @@ class _Deriver:
                     return None
                 last, successes = following, successes + 1
             elif request == last.request or self._play(request, last.before).works_like(self._original):
-                account = _account_of_limit(series, successes)
+                account = _account_of_limit(self._player.noun, series, successes)
                 return Derived("limit", series.subject, last.before, last.request, request, account)
             elif (skipped := skipped + 1) == GUESSES_MAX:
                 break
@@ -176,9 +179,10 @@ class _Deriver:
 
     def _pair(self, kind: Kind, subject: str, variant: Variant, contents: Contents) -> Derived:
         relation = "the mirror image" if kind == "mirror" else "a copy"
-        account = f"one request is {relation} of the other, with {variant.words}"
+        noun = self._player.noun
+        account = f"one {noun} is {relation} of the other, with {variant.words}"
         if contents is self._original.after:
-            account = f"the request was first sent once; then {account}"
+            account = f"the {noun} first ran once; then {account}"
         return Derived(kind, subject, contents, self._original.request, variant.request, account)
 
     def _other_logins(self, contents: Contents) -> list[Login]:
@@ -196,9 +200,9 @@ class _Deriver:
         return self._plays[request, id(contents)]
 
 
-def _account_of_limit(series: Series, successes: int) -> str:
+def _account_of_limit(noun: str, series: Series, successes: int) -> str:
     if not successes:
-        return f"one request is a copy of the other, with {series.words}, and no longer works after that one"
+        return f"one {noun} is a copy of the other, with {series.words}, and no longer works after that one"
     times = "once" if successes == 1 else counted(successes, "time")
-    account = f"the request was first sent {times}, which leaves room for only one more"
+    account = f"the {noun} first ran {times}, which leaves room for only one more"
     return f"{account}; each repetition has {series.words}" if series.words else account

@@ -132,9 +132,12 @@ def _for_other_rows(usage: Usage, key: Key, own: Row) -> Iterator[RecordedReques
 
 
 def _single_rows(usage: Usage) -> Iterator[tuple[Key, Row]]:
-    for key in dict.fromkeys(usage.named.values()):
-        if len(rows := usage.found_by(key)) == 1:
-            yield key, rows[0]
+    """The rows that may be replaced. An order only changes together with its line if the request names both,
+    because a function may trust its caller to pass a line of that order."""
+    found = {key: rows[0] for key in usage.named.values() if len(rows := usage.found_by(key)) == 1}
+    for key, own in found.items():
+        if _is_of_login(usage, key) or not any(row.reference_to(key) for row in found.values()):
+            yield key, own
 
 
 def _other_rows(usage: Usage, key: Key, own: Row) -> list[Row]:

@@ -48,7 +48,7 @@ def test_each_derivation_finds_its_race():
     result = run(service(is_locked=False), happy_path, **SEARCH)
     findings = {each.cause.kinds[0]: each for each in (result, *result.others) if each.cause}
     accounts = {
-        "race: products.stock": "request 1 of the journey: the request was first sent 4 times",
+        "race: products.stock": "request 1 of the journey: the request first ran 4 times",
         "race: tills.sales": "with another login and another row of baskets",
         "race: missing row in owners": "mirror image",
     }

@@ -26,6 +26,8 @@ def post(path, user="ann", **body):
 class Club:
     """Implements `Player`."""
 
+    noun = "request"
+
     def __init__(self, path):
         self.db, self.state = sqlite3.connect(path, isolation_level=None), SQLiteState(path)
         self.db.executescript(f"PRAGMA synchronous = OFF; {club.SCHEMA}")
@@ -95,7 +97,7 @@ def test_duplicate_gets_new_keys(player):
     derived = player.derive(post("/add_key", label="ci"))["limit: new label"]
     assert player.column(derived, "keys", "label") == ["ci", "cia"]
     assert (derived.first, derived.second) == (post("/add_key", label="cib"), post("/add_key", label="cic"))
-    assert "first sent 2 times" in derived.account
+    assert "first ran 2 times" in derived.account
 
 
 def test_mirror_image_exchanges_the_login(player):
@@ -139,6 +141,18 @@ def test_actors_must_share_a_row(player):
 
     player.views["/pay"] = pay
     assert not player.derive(post("/pay", basket=1))
+
+
+def test_named_parent_follows_its_row(player):
+    def pay(db, user, body):
+        db.execute("SELECT * FROM owners WHERE name = ?", [body["owner"]]).fetchall()
+        return club.pay(db, body["owner"], body)
+
+    player.views["/pay"] = pay
+    rivals = [
+        derived.second for derived in player.derive(post("/pay", "eve", basket=1, owner="ann")).values()
+    ]
+    assert rivals == [post("/pay", "eve", basket=2, owner="bob")]
 
 
 def test_nested_lists_are_reversed():
