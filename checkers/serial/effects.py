@@ -14,20 +14,20 @@ from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome
 from stormcellar.checkers.serial.findings import Discrepancy, Harm, SerialAnomaly
 from stormcellar.checkers.serial.references import References
 
-FIRST: Final = "first"
-RETRY: Final = "retry"
-"""The value for an effect that its request has repeated after a failure to commit."""
+CERTAIN: Final = "certain"
+DOUBTFUL: Final = "doubtful"
+"""Such an effect, as that of a retry, counts in a serial order, but not in the try."""
 
 
 def repeated_effects(facts: Facts, references: References) -> Iterator[SerialAnomaly]:
     """The effects that the try has more often than any play of any order. Raises `Missing`."""
-    if facts.effects in facts.ignored or not (got := _count(facts, facts.got, (FIRST,))):
+    if facts.effects in facts.ignored or not (got := _count(facts, facts.got, (CERTAIN,))):
         return
 
     def most_in(experiments: list[Experiment]) -> Counter[str]:
         most = Counter[str]()
         for outcome in references.whole_outcomes(*experiments):
-            most |= _count(facts, outcome, (FIRST, RETRY))
+            most |= _count(facts, outcome, (CERTAIN, DOUBTFUL))
         return most
 
     orders = [candidate.experiment for candidate in references.whole]

@@ -124,7 +124,7 @@ class Captures:
             self.missing[id] = reason
             self._unguarded.add(id)
         elif capture is not None:
-            self.found[id] = capture
+            self.found[id] = _as_its_caller_would(capture, self._operations[id])
             self.missing.pop(id, None)
 
     def _why_stopped(self, test: str) -> str:
@@ -157,6 +157,13 @@ class Captures:
             return lack or keys.flaw
         has_rows = capture is not None and capture.rows
         return lack if KEYS in operation.reads | operation.writes and not has_rows else ""
+
+
+def _as_its_caller_would(capture: Capture, operation: Operation) -> Capture:
+    """A function that fails halfway is correct if its caller's transaction then rolls back."""
+    if capture.facts is None or not operation.has_atomic_caller:
+        return capture
+    return capture._replace(facts=capture.facts._replace(atomic=capture.facts.atomic or ("default",)))
 
 
 def _last_error(log: Path) -> str:

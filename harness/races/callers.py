@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from stormcellar.harness.races.code import digest_of
 from stormcellar.harness.races.operations import Operation, Reach, Suite
@@ -30,6 +30,14 @@ def with_callers(suite: Suite, root: Path) -> list[Operation]:
     return [callers.described(operation) for operation in suite.operations]
 
 
+class _Use(NamedTuple):
+    """The fields of an `Operation` that say how its function is used."""
+
+    is_helper: bool
+    callers: str
+    has_atomic_caller: bool = False
+
+
 class Callers:
     def __init__(self, sources: Sources, reaches: set[Reach]) -> None:
         self._sources = sources
@@ -38,36 +46,37 @@ class Callers:
         for reach in sorted(reaches):
             for at, (file, _, name) in enumerate(reach.frames):
                 self._reaches[file, name].append((reach, at))
-        self._words: dict[Frame, tuple[bool, str]] = {}
+        self._uses: dict[Frame, _Use] = {}
 
     def described(self, operation: Operation) -> Operation:
         if operation.function is None:
             return operation
-        if operation.function not in self._words:
-            self._words[operation.function] = self._describe(operation.function)
-        is_helper, callers = self._words[operation.function]
-        signature = digest_of(operation.signature, "helper") if is_helper else operation.signature
-        return replace(operation, is_helper=is_helper, callers=callers, signature=signature)
+        if operation.function not in self._uses:
+            self._uses[operation.function] = self._use_of(operation.function)
+        use = self._uses[operation.function]
+        signature = digest_of(operation.signature, use.is_helper, use.has_atomic_caller)
+        return replace(operation, **use._asdict(), signature=signature)
 
-    def _describe(self, frame: Frame) -> tuple[bool, str]:
+    def _use_of(self, frame: Frame) -> _Use:
         if (function := self._sources.around(frame)) is None:
-            return True, "its source could not be read"
-        if (way := self._open_way(function, set())) is not None:
-            if way:
-                return False, f"reached without a lock from {' > '.join(way)}"
-            return (
-                False,
-                ""
-                if function.is_entry
-                else "called by nothing in the project, and without a lock by its test",
+            return _Use(True, "its source could not be read")
+        if way := self._open_way(function, set()):
+            places = " > ".join(map(_place, way))
+            return _Use(
+                False, f"reached without a lock from {places}", any(map(self._sources.is_atomic, way))
             )
-        places = list(dict.fromkeys(map(_place, self._all_callers(function))))
-        more = f" and {len(places) - CALLERS_MAX} more" if len(places) > CALLERS_MAX else ""
-        if places:
-            return True, f"called by {', '.join(places[:CALLERS_MAX])}{more}"
-        return True, "called by a framework" if function.is_hook else "its test holds a lock"
+        callers = list(dict.fromkeys(self._all_callers(function)))
+        if way is not None:
+            is_entry = function.is_entry or callers
+            return _Use(
+                False, "" if is_entry else "called by nothing in the project, and by its test without a lock"
+            )
+        if not callers:
+            return _Use(True, "called by a framework" if function.is_hook else "its test holds a lock")
+        more = f" and {len(callers) - CALLERS_MAX} more" if len(callers) > CALLERS_MAX else ""
+        return _Use(True, f"called by {', '.join(map(_place, callers[:CALLERS_MAX]))}{more}")
 
-    def _open_way(self, function: Definition, visited: set[Definition]) -> list[str] | None:
+    def _open_way(self, function: Definition, visited: set[Definition]) -> list[Frame] | None:
         """The callers through which it is reached without a lock, from the outside in."""
         if function in visited:
             return None
@@ -87,13 +96,13 @@ class Callers:
                 continue
             is_open = not self._sources.may_lock(caller, reference.frame[1], function)
             if is_open and (way := self._open_way(caller, visited)) is not None:
-                return [*way, _place(reference.frame)]
+                return [*way, reference.frame]
         is_called = function.is_hook or any(self._all_callers(function))
         return (
             None if is_called or (reaches and all(reach.is_under_test_lock for reach, _ in reaches)) else []
         )
 
-    def _seen_way(self, reach: Reach, at: int, visited: set[Definition]) -> list[str] | None:
+    def _seen_way(self, reach: Reach, at: int, visited: set[Definition]) -> list[Frame] | None:
         """Takes a stack on which no lock was seen. The source may still show one that we cannot see."""
         above = reach.frames[:at]
         definitions = [self._sources.around(frame) for frame in reach.frames[: at + 1]]
@@ -101,10 +110,10 @@ class Callers:
             if caller is None or self._sources.may_lock(caller, frame[1], callee, with_row_locks=False):
                 return None
         if reach.is_of_entry:
-            return list(map(_place, above))
+            return list(above)
         outermost = next((each for each in definitions[:at] if each and not each.is_wrapper), None)
         way = self._open_way(outermost, visited) if outermost else None
-        return None if way is None else [*way, *map(_place, above)]
+        return None if way is None else [*way, *above]
 
     def _reaches_of(self, function: Definition) -> Sequence[tuple[Reach, int]]:
         reaches = self._reaches.get((function.file, function.name), ())

@@ -126,6 +126,7 @@ class Operation:
     is_helper: bool = False
     """Whether that function may rely on the lock of its `callers`. See `callers.py`."""
     callers: str = ""
+    has_atomic_caller: bool = False
 
     @property
     def writes(self) -> frozenset[str]:

@@ -26,7 +26,7 @@ _Function = ast.FunctionDef | ast.AsyncFunctionDef
 _SKIPPED_FOLDERS: Final = re.compile(r"\..*|.*-packages|node_modules|__pycache__|migrations|build|dist|docs")
 _ROW_LOCKS: Final = re.compile(r"for[_ ]update", re.IGNORECASE)
 _OTHER_LOCKS: Final = re.compile(
-    r"(?i:(?<![a-z])(red|file|f)?lock(s|ed|ing|f)?(?![a-z])|mutex|semaphore|exclusive|serializable|singleton)"
+    r"(?i:(?<![a-z])(red|file|f)?lock(s|ed|ing|f)?(?![a-z])|mutex|exclusive|serializable|singleton)"
     r"|[a-z]Lock|Lock[A-Z]|QueueOnce|^(rowcount|setnx|nx)$"
 )
 _ENTRY_DECORATORS: Final = re.compile(
@@ -84,6 +84,12 @@ class Definition:
     @property
     def is_wrapper(self) -> bool:
         return self.is_nested and self.node.args.vararg is not None
+
+    def is_given_rows_by(self, caller: Definition) -> bool:
+        """If not, it finds its own work, which its caller cannot have claimed."""
+        parameters = {node.arg for node in ast.walk(self.node.args) if isinstance(node, ast.arg)}
+        is_sibling = self.owner is not None and self.owner is caller.owner
+        return bool(parameters - {"self"} if is_sibling else parameters)
 
 
 class Reference(NamedTuple):
@@ -172,26 +178,39 @@ class Sources:
                 nodes += _code_of(member) if member is not caller.node else ()
         for decorator in caller.owner.decorator_list if caller.owner else ():
             nodes += ast.walk(decorator)
-        return self._has_lock(nodes, {caller, callee}, with_row_locks, DEPTH_MAX)
-
-    def _has_lock(
-        self, nodes: list[ast.AST], visited: set[Definition | None], with_row_locks: bool, depth: int
-    ) -> bool:
-        words = {word for node in nodes if (word := _word_of(node))}
-        row_locks = set(filter(_ROW_LOCKS.search, words))
-        others = words - row_locks - {"skip_locked"}
-        if (
-            (with_row_locks and row_locks)
-            or any(map(_OTHER_LOCKS.search, others))
-            or any(map(_claims, nodes))
-        ):
-            return True
-        for name in sorted(words - _COMMON) if depth else ():
-            for function in [each for each in self._definitions(name) if each not in visited]:
-                visited.add(function)
-                if self._has_lock(_code_of(function.node), visited, with_row_locks, depth - 1):
-                    return True
+        with_claims = callee is None or callee.is_given_rows_by(caller)
+        for code in self._reached(nodes, {caller, callee}, DEPTH_MAX):
+            words = set(map(_word_of, code))
+            row_locks = set(filter(_ROW_LOCKS.search, words))
+            if any(map(_OTHER_LOCKS.search, words - row_locks - {"skip_locked"})):
+                return True
+            if (with_row_locks and row_locks) or (with_claims and any(map(_claims, code))):
+                return True
         return False
+
+    def is_atomic(self, frame: Frame) -> bool:
+        """Whether the line lies within Django's `atomic`, as a decorator or as a block."""
+        if (function := self.around(frame)) is None:
+            return False
+        around: list[ast.AST] = [
+            *function.node.decorator_list,
+            *(function.owner.decorator_list if function.owner else ()),
+        ]
+        for node in ast.walk(function.node):
+            if isinstance(node, ast.With) and node.lineno <= frame[1] <= (node.end_lineno or 0):
+                around += node.items
+        return any(_last_name(node) == "atomic" for each in around for node in ast.walk(each))
+
+    def _reached(
+        self, code: list[ast.AST], visited: set[Definition | None], depth: int
+    ) -> Iterator[list[ast.AST]]:
+        """This code, and that of the functions that it may call."""
+        yield code
+        for name in sorted(set(map(_word_of, code)) - _COMMON) if depth else ():
+            for function in self._definitions(name):
+                if function not in visited:
+                    visited.add(function)
+                    yield from self._reached(_code_of(function.node), visited, depth - 1)
 
     def _definitions(self, name: str) -> list[Definition]:
         return [

@@ -45,7 +45,7 @@ class DirectCall(Call):
         self.context = contextvars.copy_context()
         self._sessions = for_sqlalchemy.PresentSessions()
         self._depths = for_django.depths_of_transactions()
-        self._atomic: set[str] = set()
+        self._atomic = for_django.transactions_of_test()
         self.body = self._arguments.body
         self.error: BaseException | None = None
         """The exception with which its last replay has ended."""
@@ -66,7 +66,7 @@ class DirectCall(Call):
         error = error or _swallowed(result)
         self.request = self.request._replace(target=route.partition(" ")[2])
         self.status = RAISED if error else _status_of(result)
-        if not (is_job or self._is_async):
+        if not is_job:
             self._atomic.update(for_django.atomic_requests())
         self.facts = CallFacts(function, tuple(sorted(self._atomic)), type(error).__name__, self.status)
 
@@ -108,7 +108,7 @@ class DirectCall(Call):
             for_django.leave_async_test()
             self._sessions.enter_scope()
             with ExitStack() as transactions:
-                for alias in atomic:
+                for alias in atomic if for_django.is_in_use() and not self._is_async else ():
                     transactions.enter_context(import_module("django.db.transaction").atomic(alias))
                 return self._function(*arguments, **keywords)
 

@@ -34,8 +34,8 @@ _WRITE: Final = re.compile(r"\s*(INSERT|UPDATE|DELETE)\b", re.IGNORECASE)
 class EffectLog:
     """Hooks the mocks and queues of this process, and must see each of its statements.
 
-    A correct loop may call a mock, fail to commit, and begin again. So a call `is_retry` if the same call was
-    made before such a setback."""
+    A correct loop may call a mock, fail to commit, and begin again. So a call is doubtful if the same call
+    was made before such a setback."""
 
     def __init__(self) -> None:
         self._effects: list[Effect] = []
@@ -85,7 +85,7 @@ class EffectLog:
         if is_retry:
             self._abandoned.remove(call)
         self._tentative.append(call)
-        self._effects.append(call._replace(key=key, is_retry=is_retry))
+        self._effects.append(call._replace(key=key, is_doubtful=is_retry))
 
     def _hook_queue(self, method: str, name_of: Callable[..., object], module: Any) -> None:
         """A task that runs at once and uses the database is judged by its rows, as it may be idempotent."""

@@ -142,6 +142,13 @@ def depths_of_transactions() -> dict[str, int]:
     return {each.alias: len(each.savepoint_ids) for each in databases if each.in_atomic_block}
 
 
+def transactions_of_test() -> set[str]:
+    """The databases in which the test itself has entered `atomic`. Django only tells since version 4.1."""
+    databases = import_module("django.db").connections.all() if is_in_use() else ()
+    blocks = [(each.alias, block) for each in databases for block in getattr(each, "atomic_blocks", ())[-1:]]
+    return {alias for alias, block in blocks if not block._from_testcase}
+
+
 def atomic_requests() -> list[str]:
     """The databases with `ATOMIC_REQUESTS`."""
     databases = import_module("django.db").connections.all() if is_in_use() else ()

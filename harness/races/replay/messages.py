@@ -146,12 +146,12 @@ class Replied(NamedTuple):
 
 class Effect(NamedTuple):
     """A task that was queued, or the call of a mock, whose `end` in the source is a file, a line and a
-    column. `key` is its idempotency key."""
+    column. `key` is its idempotency key. It `is_doubtful` if it may only repeat an earlier attempt."""
 
     name: str
     end: tuple[str, int, int] | None = None
     key: str = ""
-    is_retry: bool = False
+    is_doubtful: bool = False
 
 
 class Ended(NamedTuple):

@@ -26,7 +26,7 @@ _REPEATABLE: Final = """
     ensure assert require raise authenticate calculate compute estimate quote render format build parse
     generate sign now today open close connect disconnect quit login ehlo starttls acquire release wait set
     refresh invalidate clear sync index reindex recalculate debug info warning warn error critical inc incr
-    observe
+    observe write flush
 """
 """The verbs of calls that only read, or whose repetition changes nothing."""
 _ACTING: Final = """

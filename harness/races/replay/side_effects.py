@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.serial.changes import Change
-from stormcellar.checkers.serial.effects import FIRST, RETRY
+from stormcellar.checkers.serial.effects import CERTAIN, DOUBTFUL
 from stormcellar.harness.races.replay.messages import Effect, Ended, Mail
 from stormcellar.harness.races.replay.mock_calls import name_of_effect
 
@@ -50,7 +50,9 @@ class SideEffects:
         numbered = list(enumerate(after.mails, 1))[len(before.mails) :]
         changes = [Change(MAILS, "new", str(number), mail) for number, mail in numbered]
         for number, call in list(enumerate(after.calls, 1))[len(before.calls) :]:
-            changes.append(Change(CALLS, "new", str(number), {call.name: RETRY if call.is_retry else FIRST}))
+            changes.append(
+                Change(CALLS, "new", str(number), {call.name: DOUBTFUL if call.is_doubtful else CERTAIN})
+            )
         return changes
 
     def restore(self, contents: Effects, *, shift_ids: bool | Collection[str] = False) -> None:

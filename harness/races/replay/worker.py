@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import sys
 import threading
@@ -17,7 +16,8 @@ from stormcellar.checkers.serial.statuses import FAILED
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.races.replay import clients, for_django, for_redis, guard, hook, orm_hooks, sessions
 from stormcellar.harness.races.replay.assignments import Assignments
-from stormcellar.harness.races.replay.calls import Call, event_loop
+from stormcellar.harness.races.replay.background import Background
+from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.direct_call import DirectCall
 from stormcellar.harness.races.replay.effect_hooks import EffectLog
 from stormcellar.harness.races.replay.for_sqlalchemy import Replaying
@@ -34,8 +34,6 @@ from stormcellar.harness.races.replay.messages import (
 )
 from stormcellar.harness.simulator.inside.origins import origins
 
-BACKGROUND_S: Final = 1.0
-"""The time that a request's threads and tasks get after its response."""
 _STATES: Final = {
     "1062": "23505",
     "1213": "40P01",
@@ -45,7 +43,6 @@ _STATES: Final = {
 }
 """The SQLSTATEs for the errors of MySQL and SQLite. No hold lasts as long as SQLite waits, so it only reports
 a lock to avoid a deadlock."""
-_POOLS: Final = ("AnyIO worker", "ThreadPoolExecutor", "asyncio_", "Dummy")
 
 
 class Worker:
@@ -61,6 +58,7 @@ class Worker:
         self._sqlalchemy = Replaying()
         self._assignments = Assignments(application_frames)
         self._effects = EffectLog()
+        self._background = Background()
         if for_django.is_in_use():
             for_django.leave_test(site, self._errors.append)
         self._inherited = for_redis.leave_test(self)
@@ -83,6 +81,7 @@ class Worker:
         self._errors.clear()
         self._code.clear()
         self._assignments.clear()
+        self._effects.take()
         self._has_committed = False
         self._call.facts = self._order.facts
         with ExitStack() as stack:
@@ -91,7 +90,7 @@ class Worker:
             if self._order.lists_code:
                 stack.enter_context(self._listing_code())
             try:
-                with _awaiting_background():
+                with self._background.awaited():
                     response = self._respond(self._order.request)
                 self._end(response)
             except Exception as error:
@@ -101,7 +100,10 @@ class Worker:
         code = {(code.co_filename, code.co_qualname) for code in list(self._code.values())}
         error_text = _in_words(self._errors[0]) if self._errors else ""
         mails, refusal = for_django.take_mails(), guard.first_refusal()
-        return Ended(_plain(response), mails, error_text, code, refusal, self._effects.take())
+        effects = self._effects.take()
+        if self._background.has_stragglers:  # an effect may belong to an earlier replay
+            effects = [effect._replace(is_doubtful=True) for effect in effects]
+        return Ended(_plain(response), mails, error_text, code, refusal, effects)
 
     def _end(self, response: Response) -> None:
         """A direct call may leave the commit of any session to its caller."""
@@ -196,18 +198,6 @@ def application_frames() -> tuple[Frame, ...]:
     own = origins()
     outer = origins(parent.gr_frame) if parent and parent.gr_frame else ()
     return own if outer == own else own + outer
-
-
-@contextmanager
-def _awaiting_background() -> Iterator[None]:
-    loop = event_loop()
-    threads, tasks = set(threading.enumerate()), asyncio.all_tasks(loop)
-    yield
-    if new_tasks := asyncio.all_tasks(loop) - tasks:
-        loop.run_until_complete(asyncio.wait(new_tasks, timeout=BACKGROUND_S))
-    for thread in set(threading.enumerate()) - threads:
-        if not thread.name.startswith(_POOLS):
-            thread.join(BACKGROUND_S)
 
 
 def _plain(response: Response) -> Response:

@@ -3,7 +3,7 @@
 import pytest
 
 from stormcellar.checkers.serial.changes import Change
-from stormcellar.checkers.serial.effects import FIRST, RETRY
+from stormcellar.checkers.serial.effects import CERTAIN, DOUBTFUL
 from stormcellar.checkers.serial.facts import Facts, Known, Outcome, Reply, Span
 from stormcellar.checkers.serial.judge import judge
 
@@ -16,11 +16,11 @@ def outcome(requests, effects):
 @pytest.mark.parametrize(
     ("got", "serial", "ignored", "names"),
     [
-        ([FIRST, FIRST], [FIRST], (), ["race: extra call of charge"]),
-        ([FIRST, FIRST], [FIRST], ("effects.charge",), []),
-        ([FIRST], [FIRST, FIRST], (), []),
-        ([FIRST, RETRY], [FIRST], (), []),
-        ([FIRST, FIRST], [FIRST, RETRY], (), []),
+        ([CERTAIN, CERTAIN], [CERTAIN], (), ["race: extra call of charge"]),
+        ([CERTAIN, CERTAIN], [CERTAIN], ("effects.charge",), []),
+        ([CERTAIN], [CERTAIN, CERTAIN], (), []),
+        ([CERTAIN, DOUBTFUL], [CERTAIN], (), []),
+        ([CERTAIN, CERTAIN], [CERTAIN, DOUBTFUL], (), []),
     ],
 )
 def test_only_a_surplus_is_a_race(got, serial, ignored, names):

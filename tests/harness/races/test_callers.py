@@ -68,3 +68,22 @@ def test_stacks_decide_a_conditional_lock(tmp_path):
 
 def test_unseen_lock_still_counts(tmp_path):
     assert described(tmp_path, "def grind():\n    with FileLock(path):\n        silo.take()", False).is_helper
+
+
+def test_claim_needs_a_row(tmp_path):
+    """The command has claimed other work before, but passes nothing on."""
+    source = "def first():\n    return jobs.update(n=1)\ndef second(): ...\ndef main():\n    first()"
+    source += "\n    second()"
+    (tmp_path / "jobs.py").write_text(source)
+    second = str(tmp_path / "jobs.py"), 3, "second"
+    operation = Operation(
+        RequestId("test", "call", "call test+1", 0), "call second", 290, "", function=second
+    )
+    assert not with_callers(Suite(operations=[operation]), tmp_path)[0].is_helper
+
+
+def test_caller_lends_its_transaction(tmp_path):
+    assert described(tmp_path, "@transaction.atomic\ndef grind():\n    silo.take()").has_atomic_caller
+    assert not described(
+        tmp_path, "def grind():\n    with atomic(): log()\n    silo.take()"
+    ).has_atomic_caller
