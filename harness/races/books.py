@@ -6,15 +6,21 @@ can make a write disappear. Whatever no rule shows to be searched counts as not 
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator, Mapping
+from functools import cache
 from typing import Final
 
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.harness.one_run.report.books import Books, Entry, Write
+from stormcellar.harness.races.code import is_own_file
 from stormcellar.harness.races.operations import RequestId, SentWrite
+from stormcellar.harness.races.replay.messages import Frame
 from stormcellar.harness.races.results import PairResult
 from stormcellar.harness.races.senders import Sender
 from stormcellar.harness.races.verdict import SuiteResult
+from stormcellar.harness.statements.helpers import deciding_line
+from stormcellar.harness.statements.step import Origin
 
 SEARCHED: Final = Entry("searched")
 NOT_COMMITTED: Final = Entry("needless", "its request or call commits nothing")
@@ -94,7 +100,17 @@ def _writes(result: SuiteResult) -> Iterator[Write]:
             entry = NOT_COMPLETED
         elif entry is LEFT and result.ends_as_accepted:
             entry = LEFT._replace(remedy="Run the command with --races-accept, and it continues there.")
-        yield from [Write(write.place, write.statement, write.sender, *entry)] * write.times
+        yield from [
+            Write(_place(write.frames, write.statement), write.statement, write.sender, *entry)
+        ] * write.times
+
+
+@cache
+def _place(frames: tuple[Frame, ...], shape: str) -> str:
+    """The project's line that has decided on a statement, or else that of any other application."""
+    own = [frame for frame in frames if is_own_file(frame[0])]
+    line = deciding_line([Origin(*frame) for frame in own or frames], shape)
+    return f"{os.path.relpath(line.file)}:{line.line}" if line else ""
 
 
 def _of_statement(write: SentWrite, ignored: tuple[str, ...]) -> Entry | None:

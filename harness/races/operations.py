@@ -5,7 +5,6 @@ It only watches, so it cannot change a result.
 
 from __future__ import annotations
 
-import os
 import re
 import sys
 import time
@@ -77,10 +76,10 @@ class Sent(NamedTuple):
 
 
 class SentWrite(NamedTuple):
-    """A statement that changes data, which one `sender` has sent several `times` from one `place`. The sender
+    """A statement that changes data, which one `sender` has sent several `times` from these `frames`. The sender
     is the route of its `request`, or else the test, and `who` then says why it belongs to no operation."""
 
-    place: str
+    frames: tuple[Frame, ...]
     statement: str
     tables: frozenset[str]
     times: int
@@ -447,13 +446,7 @@ def _writes_among(statements: Counter[Sent], sender: str) -> Iterator[SentWrite]
         shape, accesses = _read(sql)
         if tables := frozenset(access.name for access in accesses if access.changes):
             is_procedure = EVERYTHING in tables and bool(_CALLS.match(shape))
-            yield SentWrite(_place(frames), shape, tables, times, sender, is_procedure=is_procedure)
-
-
-def _place(frames: tuple[Frame, ...]) -> str:
-    """The innermost line of the project, or else of any other application."""
-    own = [frame for frame in frames if is_own_file(frame[0])]
-    return next((f"{os.path.relpath(file)}:{line}" for file, line, _ in own or frames), "")
+            yield SentWrite(frames, shape, tables, times, sender, is_procedure=is_procedure)
 
 
 def operation_of(id: RequestId, route: str, status: int, statements: list[hook.Statement]) -> Operation:

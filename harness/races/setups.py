@@ -409,7 +409,7 @@ def _flaw(solo: SoloRun) -> str:
     if lost := lost_tables(operation, execution.replay.capture.executed, execution.steps, solo.changes):
         return (
             f"its replay does not change {', '.join(sorted(lost))}, as it did in its test, so a "
-            "session, a file or a background task is probably missing"
+            "session, a file or a background task is probably missing, or a token has expired"
         )
     return ""
 

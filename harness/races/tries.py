@@ -300,5 +300,6 @@ def _play(planned: Try, runner: ScheduleRunner) -> Played:
         played = runner.overlap(planned.position, planned.seen, other)
     if played.executions[0].held is None:
         operation = played.requests[0].operation
-        raise Unsteady(operation, "it sends other statements each time, so it could not be held")
+        reason = "a later replay sent other statements, so it could not be held"
+        raise Unsteady(operation, f"{reason}; perhaps a token of its test has expired")
     return played

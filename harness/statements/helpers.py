@@ -36,6 +36,13 @@ def skip_helpers(steps: Sequence[Step]) -> None:
         step.origin, *step.callers = lines[lines.index(deciding) :]
 
 
+def deciding_line(stack: Sequence[Origin], shape: str) -> Origin | None:
+    """As the origin that `skip_helpers` chooses, for a single statement whose neighbors are not known."""
+    lines = [line for line in stack if not _passes_on(line)] or list(stack[-1:])
+    knowing = [line for line in lines if (source := source_line(line)) and source.knows_statement(shape)]
+    return next(iter(knowing or lines), None)
+
+
 def stack_of(step: Step) -> list[Origin]:
     """The step's line and its callers, from the inside out."""
     return [step.origin, *step.callers] if step.origin else []

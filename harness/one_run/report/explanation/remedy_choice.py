@@ -17,7 +17,6 @@ from stormcellar.harness.one_run.report.explanation.scene import Scene, Touch
 from stormcellar.harness.statements.step import Step
 
 _AGGREGATE: Final = re.compile(r"\b(count|sum|max|min|avg) ?\(", re.IGNORECASE)
-_OF_ONE_ROW: Final = re.compile(r"\b(LIMIT|EXISTS|FETCH FIRST)\b", re.IGNORECASE)
 _OF_LATEST: Final = re.compile(r"\b(DESC|OFFSET)\b", re.IGNORECASE)
 _REFERENCE: Final = re.compile(r"\w+(_id|Id)")
 _STATE: Final = re.compile(r"(\w+_)?(status|state|active)|(is|has)_\w+", re.IGNORECASE)
@@ -68,8 +67,9 @@ def for_second_insert(scene: Scene, check: Touch, insert: Touch) -> str:
 def _is_check_of_equality(check: Touch, insert: Touch) -> bool:
     """Whether it asks if a row with the very values of the insert exists, so that these may only occur once.
 
-    A count, the latest row, or all rows of a parent may allow several. So may a check for a state, because
-    any number of rows may have another state."""
+    A count or the latest row may allow several. So may a check for any row of a parent, because other code
+    may add further ones, such as an order's second payment. And so may a check for a state, because any
+    number of rows may have another state."""
     shape, rows = check.step.shape, check.access.rows
     if not check.access.is_exact or _AGGREGATE.search(shape) or _OF_LATEST.search(shape):
         return False
@@ -78,7 +78,7 @@ def _is_check_of_equality(check: Touch, insert: Touch) -> bool:
     if any(_STATE.fullmatch(column) or values[0] in ("true", "false") for column, values in rows.items()):
         return False
     is_of_parent = len(rows) == 1 and all(map(_REFERENCE.fullmatch, rows))
-    return bool(_OF_ONE_ROW.search(shape)) or not is_of_parent
+    return not is_of_parent
 
 
 def _can_lock(read: Touch, change: Touch, writes: list[Touch]) -> bool:

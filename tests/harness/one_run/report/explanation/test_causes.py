@@ -135,7 +135,7 @@ def test_session_explains_no_deadlock():
     ("check", "result", "is_unique"),
     [
         ("SELECT id FROM t WHERE mail = 'a'", "no rows", True),
-        ("SELECT 1 FROM t WHERE order_id = 1 LIMIT 1", "no rows", True),
+        ("SELECT 1 FROM t WHERE order_id = 1 LIMIT 1", "no rows", False),
         ("SELECT id FROM t WHERE order_id = 1", "no rows", False),
         ('SELECT count(*) AS "count" FROM t WHERE "EventId" = 1', "(0)", False),
         ("SELECT count(*) FROM t WHERE mail = 'a' AND n = 1", "(0)", False),
