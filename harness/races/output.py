@@ -128,7 +128,8 @@ class Output:
             return symptom.function if is_other_operation and symptom.cause else symptom.route
 
         proved, origins = dict.fromkeys(map(caller, alike)), {found.origin for found in alike}
-        seen = {caller(symptom) for symptom in self._unproved() if symptom.origin in origins} - proved.keys()
+        unproved = [each for each in self._result.unproved if not each.is_accepted(self._result.accepted)]
+        seen = {caller(symptom) for symptom in unproved if symptom.origin in origins} - proved.keys()
         parts = [some_of(list(proved)[1:], 2 * NAMED_MAX)]
         if seen:
             parts.append(f"{some_of(sorted(seen), 2 * NAMED_MAX)} (seen, but not proved separately)")
