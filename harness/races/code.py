@@ -3,24 +3,21 @@
 from __future__ import annotations
 
 import ast
-import os
 import re
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
-from functools import cache
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
-import stormcellar
+from stormcellar.harness.races.replay.own_files import is_own_file as is_own_file
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
 REST: Final = "<module>"
 """The unit for all that lies outside of a file's functions."""
-_NOT_OWN: Final = (os.path.dirname(os.__file__) + os.sep, os.path.dirname(stormcellar.__file__) + os.sep, "<")
 _OTHER_STORES: Final = re.compile(
     r"^\s*(?:from|import) ((?:aio|co)redis|pymemcache|pymongo|motor|mongoengine|beanie"
     r"|elasticsearch|peewee|tortoise|pony|databases|psycopg_pool)\b",
@@ -34,11 +31,6 @@ _DRIVERS: Final = re.compile(
 
 def digest_of(*values: object) -> str:
     return sha256(ascii(values).encode()).hexdigest()[:16]
-
-
-@cache
-def is_own_file(file: str) -> bool:
-    return file.endswith(".py") and not (file.startswith(_NOT_OWN) or f"-packages{os.sep}" in file)
 
 
 def unit_of(file: str, function: str) -> str:

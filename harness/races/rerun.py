@@ -178,8 +178,8 @@ class Capturer(Numbering):
         finally:
             rows, self._rows = self._rows, None
             found = rows, caches, self._sources, self._redis.end_request()
-            outcome = call.request, call.route, call.status
-            self._keep(id, Capture(address, *outcome, *found, self._executed, call.facts))
+            capture = Capture(address, call.request, call.route, call.status, *found, self._executed)
+            self._keep(id, capture._replace(facts=call.facts))
 
     def _keep(self, id: RequestId, capture: Capture) -> None:
         if id.is_call and capture.facts is None:

@@ -229,11 +229,10 @@ class Sources:
             if is_certain is not None:
                 line = node.end_lineno or node.lineno
                 caller = file.around(line)
-                is_route = isinstance(parent, ast.Call) and bool(_ROUTERS.fullmatch(_last_name(parent.func)))
+                is_passed = isinstance(parent, ast.Call) and node is not parent.func
+                is_route = is_certain and is_passed and bool(_ROUTERS.fullmatch(_last_name(parent)))
                 frame = file.path, line, caller.name if caller else "the module"
-                yield Reference(
-                    frame, caller, is_certain, is_route and is_certain and node is not parent.func
-                )  # type: ignore[attr-defined]
+                yield Reference(frame, caller, is_certain, is_route)
 
     def _names_in(self, file: _File, function: Definition) -> dict[str, bool]:
         """The bare names by which a file may know a function, and whether each certainly stands for it."""

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from time import sleep
 from types import FrameType
 from typing import Any, Final
 
 LOOKS_MAX: Final = 20
 LOOK_S: Final = 0.001
-_TASKS: Final = {
+_TASKS: Final[dict[str, Callable[[Any], Any]]] = {
     "TestRunner.run_test": lambda names: getattr(names["self"], "_runner_task", None),
     "Runner.run": lambda names: names.get("task"),
     "BaseEventLoop.run_until_complete": lambda names: names.get("future"),

@@ -11,6 +11,7 @@ orm_hooks               sees the changes and the locks that have no statement of
 hook                    sees and holds each statement of Django or SQLAlchemy
 for_django, for_sqlalchemy   what leads each ORM to the private server, and out of the test's transaction
 redis_hook, for_redis   what sees the commands to Redis, and leads them to the private server
+own_files               which files are the project's
 versions                refuses the ORMs that are too old
 first_run               copies the tests' own databases during their ordinary run
 schemas, migrations     give each private database its copy, also in the place of Django's migrations

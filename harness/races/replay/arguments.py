@@ -21,8 +21,8 @@ from typing import Any, Final
 from unittest.mock import NonCallableMock
 from uuid import UUID
 
-from stormcellar.harness.races.code import is_own_file
 from stormcellar.harness.races.replay.instances import Instance, instance_of
+from stormcellar.harness.races.replay.own_files import is_own_file
 
 OBJECTS_MAX: Final = 2_000
 DEPTH_MAX: Final = 6
@@ -135,7 +135,8 @@ class Arguments:
         if attributes is None:
             instance = self._instances.get(id(value))
             return dict(instance.related[0]) if instance and instance.related else {}
-        if not _is_of_framework(type(value)):
+        kind: type = type(value)
+        if not _is_of_framework(kind):
             return attributes
         given = {name: attributes[name] for name in _GIVEN if name in attributes}
         return given | _sent_in(attributes) if "environ" in attributes else given
@@ -227,7 +228,8 @@ def _parts(value: Any) -> list[Any]:
 
 def _attributes(value: Any) -> dict[str, Any] | None:
     """Those of an object that belongs to the call."""
-    if _belongs_to_call(type(value)):
+    kind: type = type(value)
+    if _belongs_to_call(kind):
         with suppress(AttributeError):
             attributes: dict[str, Any] = object.__getattribute__(value, "__dict__")
             return attributes

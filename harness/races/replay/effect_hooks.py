@@ -10,9 +10,9 @@ from itertools import islice
 from types import FrameType
 from typing import Any, Final
 
-from stormcellar.harness.races.code import is_own_file
 from stormcellar.harness.races.replay import hook
 from stormcellar.harness.races.replay.messages import Effect
+from stormcellar.harness.races.replay.own_files import is_own_file
 from stormcellar.harness.statements.drivers.imports import after_import
 
 _MOCKS: Final = ("unittest.mock", "mock.mock")
