@@ -185,7 +185,11 @@ class SuitePhase(Phase[Message]):
 
     def _note_finding(self, found: Finding) -> None:
         result = self._result
-        if result.can_fail(found) and self._needs_proof(found):
+        is_printed = any(
+            (earlier.origin, earlier.names, earlier.harm) == (found.origin, found.names, found.harm)
+            for earlier in self._proved
+        )
+        if result.can_fail(found) and self._needs_proof(found) and not is_printed:
             self._unprinted.append(found)
             self._fails = not result.options.accepts
         self._proved_names.update(map(comparable, found.names))
