@@ -100,9 +100,8 @@ def _writes(result: SuiteResult) -> Iterator[Write]:
             entry = NOT_COMPLETED
         elif entry is LEFT and result.ends_as_accepted:
             entry = LEFT._replace(remedy="Run the command with --races-accept, and it continues there.")
-        yield from [
-            Write(_place(write.frames, write.statement), write.statement, write.sender, *entry)
-        ] * write.times
+        place = _place(write.frames, write.statement)
+        yield from [Write(place, write.statement, write.sender, *entry)] * write.times
 
 
 @cache

@@ -76,8 +76,9 @@ class Sent(NamedTuple):
 
 
 class SentWrite(NamedTuple):
-    """A statement that changes data, which one `sender` has sent several `times` from these `frames`. The sender
-    is the route of its `request`, or else the test, and `who` then says why it belongs to no operation."""
+    """A statement that changes data, which one `sender` has sent several `times` from these `frames`. The
+    sender is the route of its `request`, or else the test, and `who` then says why it belongs to no
+    operation."""
 
     frames: tuple[Frame, ...]
     statement: str

@@ -32,7 +32,8 @@ UNION ALL SELECT name, 'unique index', (SELECT relname::text FROM pg_class WHERE
     regexp_replace(pg_get_indexdef(indexrelid), '^.*? USING | INCLUDE [(][^)]*[)]', '', 'g')
 FROM own JOIN pg_index ON indrelid = own.oid WHERE indisunique
 UNION ALL SELECT name, CASE contype WHEN 'c' THEN 'check' WHEN 'f' THEN 'foreign key' ELSE 'exclusion' END,
-    conname::text, regexp_replace(pg_get_constraintdef(k.oid), '^(CHECK|FOREIGN KEY) | REFERENCES .*', '', 'g')
+    conname::text,
+    regexp_replace(pg_get_constraintdef(k.oid), '^(CHECK|FOREIGN KEY) | REFERENCES .*', '', 'g')
 FROM own JOIN pg_constraint k ON conrelid = own.oid WHERE contype IN ('c', 'f', 'x')
 UNION ALL SELECT name, 'trigger', tgname::text, '' FROM own JOIN pg_trigger ON tgrelid = own.oid
 WHERE NOT tgisinternal AND tgenabled != 'D'"""
