@@ -45,7 +45,7 @@ class Overlap:
         if held is None or held.arrived_ns is None:
             return None
         self._has_overlapped = any(step.sent_ns <= held.arrived_ns for step in _sent_for(other, tried))
-        if self._has_overlapped or self._probe is not None or _only_stores_file(held, tried):
+        if self._has_overlapped or self._probe is not None or _only_stores_files(held, tried):
             return None
         draft = _probing(attempt.draft, position)
         self._probe = Attempt(attempt.part, Rank.LIKELY, (PROBE,), draft, only_observes=True)
@@ -83,14 +83,17 @@ def _sent_for(operation: int | None, tried: Tried) -> Iterator[Step]:
     return (step for step in tried.recording.steps if step.operation in positions and step.sender != CLIENTS)
 
 
-def _only_stores_file(held: Step, tried: Tried) -> bool:
-    """A hold at a file also stops an event loop that otherwise serves many requests at once. That only hides
-    something if the request has read the file which it writes."""
-    if not held.uses_files:
+def _only_stores_files(held: Step, tried: Tried) -> bool:
+    """Whether the hold is only there because of files that its request writes without having read them, such
+    as an upload. It may stop an event loop that otherwise serves many requests at once, but that hides no
+    lost update."""
+    own = [step for step in tried.recording.steps if step.operation == held.operation and step.store]
+    earlier = own[: own.index(held)] if held in own else []
+    if not (held.uses_files or (earlier and all(step.uses_files for step in earlier))):
         return False
-    own = [step for step in tried.recording.steps if step.operation == held.operation and step.uses_files]
-    read = {access.name for step in own if step.shape.startswith("read ") for access in footprint(step).reads}
-    return read.isdisjoint(access.name for step in own for access in footprint(step).writes)
+    prints = [footprint(step) for step in own if step.uses_files]
+    read = {access.name for each in prints for access in each.reads}
+    return read.isdisjoint(access.name for each in prints for access in each.writes if access.changes)
 
 
 def _probing(draft: Draft, position: int) -> Draft:
