@@ -64,10 +64,10 @@ def _judged(facts: Facts, play: Callable[[Experiment], Outcome] | None) -> Judge
     rows = Rows(facts, references)
     replies = Replies(facts, references, rows)
     if facts.crash is not None:
-        nearest = references.nearest(rows.commits.allowed, rows.distance)
+        nearest = rows.nearest(rows.distance)
         findings = list(replies.lasting_errors()) if facts.crash.keeps_failing else rows.of_crash(nearest)
     else:
-        nearest = references.nearest(rows.commits.allowed, replies.distance)
+        nearest = rows.nearest(replies.distance)
         findings = [*_of_overlap(nearest, rows, replies), *repeated_effects(facts, references)]
     if facts.stall is not None and any(finding.kind != "error" for finding in findings):
         paused = next(filter(replies.fits, _paused(facts.stall, references, rows)), None)

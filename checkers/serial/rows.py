@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property, partial
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from stormcellar.checkers.serial import excuses, files
-from stormcellar.checkers.serial.changes import Change, is_of_files
+from stormcellar.checkers.serial.changes import SESSION_FILES, Change, is_of_files
 from stormcellar.checkers.serial.commits import Commits
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
 from stormcellar.checkers.serial.findings import LINES_MAX, Harm, SerialAnomaly, Undecided, about_rows, listed
@@ -76,6 +76,16 @@ class Rows:
         replies = self._references.replies
         statuses = sum(reference.status_of(span) != reply.status for span, reply in replies.items())
         return compared.size, statuses, sum(bool(difference.key) for difference in compared.wrong)
+
+    def nearest(self, distance: Callable[[Reference], tuple[int, ...]]) -> Reference:
+        """The allowed order that explains the try best. A difference in the file of a session counts least,
+        but further plays must still rule out that it is a generated value."""
+
+        def with_sessions(reference: Reference) -> tuple[int, ...]:
+            lesser = self.compare(reference).lesser if self._has_sessions else []
+            return *distance(reference), any(SESSION_FILES in found.tables for found in lesser)
+
+        return self._references.nearest(self.commits.allowed, with_sessions)
 
     def of_race(self, nearest: Reference) -> SerialAnomaly:
         if len(self._facts.spans) == 1:
@@ -242,6 +252,10 @@ class Rows:
         return excuses.of_restart(
             differences, self._facts, self._references.usual_changes, not self._unanswered
         )
+
+    @cached_property
+    def _has_sessions(self) -> bool:
+        return any(change.table == SESSION_FILES for change in self._references.got.changes)
 
     @cached_property
     def _unanswered(self) -> list[Span]:

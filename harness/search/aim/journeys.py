@@ -243,7 +243,9 @@ class JourneyPlanner(Planner):
             self._add_each(look, [*holds.overtaking_jobs(seen), *holds.repeated_jobs(seen)])
             if self._routine is not None:
                 self._add_each(look, self._routine.holds(seen, self._compared))
-        if len(own) == 2 and not any(holds.races(*own)):
+        number = number_of(seen.op)
+        has_file_holds = seen.own and journey_files.share_unseen_file(self._survey, number, number)
+        if len(own) == 2 and not (has_file_holds or any(holds.races(*own))):
             self._add_each(look, [holds.side_by_side(*own)._replace(rank=Rank.LIKELY)])
 
     def _add_pair(self, base: int, between: Sequence[int], first: int, second: int, rank: Rank) -> None:

@@ -17,6 +17,9 @@ from stormcellar.harness.statements.datastores.files.store import FileWire, call
 from stormcellar.harness.statements.step import Dialogue, Origin, Step
 
 CALL_NS: Final = 20 * US
+RELEASE_NS: Final = 1_000 * US
+"""A call is only made after its response. So a held step waits this much longer, until the call that has
+ended the hold has had its effect."""
 
 
 class FileSteps:
@@ -41,8 +44,11 @@ class FileSteps:
 
     def _offer(self, steps: Sequence[Step], answer: partial[None]) -> None:
         gate = self._wires.gate
-        if gate is None or not gate.holds_request(steps, answer):
+        if gate is None or not gate.holds_request(steps, partial(self._release, answer)):
             answer()
+
+    def _release(self, answer: partial[None]) -> None:
+        self._world.at(self._world.now + RELEASE_NS, answer)
 
     def _answer(self, member: Member, at: int, use: actions.UseFile, dialogue: Dialogue) -> None:
         if not member.is_running:
