@@ -54,8 +54,8 @@ def pytest_pyfunc_call(pyfuncitem):
     chaos_run.caller.root = option("--keep") or chaos_run.caller.root
     searches = []
 
-    def watched(*arguments):
-        searches.append(WatchedSearch(*arguments, wanted=option("--until")))
+    def watched(*arguments, **options):
+        searches.append(WatchedSearch(*arguments, wanted=option("--until"), **options))
         return searches[-1]
 
     def measured(*arguments, **options):

@@ -16,6 +16,7 @@ from stormcellar.harness.one_run.report.explanation.text import as_text
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Phase
 from stormcellar.harness.search.suspects import FailedRun
+from stormcellar.harness.search.time_limit import TimeLimit
 from stormcellar.harness.search.player import Player
 
 WIDTH = 1000
@@ -34,8 +35,9 @@ class WatchedSearch(Search[FailedRun, Result]):
         examiner: RecordingExaminer,
         most: int,
         wanted: str,
+        limit: TimeLimit,
     ) -> None:
-        super().__init__(phases, player, examiner, 1 if most == 1 else sys.maxsize)
+        super().__init__(phases, player, examiner, 1 if most == 1 else sys.maxsize, limit=limit)
         self._name_of = examiner.name_of
         self._wanted = wanted
         self._promising: list[FailedRun] = []
