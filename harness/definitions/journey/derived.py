@@ -52,7 +52,7 @@ def derived_journeys(stage: Stage, recording: RecordedJourney) -> list[DerivedJo
         for position, request in enumerate(recording.survey.requests)
         if request.works and request.repeats and not request.lost
     }
-    found = []
+    found: list[DerivedJourney] = []
     for position in sorted(last_alike.values()):
         found += _StagePlayer(stage, recording, position).journeys()
     stage.restore(recording.end)
