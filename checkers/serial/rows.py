@@ -203,7 +203,8 @@ class Rows:
             return left
 
         if wrong and (stall := self._facts.stall) is not None:
-            wrong = keep_only(excuses.beyond_expired_keys(wrong), "expiring", "a key expires meanwhile")
+            left = excuses.beyond_expiring_keys(excuses.beyond_expired_keys(wrong), self._facts)
+            wrong = keep_only(left, "expiring", "a key with a time to live has expired, or is left to expire")
             if stall.is_in_job:
                 left = excuses.beyond_redelivery(wrong, got, self._facts)
                 wrong = keep_only(left, "repeat", "a mail or the attempt of the job is repeated")
