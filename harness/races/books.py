@@ -51,6 +51,9 @@ OF_SENDERS: Final[dict[Sender, Entry]] = {
     "library": Entry(
         "unsearched", "the test calls an installed package, and none of the project's code", CALL_IT
     ),
+    "logging": Entry(
+        "unsearched", "that code is a handler of logging, which replays do not run", "A journey runs it."
+    ),
     "schema": Entry("unsearched", "that call also changes the schema", CALL_IT),
 }
 SERVER_ERROR: Final = Entry(

@@ -26,6 +26,7 @@ from stormcellar.harness.races.replay.messages import CALL, Frame
 from stormcellar.harness.races.replay.redis_hook import KEYS, REDIS
 from stormcellar.harness.races.replay.worker import application_frames
 from stormcellar.harness.races.senders import Sender, is_test_code
+from stormcellar.harness.races.stacks import is_logging
 from stormcellar.harness.simulator.inside.origins import FRAMES_MAX
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
 from stormcellar.harness.statements.commits import only_appends
@@ -410,6 +411,9 @@ class Observer(Numbering):
             self._has_test_lock |= is_locking
             return False
         sent = Sent(sql, frames or application_frames())
+        if self.test and not sql.text.startswith("SELECT") and is_logging():
+            self._of_tests[self.test, "logging"][sent] += 1
+            return False
         if call is not None:
             statements = self._statements_of(call)
             statements.by_sender[sender][sent] += 1

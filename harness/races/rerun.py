@@ -36,6 +36,7 @@ from stormcellar.harness.races.replay.messages import Capture, Executed, Site
 from stormcellar.harness.races.replay.migrations import fill_existing, reuse_migrations
 from stormcellar.harness.races.replay.schemas import Schemas
 from stormcellar.harness.races.senders import place_of_call
+from stormcellar.harness.races.stacks import is_logging
 
 BEGUN: Final = None
 """The key of the journal's entries that name a test as it begins."""
@@ -251,7 +252,7 @@ class Capturer(Numbering):
             elif self._open and self._rows:
                 self._close_call()
             yield
-        if self._rows is not None and not statement.shape.upper().startswith("SELECT"):
+        if self._rows is not None and not (statement.shape.upper().startswith("SELECT") or is_logging()):
             outcome = statement.row_count == 0, statement.leaves_transaction_open
             self._executed.append(
                 Executed(id(statement.connection), statement.store.protocol, statement.template, *outcome)

@@ -25,7 +25,9 @@ from stormcellar.harness.races.replay.messages import CALL, Frame
 from stormcellar.harness.races.stacks import LOOK_S, LOOKS_MAX, logical_stack, present_job, stack_of
 from stormcellar.harness.simulator.inside.origins import is_application, waiting_frames
 
-Sender = Literal["set-up", "background", "aside", "generator", "saving", "client", "library", "schema"]
+Sender = Literal[
+    "set-up", "background", "aside", "generator", "saving", "client", "library", "schema", "logging"
+]
 """Who sends a statement that belongs to no operation. `books.py` has the words for each."""
 CallKind = Literal["view", "task", "command", "function"]
 Role = Literal["set-up", "test", "project", "package", "passing", "framework"]

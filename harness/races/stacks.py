@@ -33,6 +33,11 @@ def stack_of(innermost: FrameType | None) -> list[FrameType]:
     return frames
 
 
+def is_logging() -> bool:
+    """Whether a handler of `logging` is running. Replays run none, because many send mails or reports."""
+    return any(frame.f_code.co_qualname == "Logger.callHandlers" for frame in stack_of(sys._getframe()))
+
+
 def logical_stack(thread: int, own: list[FrameType]) -> list[FrameType]:
     """The stack of a thread, continued with the task for which it waits. `own` is the present one's."""
     is_own = thread == threading.get_ident()

@@ -15,16 +15,20 @@ from stormcellar.harness.definitions.journey.messages import Response
 PAYLOAD_BYTES_MAX: Final = 1 << 16
 _SIGNED: Final = re.compile(r"(?P<is_compressed>\.)?(?P<payload>[\w+/=-]+)[.:]")
 """How Django, Flask and Starlette sign a cookie: JSON in base64, and then a time and the signature."""
+_TOKEN: Final = re.compile(r"[A-Za-z0-9]{26,}")
 _MARKUP: Final = re.compile(r"<(script|style)\b.*?</\1>|<[^>]*>", re.DOTALL | re.IGNORECASE)
 
 
 def cookies_of(response: Response) -> str:
-    """The cookies that it sets, as a JSON object, or an empty text if there are none."""
+    """The cookies that it sets, as a JSON object, or an empty text if there are none. A token such as the id
+    of a session tells the user nothing, so renewing it does not make a reply say something else."""
     cookies = {}
     for header, text in response.headers:
         if header.lower() == "set-cookie":
             name, _, value = text.partition(";")[0].partition("=")
-            cookies[name.strip()] = _readable(unquote(value.strip().strip('"')))
+            content = _readable(unquote(value.strip().strip('"')))
+            if not (isinstance(content, str) and _TOKEN.fullmatch(content)):
+                cookies[name.strip()] = content
     return json.dumps(cookies, sort_keys=True) if cookies else ""
 
 

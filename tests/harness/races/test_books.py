@@ -2,6 +2,7 @@
 
 import asyncio
 import importlib.util
+import logging
 import random
 import re
 import threading
@@ -203,3 +204,14 @@ def test_awaited_thread_is_not_searched(tmp_path, observer, shop):
     assert [write.reason for write in coverage.books.writes] == ["", *[books.OF_SENDERS["aside"].reason] * 2]
     assert coverage.is_partial
     assert coverage.tally() == {"writes (1 searched, 0 need no try, 2 not searched)": 3}
+
+
+def test_logging_is_not_replayed(tmp_path, observer, shop):
+    logger, handler = logging.Logger("shop"), logging.Handler()
+    handler.emit = lambda record: shop.view0()
+    logger.addHandler(handler)
+    shop.app.before_request(lambda: logger.error("a request"))
+    shop.app.test_client().post("/1")
+    suite = observer.finish()
+    assert [operation.writes for operation in suite.operations] == [{"orders"}]
+    assert states(tmp_path, suite, OUTCOMES[0]) == ["searched", "unsearched", "unsearched"]

@@ -20,6 +20,11 @@ def test_flash_message_is_read(sign, message):
     assert json.loads(cookies_of(Response(302, headers, b""))) == {"flash": [message], "id": "a.b c"}
 
 
+def test_renewed_session_is_no_message():
+    headers = (("Set-Cookie", "sessionid=x0dkq8w1m2n3b4v5c6z7l8k9j0h1g2f3; HttpOnly"),)
+    assert cookies_of(Response(200, headers, b"")) == ""
+
+
 def test_page_loses_its_markup():
     assert (
         visible_text('<p class="a"> Saved </p><script>x = "<b>"</script><input value="7">Bye') == "Saved\nBye"
