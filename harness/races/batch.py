@@ -151,9 +151,10 @@ class Captures:
         return f"{id.test} did not send it with the same result on the private {self.site.database.title}"
 
     def _flaw_of_redis(self, operation: Operation, capture: Capture | None) -> str:
-        """Without a private Redis, a request only works if its cache could move into memory."""
+        """Without a private Redis, a request only works if it has rows, and if its keys are in fakeredis
+        or in a cache that could move into memory."""
         keys, lack = capture and capture.keys, self.site.redis.lack
-        if keys and keys.are_used:
+        if keys and keys.are_used and keys.are_shared:
             return lack or keys.flaw
         has_rows = capture is not None and capture.rows
         return lack if KEYS in operation.reads | operation.writes and not has_rows else ""

@@ -16,6 +16,7 @@ from stormcellar.harness.one_run.report.books import Books, Entry, Write
 from stormcellar.harness.races.code import is_own_file
 from stormcellar.harness.races.operations import RequestId, SentWrite
 from stormcellar.harness.races.replay.messages import Frame
+from stormcellar.harness.races.replay.redis_hook import KEYS
 from stormcellar.harness.races.results import PairResult
 from stormcellar.harness.races.senders import Sender
 from stormcellar.harness.races.verdict import SuiteResult
@@ -69,6 +70,9 @@ PROCEDURE: Final = Entry(
     "a request cannot be held inside a stored procedure",
     "Check by hand that the procedure locks the rows that it reads.",
 )
+IN_FAKE_REDIS: Final = Entry(
+    "unsearched", "replays can only share a fakeredis through a real server", "Install redis-server."
+)
 SESSION: Final = Entry(
     "unsearched", "sessions are not compared", "Keep what must not be lost in a table of its own."
 )
@@ -82,7 +86,7 @@ LEFT: Final = Entry(
 NOT_COMPLETED: Final = Entry(
     "unsearched", "the search could not be completed", "Remove the reason that the command has printed."
 )
-OUTSIDE_THE_PAIRS: Final = (*OF_SENDERS.values(), SERVER_ERROR, CONCURRENT, PROCEDURE)
+OUTSIDE_THE_PAIRS: Final = (*OF_SENDERS.values(), SERVER_ERROR, CONCURRENT, PROCEDURE, IN_FAKE_REDIS)
 """The reasons that no other line of the output gives."""
 
 
@@ -138,6 +142,8 @@ def _of_request(write: SentWrite, alone: Mapping[RequestId, PairResult], postpon
         return LEFT
     if own.gaps:
         return Entry("unsearched", next(iter(own.gaps.values())), "Remove that cause, or write a journey.")
+    if KEYS in write.tables and not own.shares_keys:
+        return IN_FAKE_REDIS
     if (fate := own.fate(postponed)) == "needless":
         return NOT_COMMITTED
     if own.has_overlapped and own.unheld.isdisjoint(write.tables):

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from stormcellar.checkers.serial.findings import Judged, Undecided
 from stormcellar.harness.races.causes import Blamed, Played
+from stormcellar.harness.races.replay.private_redis import NOT_INSTALLED
 from stormcellar.harness.races.results import Finding, Message, PairResult, Proof, Symptom
 from stormcellar.harness.races.schedules import ScheduleRunner
 
@@ -52,7 +53,13 @@ class Prover:
             advice = f"; to compare the rest, add --races-ignore {','.join(answer.ignore)}"
             raise NotJudged(answer.reason + (advice if answer.ignore else ""))
         result.uncompared.update(answer.uncompared)
-        return [blamed.explained() for blamed in self._blamed(answer, played)]
+        found = [blamed.explained() for blamed in self._blamed(answer, played)]
+        races = [finding for finding in found if finding.kind == "race"]
+        if races and not any(solo.shares_keys for solo in played.requests):
+            raise NotJudged(
+                f"a lock in its fakeredis might prevent a race ({races[0].difference}); {NOT_INSTALLED}"
+            )
+        return found
 
     def _blamed(self, answer: Judged, played: Played) -> list[Blamed]:
         found = [Blamed(finding, played) for finding in answer.findings]

@@ -194,6 +194,8 @@ class PairResult(Struct):
     """The place of each try that is still to be made."""
     unheld: set[str] = field(default_factory=set)
     """The tables before whose writes any of them holds a request."""
+    shares_keys: bool = True
+    """Is false if a fakeredis of its requests could not be searched."""
     has_overlapped: bool = False
     """Whether it has had a try other than a crash."""
     has_new: bool = False

@@ -32,7 +32,7 @@ from stormcellar.harness.races.replay.databases.base import (
 )
 from stormcellar.harness.races.replay.messages import Capture, Site
 from stormcellar.harness.races.replay.private_redis import Keys, is_expiring, is_of_redis
-from stormcellar.harness.races.replay.redis_hook import REDIS
+from stormcellar.harness.races.replay.redis_hook import KEYS, REDIS
 from stormcellar.harness.races.replay.replays import Execution, Replay, Replays
 from stormcellar.harness.races.replay.side_effects import Effects
 from stormcellar.harness.races.several_databases import Parts, ReplayDatabases
@@ -105,6 +105,11 @@ class SoloRun:
     @property
     def changes_rows(self) -> bool:
         return not all(map(is_of_redis, self.changes))
+
+    @property
+    def shares_keys(self) -> bool:
+        keys = self.execution.replay.capture.keys
+        return keys is None or keys.are_shared
 
     def without_expiring_keys(self) -> SoloRun:
         kept = [change for change in self.changes if not is_expiring(change)]
@@ -406,7 +411,10 @@ def _flaw(solo: SoloRun) -> str:
         error = f" ({execution.ended.error})" if execution.ended.error else ""
         usual = status_words(operation.status)
         return f"its replay got {status_words(execution.status)} instead of {usual}{error}"
-    if lost := lost_tables(operation, execution.replay.capture.executed, execution.steps, solo.changes):
+    lost = lost_tables(operation, execution.replay.capture.executed, execution.steps, solo.changes)
+    if not solo.shares_keys:
+        lost.discard(KEYS)
+    if lost:
         return (
             f"its replay does not change {', '.join(sorted(lost))}, as it did in its test, so a "
             "session, a file or a background task is probably missing, or a token has expired"

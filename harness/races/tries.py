@@ -205,6 +205,7 @@ class PairSearch:
         test only shows its path on other rows."""
         pair = self.pair
         one, two = (self._setups.at_home(operation).host for operation in (pair.first, pair.second))
+        self.result.shares_keys = one.shares_keys and two.shares_keys
         is_begun = self.result.done or self.result.again
         is_refused = pair.kind == "follower" and not two.commits
         if not (one.commits or two.commits):

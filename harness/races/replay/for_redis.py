@@ -106,9 +106,11 @@ class RedisRedirection:
         if self._is_copying:
             return False
         _connections.add(connection)
-        if self._found is not None:
-            self._found = self._found._replace(are_used=True)
-        if (server := _fake_server(connection)) is not None and id(server) not in self._fakes:
+        server = _fake_server(connection)
+        if (found := self._found) is not None:
+            needs_server = server is None or (found.are_used and found.are_shared)
+            self._found = found._replace(are_used=True, are_shared=needs_server or not self._redis.lack)
+        if server is not None and id(server) not in self._fakes:
             self._fakes[id(server)] = server
             self._copy(server)
         return True
@@ -149,7 +151,7 @@ class RedisRedirection:
         return opened
 
 
-def leave_test(tap: Tap) -> list[object]:
+def leave_test(tap: Tap, redis: PrivateRedis) -> list[object]:
     """Prepares a worker. Its connections begin anew, and those of fakeredis become real ones, so that all
     workers share their locks. Returns the test's sockets, which must be kept from being finalized."""
     _Socket.tap = tap
@@ -159,7 +161,8 @@ def leave_test(tap: Tap) -> list[object]:
         for name in ("_sock", "_reader", "_writer"):
             if hasattr(connection, name):
                 setattr(connection, name, None)
-    after_import("fakeredis", lambda _: _make_fakes_real())
+    if not redis.lack:
+        after_import("fakeredis", lambda _: _make_fakes_real())
     return inherited
 
 

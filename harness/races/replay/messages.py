@@ -55,10 +55,12 @@ class Site(NamedTuple):
 
 class FoundKeys(NamedTuple):
     """The keys of Redis that a request has found, as the `commands` that make them. `flaw` says why they are
-    incomplete."""
+    incomplete. They `are_shared` between its replays unless it only uses fakeredis, and there is no private
+    server to take its place."""
 
     commands: Commands = ()
     are_used: bool = False
+    are_shared: bool = True
     flaw: str = ""
 
 

@@ -61,7 +61,7 @@ class Worker:
         self._background = Background()
         if for_django.is_in_use():
             for_django.leave_test(site, self._errors.append)
-        self._inherited = for_redis.leave_test(self)
+        self._inherited = for_redis.leave_test(self, site.redis)
         clients.watch(clients.Watcher())
         orm_hooks.listen(None)
         hook.listen(self._listen)

@@ -51,3 +51,17 @@ def test_earlier_race_needs_its_tries(tmp_path, left, exit_code):
     next(iter(later.results.values())).left = left
     update_ledger(ledger, later)
     assert later.exit_code == exit_code
+
+
+def test_race_beside_fakeredis_cannot_pass(tmp_path, monkeypatch):
+    """Without a server, the replays do not share the locks that it may hold."""
+    race = SimpleNamespace(kind="race", difference="seats is 9 instead of 8")
+    blamed = SimpleNamespace(symptom=race, explained=lambda: race)
+    monkeypatch.setattr(Prover, "_blamed", lambda *arguments: [blamed])
+    result, overlap = result_of_views(tmp_path, TRIED), played()
+    overlap.requests[0].shares_keys = False
+    with pytest.raises(NotJudged, match="install redis-server"):
+        Prover(lambda _: True, False).symptoms(
+            runner(Judged(), Judged()), overlap, *result.results.values(), "try"
+        )
+    assert result.exit_code == 5
