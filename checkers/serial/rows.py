@@ -250,9 +250,9 @@ class Rows:
         return Compared(wrong, [*compared.lesser, lesser], compared.renaming)
 
     def _of_restart(self, differences: Sequence[Difference]) -> list[Difference]:
-        return excuses.of_restart(
-            differences, self._facts, self._references.usual_changes, not self._unanswered
-        )
+        assert self._facts.crash is not None
+        is_in_job = not self._unanswered and self._facts.crash.cause != "failed start"
+        return excuses.of_restart(differences, self._facts, self._references.usual_changes, is_in_job)
 
     @cached_property
     def _has_sessions(self) -> bool:

@@ -230,6 +230,7 @@ ATTRIBUTES = {
         "Flight": "harness.races.replay.replays:Execution",
         "HOLD_MAX_S": "harness.races.schedules",
     },
+    "harness.races.replay.worker": {"BACKGROUND_S": "harness.races.replay.background"},
     "harness.races.results": {
         "Found": "harness.races.results:Finding",
         "Searched": "harness.races.results:PairResult",

@@ -33,6 +33,9 @@ from stormcellar.harness.races.replay.messages import (
     Site,
 )
 from stormcellar.harness.simulator.inside.origins import origins
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 _STATES: Final = {
     "1062": "23505",
