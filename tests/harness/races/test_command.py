@@ -216,7 +216,7 @@ def add():
     execute("UPDATE seats SET free = free + 1")
     return {"free": execute("SELECT free FROM seats")}
 
-@pytest.mark.parametrize("free", [9, 8, 1])
+@pytest.mark.parametrize("free", [99, 8, 1])
 def test_book(free):
     execute("DROP TABLE IF EXISTS seats")
     execute("CREATE TABLE seats (id int PRIMARY KEY, free int)")
@@ -492,7 +492,8 @@ def test_edits_end_earlier_results() -> None:
 
 
 def test_lookalike_at_limit_is_tried() -> None:
-    """`/add` is correct, although it answers with a newer value if it is held before its read."""
+    """The first test has too many seats to be repeated up to its limit. `/add` is correct, although it
+    answers with a newer value if it is held before its read."""
     copy("counters")
     Path("test_seats.py").write_text(LAST_SEAT)
     output = run("python -m pytest --races-db sqlite", 1)
