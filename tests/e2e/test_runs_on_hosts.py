@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -151,14 +152,9 @@ def test_other_hosts_cannot_reach_database(standing: Lab, tmp_path: Path) -> Non
     words = ("--lab", standing.name, "--nodes", "n1,n2", "--system", "etcd", "--faults", "none")
     with Running(tmp_path, *NETNS, *words, "--time-limit", "600", "--heal-after", str(SILENCE_S)) as running:
         running.recorded(50)
-        assert {
-            (host, port): connects(standing, host, port) for host in ("n2", "n3") for port in (2379, 2380)
-        } == {
-            ("n2", 2379): True,
-            ("n2", 2380): True,
-            ("n3", 2379): False,
-            ("n3", 2380): False,
-        }
+        for port in (2379, 2380):
+            eventually(partial(connects, standing, "n2", port), every_s=ASK_S)
+            assert not connects(standing, "n3", port)
         running.send(signal.SIGKILL)
         running.ended()
     eventually(lambda: "STORMCELLAR" not in on(standing, "n1", "iptables-save"), every_s=ASK_S)
