@@ -248,7 +248,7 @@ class Replies:
         old_rows = [change for change in self._references.got.changes if change.kind == "changed"]
         if _is_lost_token(mismatch, old_rows):
             return False
-        if _names_column(mismatch, old_rows):
+        if _names_column(mismatch, old_rows) or _shows_document(body, mismatch, self._references.got.changes):
             return True
         if not (orders := self._orders_with_value(span, mismatch, nearest)):
             return False
@@ -349,6 +349,20 @@ def _names_column(mismatch: Mismatch, rows: Sequence[Change]) -> bool:
             holds_value = has_written(row, column) and _is_among(value, mismatch)
             if member == plain_name(column) or (is_alike and holds_value):
                 return True
+    return False
+
+
+def _shows_document(body: Value, mismatch: Mismatch, rows: Sequence[Change]) -> bool:
+    """Whether it lies within an object of JSON that a column of these rows now holds as a whole."""
+    documents = [
+        opened(value) for row in rows if row.kind != "gone" for value in row.values.values() if value
+    ]
+    for member in mismatch.path[2:]:
+        if not isinstance(body, dict):
+            return False
+        if body in documents:
+            return True
+        body = opened(body.get(member))
     return False
 
 

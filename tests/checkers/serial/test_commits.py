@@ -3,12 +3,16 @@
 import json
 import random
 import string
+from types import SimpleNamespace
 
 import pytest
 
+from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Habits
 from stormcellar.checkers.serial.findings import Harm
 from stormcellar.checkers.serial.judge import judge
+from stormcellar.checkers.serial.pieces import opened
+from stormcellar.checkers.serial.replies import _shows_document
 from tests.support.model_service import LOCK, ModelService, failures, lesser
 from tests.support.seeds import seeds
 
@@ -193,3 +197,13 @@ def test_counter_is_read_back(member, allows_newer, is_stored, fails):
         return 200, json.dumps({member: stock(db)})
 
     assert bool(failures(service(count, allows_newer_values=allows_newer).race(1))) == fails
+
+
+@pytest.mark.parametrize(
+    ("stored", "was_true"), [('{"size": 2, "theme": "dark"}', True), ('{"size": 2}', False)]
+)
+def test_document_is_read_back(stored, was_true):
+    body = opened('{"result": {"theme": "dark", "size": 2}}')
+    mismatch = SimpleNamespace(path=("", "body", "result", "theme"))
+    row = Change("settings", "changed", "id = 1", {"document": stored}, {"document": "{}"})
+    assert _shows_document(body, mismatch, [row]) == was_true
