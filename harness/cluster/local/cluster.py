@@ -179,7 +179,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         await self._running_database.prepare_all(
             lambda node: self._prepare(self._places[node.name].own), self._start, self.sleep
         )
-        self._unused = UnusedServers(self.database, [it.own for it in self._places.values()], self._logs)
+        self._unused = UnusedServers(
+            self.database, [place.own for place in self._places.values()], self._logs
+        )
         await self._unused.begin(self._processes)
 
     async def _start_first(self, nodes: tuple[str, ...]) -> None:

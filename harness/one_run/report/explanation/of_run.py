@@ -111,7 +111,10 @@ def _trail(recording: Recording, check: OpPair | None) -> tuple[Trail, set[Step]
     lines = check.assertion.lines
     of_source = words_of(" ".join(line for line in lines if not line.startswith("E")))
     trail = trail_of(scene, (_values(check) | words_of(" ".join(lines))) - of_source)
-    return trail, {step for it in trail.touches for step in scene.transactions.get(it.step, [it.step])}
+    steps: set[Step] = set()
+    for touch in trail.touches:
+        steps.update(scene.transactions.get(touch.step, [touch.step]))
+    return trail, steps
 
 
 def is_users(op: Op, verdict: Verdict) -> bool:

@@ -284,7 +284,9 @@ def _is_handled(scene: Scene, failed: Touch) -> bool:
         return False
     touches = scene.by_name[failed.step.receiver, failed.access.name]
     later = [
-        it.step for it in touches if it.step.operation == operation and scene.precedes(failed.step, it.step)
+        touch.step
+        for touch in touches
+        if touch.step.operation == operation and scene.precedes(failed.step, touch.step)
     ]
     return any(not step.has_failed for step in later) or any(
         (it.operation, it.sender, it.protocol) == (operation, CLIENTS, "http") and it.result[:1] in [*"234"]

@@ -101,7 +101,9 @@ def _missed_change(scene: Scene, read: Touch, write: Touch, values: Collection[s
     ]
     for change in _preferred(missed, values):
         before = [
-            it for it in scene.steps if _party(it) == _party(change.step) and scene.precedes(it, write.step)
+            step
+            for step in scene.steps
+            if _party(step) == _party(change.step) and scene.precedes(step, write.step)
         ]
         if any(step.operation is not None or _is_work(step, values) for step in before):
             return change
