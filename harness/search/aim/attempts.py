@@ -16,11 +16,13 @@ PARTS: Final[tuple[Part, ...]] = get_args(Part)
 
 
 class Rank(IntEnum):
-    """The order of the aimed tries, from what finds most for its cost."""
+    """The order of the aimed tries, from what finds most for its cost. The first tries of each kind of fault
+    may come before their rank."""
 
     FIRST_LOOK = 0
     LIKELY = 1
-    """Twins, jobs that overtake their request, and the failures of steps with a lasting effect."""
+    """Twins, jobs that overtake their request, the failures of steps with a lasting effect, and the
+    crashes after one that has left a lock."""
     DELIVERY = 2
     """The loss of a job on its way to the worker. Many brokers allow that, which would hide the application's
     own bugs if it came first."""
@@ -88,6 +90,8 @@ class Attempt(NamedTuple):
     any get a second one."""
     fault: FaultKind | None = None
     site: CrashSite | None = None
+    prepares: FaultKind | None = None
+    """The kind of fault that can only be planned after such an attempt."""
 
     @property
     def digest(self) -> str:

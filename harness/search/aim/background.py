@@ -90,4 +90,5 @@ class BackgroundTries:
         fault: FaultKind,
         site: CrashSite | None = None,
     ) -> None:
-        self._planner.add(Attempt(part, Rank.BACKGROUND, subject, draft, subject, fault=fault, site=site))
+        attempt = Attempt(part, Rank.BACKGROUND, subject, draft, subject, fault=fault, site=site)
+        self._planner.add(attempt._replace(prepares=FaultKind.SECOND_CRASH if site else None))

@@ -71,8 +71,6 @@ class DatabasePlanner(Planner):
         self._calm: Counter[str] = Counter()
         """The steps of a run without a fault."""
         self._missed: set[str] = set()
-        self._revealing: set[str] = set()
-        """The digests of the attempts that have shown a new step."""
 
     @classmethod
     def of(cls, workload: Workload, plan: Plan, allowed: Allowed) -> Self | None:
@@ -115,7 +113,7 @@ class DatabasePlanner(Planner):
             if aim.failure == WATCH:
                 self._fail(step, aim.after, times)
             elif step not in self._occasions and aim.after in OCCASIONS:
-                self._revealing.add(task.digest)
+                self.leading.add(task.digest)
                 self._fail(step, str(aim), times)
 
     def add_last_attempts(self) -> None:
@@ -129,8 +127,8 @@ class DatabasePlanner(Planner):
         """The next command only learns of a step by playing the attempt that has shown it."""
         if not self.is_ready:
             return ()
-        missed = {MISSED + digest for digest in self._missed - self._revealing}
-        return (self.covered - self._revealing) | missed
+        missed = {MISSED + digest for digest in self._missed - self.leading}
+        return (self.covered - self.leading) | missed
 
     def notes(self) -> list[str]:
         steps = counted(len(self._occasions), "kind")

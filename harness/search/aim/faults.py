@@ -82,12 +82,16 @@ class FaultPlanner:
     def follow_up(self, task: Look | Attempt, tried: Tried) -> None:
         if self._reach.has_rules:
             self._second_faults.note(task, tried)
-        if isinstance(task, Attempt):
-            self._starts.follow_up(task, tried)
-            self._stalls.follow_up(task, tried)
-            self._background.interrupt_again(task, tried)
-            if self._reach.is_simulated:
-                self._leftovers.follow_up(task, tried)
+        if isinstance(task, Look):
+            return
+        planned = len(self._planner.attempts)
+        self._starts.follow_up(task, tried)
+        self._stalls.follow_up(task, tried)
+        self._background.interrupt_again(task, tried)
+        if self._reach.is_simulated:
+            self._leftovers.follow_up(task, tried)
+        if len(self._planner.attempts) > planned:
+            self._planner.leading.add(task.digest)
 
     def excuse(self, task: Look | Attempt, tried: Tried) -> str:
         """A program may exit once it notices that its start has failed, because production restarts it. In a

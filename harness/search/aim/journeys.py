@@ -208,9 +208,10 @@ class JourneyPlanner(Planner):
         for node in self._workload.parts.programs:
             draft = one_by_one([_restore(len(self._survey.requests) + 1)], 0)
             draft.restart(node)
-            restart = Attempt("steps", Rank.LONG_HOLD, ("restart", node), draft, ("restart", node))
-            self.add(restart._replace(fault=FaultKind.CRASH))
+            subject = "restart", node
+            restart = Attempt("steps", Rank.LONG_HOLD, subject, draft, subject, fault=FaultKind.CRASH)
             self._faults.aim_at_start(node, restart)
+            self.add(restart)
         if self._is_simulated and self._alone:
             self._add_last_ranks()
 

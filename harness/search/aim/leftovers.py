@@ -95,7 +95,7 @@ class Leftovers:
                 holds.finish(draft, own, seen.pause_ns)
                 subject = "after", site.step.kind, step.kind
                 self._planner.add(
-                    Attempt("steps", Rank.BACKGROUND, subject, draft, subject, fault=FaultKind.SECOND_CRASH)
+                    Attempt("steps", Rank.LIKELY, subject, draft, subject, fault=FaultKind.SECOND_CRASH)
                 )
 
 

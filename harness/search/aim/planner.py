@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import NamedTuple, Self
+from typing import Final, NamedTuple, Self
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import Note
@@ -19,8 +19,12 @@ from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.one_run.report.books import Books
 from stormcellar.harness.one_run.tries import Tried, Tries
 from stormcellar.harness.search.aim.attempts import Attempt, Part, Rank
+from stormcellar.harness.search.aim.fair_queue import FairQueue
 from stormcellar.harness.search.aim.observations import Background, Observation, Pace
-from stormcellar.harness.search.aim.queue import Priority, TryQueue
+from stormcellar.harness.search.aim.queue import Priority
+
+RESTART_COST: Final = 10
+"""A try that restarts a program costs about as much as this many holds."""
 
 
 class Look(NamedTuple):
@@ -60,12 +64,14 @@ class Planner(ABC):
         self.allowed = allowed
         self.attempts: dict[str, Attempt] = {}
         self.covered: set[str] = set()
+        self.leading: set[str] = set()
+        """The digests of the attempts from which further ones were planned."""
         self.background = Background()
         self.pace = Pace()
         self.is_ready = False
         self.outdated: Collection[str] = ()
         """The digests of the attempts that were covered before an edit. They come last in their rank."""
-        self._queue = TryQueue(self._priority_of)
+        self._queue = FairQueue(self._priority_of, _kind_of, _cost_of)
         self._tried_lines = Counter[Hashable]()
 
     @classmethod
@@ -102,8 +108,9 @@ class Planner(ABC):
         return ""
 
     def done(self) -> Collection[str]:
-        """What the next command gets as `covered`, if it continues these tries."""
-        return self.covered
+        """What the next command gets as `covered`, if it continues these tries. It must repeat the `leading`
+        ones, or it would never learn of those that follow from them."""
+        return self.covered - self.leading
 
     def counted(self) -> Collection[str]:
         """Those of the `covered` attempts that have tested what they were meant to."""
@@ -206,3 +213,20 @@ class Planner(ABC):
             return task.rank, False, 0, place
         is_outdated = bool(self.outdated) and task.digest in self.outdated
         return task.rank, is_outdated, self._tried_lines[task.lines], place
+
+
+def _kind_of(waiting: _Waiting) -> Hashable:
+    task = waiting.task
+    if isinstance(task, Look) or task.fault is None:
+        return None
+    return task.fault, task.prepares
+
+
+def _cost_of(waiting: _Waiting) -> int:
+    """The first observations count for nothing, because all other tries are chosen from them."""
+    task = waiting.task
+    if task.rank == Rank.FIRST_LOOK:
+        return 0
+    if isinstance(task, Attempt) and task.draft.faults.keys() & {"kill", "restart"}:
+        return RESTART_COST
+    return 1

@@ -112,11 +112,9 @@ class Stalls:
                 self._add(hold, stall)
         elif stalls:
             identity = "without", *self._identity(hold, stalls[0])
-            control = Attempt(
-                "holds", Rank.LONG_HOLD, identity, _held(hold), only_observes=True, fault=FaultKind.STALL
-            )
+            control = Attempt("holds", Rank.LONG_HOLD, identity, _held(hold), only_observes=True)
             self._waiting[control.digest] = [(hold, stall) for stall in stalls]
-            self._planner.add(control)
+            self._planner.add(control._replace(fault=FaultKind.STALL, prepares=FaultKind.STALL))
 
     def _add(self, hold: _Hold, stall: Stall) -> None:
         draft = _delayed(hold, stall) if self._reach.has_rules else _held(hold, stall)

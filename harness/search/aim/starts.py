@@ -57,7 +57,8 @@ class Starts:
         if restart is None:
             draft = _restarted(seen, program)
             draft.pause(BOOT_NS)
-            restart = self._add(("start", program), _followed_by(seen, draft), FaultKind.CRASH)
+            restart = _attempt(("start", program), _followed_by(seen, draft), FaultKind.CRASH)
+        self._planner.add(restart._replace(prepares=FaultKind.FAILED_START))
         self._watched.setdefault(restart.digest, (program, seen, is_worker))
 
     def follow_up(self, attempt: Attempt, tried: Tried) -> None:
@@ -96,13 +97,14 @@ class Starts:
             draft.crash_after(Named(None, step.name), step.wait_ns)
             draft.pause(BOOT_NS)
             site = CrashSite(step, steps, seen, draft.copy())
-            self._add(("start", step.kind), _followed_by(seen, draft), FaultKind.CRASH, site)
+            crash = _attempt(("start", step.kind), _followed_by(seen, draft), FaultKind.CRASH)
+            self._planner.add(crash._replace(site=site, prepares=FaultKind.SECOND_CRASH))
 
     def _fail(self, program: str, seen: Observation, steps: Sequence[Seen]) -> None:
         """The program loses one request. It may exit then, and is started again, as by its supervisor."""
         chosen = _each_line_first([step for step in steps if step.step.can_be_lost])[:FAILURES_MAX]
         self.left_out += len(steps) - len(chosen)
-        for step in chosen:
+        for place, step in enumerate(chosen):
             draft = seen.prepared()
             draft.fail_start(program, Named(None, step.name), step.wait_ns, RETRY_NS)
             draft.pause(BOOT_NS)
@@ -111,14 +113,11 @@ class Starts:
                 draft.finish(draft.start(AFTER_FAILED_START), RECOVERY_NS)
                 draft.restart(program)
                 draft.pause(BOOT_NS)
-            self._add(("failed start", step.kind), draft, FaultKind.FAILED_START)
+            self._planner.add(_attempt(("failed start", step.kind), draft, FaultKind.FAILED_START), place)
 
-    def _add(
-        self, subject: tuple[object, ...], draft: Draft, fault: FaultKind, site: CrashSite | None = None
-    ) -> Attempt:
-        attempt = Attempt("steps", Rank.BACKGROUND, subject, draft, subject, fault=fault, site=site)
-        self._planner.add(attempt)
-        return attempt
+
+def _attempt(subject: tuple[object, ...], draft: Draft, fault: FaultKind) -> Attempt:
+    return Attempt("steps", Rank.BACKGROUND, subject, draft, subject, fault=fault)
 
 
 def _each_line_first(steps: Sequence[Seen]) -> list[Seen]:

@@ -104,3 +104,11 @@ def test_pair_also_meets_at_later_rows():
 def test_same_route_is_no_substitute():
     planner = planned(request("POST /a", CHECK, TAKE), request("POST /a", CHECK, TAKE, repeats=False))
     assert "another status" in planner.gaps()[0]
+
+
+def test_short_search_has_a_crash():
+    statements = "SELECT n FROM {}", "UPDATE {} SET n = 1", "DELETE FROM {}"
+    routes = [request(f"POST /{name}", *(each.format(name) for each in statements)) for name in "abcdefghij"]
+    planner = planned(*routes, runs=4)
+    assert any(task.rank < Rank.OTHER_STEP for task in planner.waiting())
+    assert any(planner.attempts[digest].fault for digest in planner.covered)
