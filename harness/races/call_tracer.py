@@ -8,9 +8,11 @@ from __future__ import annotations
 import sys
 import threading
 from collections.abc import Callable
-from dis import opmap, opname
+from dis import opname
 from types import FrameType
 from typing import Any
+
+from stormcellar.harness.races.replay.frames import is_new
 
 
 class CallTracer:
@@ -40,7 +42,7 @@ class CallTracer:
     def _trace(self, frame: FrameType, event: str, argument: Any) -> Any:
         if self._followed is not None:
             return self._follow if frame is self._followed else None
-        if not (self._is_on and _is_new(frame) and self._on_begin(frame)):
+        if not (self._is_on and is_new(frame) and self._on_begin(frame)):
             return None
         self._followed, self._raised, frame.f_trace_lines = frame, None, False
         return self._follow
@@ -59,8 +61,3 @@ class CallTracer:
                 self._followed = self._raised = None
                 self._on_end(argument, None if instruction.startswith("RETURN") else error or StopIteration())
         return self._follow
-
-
-def _is_new(frame: FrameType) -> bool:
-    """False for a coroutine or a generator that is resumed."""
-    return opmap["RESUME"] not in frame.f_code.co_code[: max(frame.f_lasti, 0) : 2]

@@ -90,11 +90,11 @@ class Callers:
         seen = {reach.frames[at - 1] for reach, at in reaches if at}
         for reference in self._sources.references(function):
             caller = reference.caller
-            if reference.is_route:
+            if reference.is_entry:
                 return []
             if caller is None or not reference.is_certain or reference.frame in seen:
                 continue
-            is_open = not self._sources.may_lock(caller, reference.frame[1], function)
+            is_open = not self._sources.may_lock(caller, reference.last_line, function)
             if is_open and (way := self._open_way(caller, visited)) is not None:
                 return [*way, reference.frame]
         is_called = function.is_hook or any(self._all_callers(function))

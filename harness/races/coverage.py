@@ -25,8 +25,8 @@ GAPS_MAX: Final = 3
 COUNTED_MAX: Final = 100_000
 """Pytest needs an entry in a list for each thing that its last line counts."""
 NEVER_COMPARED: Final = (
-    "sessions, caches, files, the text of HTML pages, what calls return, hand-written fakes, "
-    "and mocks that seem only to read"
+    "sessions, caches, files, the text of HTML pages, what calls return, "
+    "and mocks, fakes and signals that seem harmless"
 )
 OTHER_FATES: Final[dict[Fate, tuple[str, str]]] = {
     "needless": (

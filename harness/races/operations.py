@@ -23,9 +23,10 @@ from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.databases.originals import Originals
 from stormcellar.harness.races.replay.first_run import Copier
 from stormcellar.harness.races.replay.messages import CALL, Frame
+from stormcellar.harness.races.replay.own_files import is_test_code
 from stormcellar.harness.races.replay.redis_hook import KEYS, REDIS
 from stormcellar.harness.races.replay.worker import application_frames
-from stormcellar.harness.races.senders import Sender, is_test_code
+from stormcellar.harness.races.senders import Sender
 from stormcellar.harness.races.stacks import is_logging
 from stormcellar.harness.simulator.inside.origins import FRAMES_MAX
 from stormcellar.harness.statements.accesses import EVERYTHING, Access

@@ -171,6 +171,7 @@ class Capturer(Numbering):
     def _capturing(self, id: RequestId, call: Call) -> Iterator[None]:
         address, caches = f"{self.rerun.journal}.{next(self._numbers)}", for_django.read_caches()
         call.route  # noqa: B018 -- loads the views, which each worker would otherwise do
+        call.test_file = self._calls.test.file
         self._copies[id] = leave_copy(call, self.rerun.site, address)
         self._redis.begin_request()
         self._rows, self._sources, self._connections, self._executed = {}, {}, set(), []

@@ -9,12 +9,10 @@ includes `@atomic`, `as_view()`, `call_command` and Celery's `delay`.
 
 from __future__ import annotations
 
-import os
 import re
 import sys
 import threading
 from collections.abc import Sequence
-from functools import cache
 from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR, CO_VARARGS
 from time import sleep
 from types import CodeType, FrameType
@@ -22,6 +20,7 @@ from typing import Final, Literal, NamedTuple
 
 from stormcellar.harness.races.code import is_own_file
 from stormcellar.harness.races.replay.messages import CALL, Frame
+from stormcellar.harness.races.replay.own_files import is_test_code
 from stormcellar.harness.races.stacks import LOOK_S, LOOKS_MAX, logical_stack, present_job, stack_of
 from stormcellar.harness.simulator.inside.origins import is_application, waiting_frames
 
@@ -33,8 +32,6 @@ CallKind = Literal["view", "task", "command", "function"]
 Role = Literal["set-up", "test", "project", "package", "passing", "framework"]
 """A `package` is installed, but no framework that we know. A `passing` frame only hands a call on."""
 
-_TEST_FILE: Final = re.compile(r"(tests?(_.*)?|.*_tests?|conftest|factories)\.py")
-_TEST_FOLDERS: Final = frozenset({"test", "tests", "testing"})
 _RUNNERS: Final = frozenset({"pytest", "_pytest", "pluggy", "xdist", "execnet", "__main__"})
 _FACTORIES: Final = frozenset({"factory", "model_bakery", "mixer", "polyfactory"})
 _FIXTURES: Final = re.compile(
@@ -144,14 +141,6 @@ def place_of_call(frame: FrameType, test: RunningTest) -> str:
 
 def role_in(frame: FrameType, test: RunningTest) -> Role:
     return "test" if frame.f_code.co_filename == test.file else _role(frame)
-
-
-@cache
-def is_test_code(file: str) -> bool:
-    """Whether the file holds tests or their helpers, to judge by its name and its folders."""
-    *folders, name = os.path.relpath(file).split(os.sep)
-    is_within = os.pardir not in folders and not any(folder.endswith("-packages") for folder in folders)
-    return bool(_TEST_FILE.fullmatch(name)) or (is_within and not _TEST_FOLDERS.isdisjoint(folders))
 
 
 def _bounds(frames: Sequence[FrameType], test: RunningTest) -> tuple[int, int] | None:

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from stormcellar.harness.races.replay.messages import Frame
-from stormcellar.harness.races.senders import is_test_code
+from stormcellar.harness.races.replay.own_files import is_test_code
 
 DEPTH_MAX: Final = 2
 """How far below a caller we look for a function that takes its lock."""
@@ -30,15 +30,26 @@ _OTHER_LOCKS: Final = re.compile(
     r"|[a-z]Lock|Lock[A-Z]|QueueOnce|^(rowcount|setnx|nx)$"
 )
 _ENTRY_DECORATORS: Final = re.compile(
-    r"(shared_|periodic_|db_)?task|actor|job|command|route|api_view|action|get|post|put|patch|delete|mutation"
+    r"(shared_|db_)?(periodic_)?task|actor|(scheduled_)?job|command|(api_)?route|websocket|api_view|action"
+    r"|get|post|put|patch|delete|mutation"
 )
-_ENTRY_CLASSES: Final = re.compile(r"(View|ViewSet|Admin|Resource|Controller|Endpoint|Mutation|Consumer)$")
+_ENTRY_CLASSES: Final = re.compile(
+    r"(View|ViewSet|Admin|Resource|Controller|Endpoint|Mutation|Consumer|Middleware)$"
+)
+_READING_VIEWS: Final = re.compile(r"(List|Retrieve|Detail)(API)?View|ReadOnlyModelViewSet")
 _HANDLERS: Final = re.compile(
-    r"get|post|put|patch|delete|create|update|partial_update|destroy|perform_\w+|form_valid|save_model|mutate"
+    r"get|post|put|patch|delete|create|update|partial_update|destroy|perform_\w+|form_valid|mutate|receive(_json)?"
+    r"|(save|delete)_(model|formset|related|queryset)|response_\w+|on_(post|put|patch|delete)|__call__"
 )
+_SAVERS: Final = re.compile(r"\w*(Serializer|Form)\.(create|update|save)")
+"""The methods that a framework calls for whoever saves an object of their class."""
 _BEFORE_HANDLERS: Final = ("dispatch", "setup", "initial", "get_object", "get_queryset", "__init__")
 _HOOK_DECORATORS: Final = re.compile(r"receiver|listens_for|connect(_via)?|setter|register|hookimpl|hook")
-_ROUTERS: Final = re.compile(r"(re_)?path|url|add_url_rule|add_(api_)?route|Route")
+_ROUTERS: Final = re.compile(r"(re_)?path|url|add_url_rule|add_(api_)?route|Route|add_action")
+_CONNECTORS: Final = ("connect", "connect_via")
+_SENDING: Final = re.compile(r"a?send(_robust|_async)?")
+_MODEL_SIGNALS: Final = re.compile(r"(pre|post)_(init|save|delete)|m2m_changed")
+"""Only a stack shows who sends these, because any `save` may."""
 _OF_ORMS: Final = "save delete create filter first all execute commit flush refresh merge send close write"
 _COMMON: Final = frozenset({*dir(dict), *dir(list), *dir(set), *dir(str), *_OF_ORMS.split()})
 """The methods that libraries have, too."""
@@ -68,10 +79,9 @@ class Definition:
         """Whether it is a view, a task or a command."""
         if any(_ENTRY_DECORATORS.fullmatch(_last_name(each)) for each in self.node.decorator_list):
             return True
-        names = [self.owner.name, *map(_last_name, self.owner.bases)] if self.owner else []
-        if self.name == "handle" and any(name.endswith("Command") for name in names):
+        if self.name == "handle" and any(name.endswith("Command") for name in _names_of(self.owner)):
             return True
-        return bool(_HANDLERS.fullmatch(self.name)) and any(map(_ENTRY_CLASSES.search, names))
+        return bool(_HANDLERS.fullmatch(self.name)) and _is_entry_class(self.owner)
 
     @property
     def is_hook(self) -> bool:
@@ -80,6 +90,23 @@ class Definition:
             return True
         extends = any(_last_name(node) == "super" for node in ast.walk(self.node))
         return self.name.startswith("__") or extends
+
+    @property
+    def signals(self) -> list[str]:
+        """The names of those to which its decorators connect it."""
+        signals: list[ast.expr] = []
+        for decorator in self.node.decorator_list:
+            callee = decorator.func if isinstance(decorator, ast.Call) else decorator
+            if isinstance(callee, ast.Attribute) and callee.attr in _CONNECTORS:
+                signals.append(callee.value)
+            elif isinstance(decorator, ast.Call) and decorator.args and _last_name(callee) == "receiver":
+                signals += getattr(decorator.args[0], "elts", decorator.args[:1])
+        return list(map(_last_name, signals))
+
+    @property
+    def is_saver(self) -> bool:
+        """Whether it is the part of a serializer or a form that stores its data."""
+        return any(_SAVERS.fullmatch(f"{name}.{self.name}") for name in _names_of(self.owner))
 
     @property
     def is_wrapper(self) -> bool:
@@ -93,12 +120,14 @@ class Definition:
 
 
 class Reference(NamedTuple):
-    """A place that names a function. Its `caller` is None outside of any function."""
+    """A place that leads to a function. Its `caller` is None outside of any function, and may make the call
+    as late as in its `last_line`. It `is_entry` if it lets a framework call the function without a lock."""
 
     frame: Frame
     caller: Definition | None
     is_certain: bool
-    is_route: bool
+    last_line: int
+    is_entry: bool = False
 
 
 class _File:
@@ -132,6 +161,28 @@ class _File:
     def around(self, line: int) -> Definition | None:
         return next((each for each in reversed(self.definitions) if line in each.lines), None)
 
+    def ancestors(self, node: ast.AST) -> Iterator[ast.AST]:
+        """From the inside out."""
+        while node in self.parents:
+            node = self.parents[node]
+            yield node
+
+    def uses(self, name: str) -> Iterator[ast.expr]:
+        """The variables and attributes of this name that are read."""
+        for node in self.parents:
+            is_read = isinstance(getattr(node, "ctx", None), ast.Load)
+            if isinstance(node, ast.Name | ast.Attribute) and is_read and _last_name(node) == name:
+                yield node
+
+    def reference(self, node: ast.expr, is_certain: bool) -> Reference:
+        """Whatever is not called at once may be called anywhere below."""
+        line, parent = node.end_lineno or node.lineno, self.parents[node]
+        if (caller := self.around(line)) is None:
+            return Reference((self.path, line, "the module"), None, is_certain, line)
+        is_called = isinstance(parent, ast.Call) and node is parent.func
+        last_line = getattr(parent, "end_lineno", line) if is_called else caller.lines[-1]
+        return Reference((self.path, line, caller.name), caller, is_certain, last_line)
+
 
 class Sources:
     """The code below `root` and the `loaded` files, without the tests. A file is parsed once it is needed."""
@@ -148,7 +199,7 @@ class Sources:
                     self._files[path] = file = _File(path, text)
                     for word in set(re.findall(r"\w+", text)):
                         self._mentioning[word].append(file)
-                    for name in set(re.findall(r"\bdef (\w+)", text)):
+                    for name in set(re.findall(r"\b(?:def|class) (\w+)", text)):
                         self._defining[name].append(file)
 
     def around(self, frame: Frame) -> Definition | None:
@@ -161,6 +212,8 @@ class Sources:
         if function not in self._references:
             files = [self._files[function.file]] if function.is_nested else self._mentioning[function.name]
             found = [reference for file in files for reference in self._references_in(file, function)]
+            found += [reference for name in function.signals for reference in self._senders_of(name)]
+            found += self._savers_of(function.owner) if function.owner and function.is_saver else ()
             self._references[function] = [each for each in found if each.caller is not function]
         return self._references[function]
 
@@ -170,16 +223,17 @@ class Sources:
         """Whether the caller may have taken a lock, or claimed a row, when it reaches this line. A view may
         also get its locked row from its class."""
         nodes = [node for node in _code_of(caller.node) if getattr(node, "lineno", 0) <= line]
-        for member in caller.owner.body if caller.owner else ():
-            if (
-                not isinstance(member, _Function | ast.Expr)
-                or getattr(member, "name", "") in _BEFORE_HANDLERS
-            ):
-                nodes += _code_of(member) if member is not caller.node else ()
-        for decorator in caller.owner.decorator_list if caller.owner else ():
-            nodes += ast.walk(decorator)
+        for member in self._members(caller.owner) if caller.owner else ():
+            is_earlier = not isinstance(member, _Function) or member.name in _BEFORE_HANDLERS
+            if is_earlier and member is not caller.node:
+                nodes += _code_of(member)
         with_claims = callee is None or callee.is_given_rows_by(caller)
-        for code in self._reached(nodes, {caller, callee}, DEPTH_MAX):
+        return self._has_lock(nodes, {caller, callee}, with_row_locks, with_claims)
+
+    def _has_lock(
+        self, nodes: list[ast.AST], skipped: set[Definition | None], with_row_locks: bool, with_claims: bool
+    ) -> bool:
+        for code in self._reached(nodes, skipped, DEPTH_MAX):
             words = set(map(_word_of, code))
             row_locks = set(filter(_ROW_LOCKS.search, words))
             if any(map(_OTHER_LOCKS.search, words - row_locks - {"skip_locked"})):
@@ -217,22 +271,90 @@ class Sources:
             each for file in self._defining.get(name, ()) for each in file.definitions if each.name == name
         ]
 
+    def _classes(self, name: str) -> list[ast.ClassDef]:
+        nodes = (node for file in self._defining.get(name, ()) for node in file.parents)
+        return [node for node in nodes if isinstance(node, ast.ClassDef) and node.name == name]
+
+    def _members(self, owner: ast.ClassDef) -> list[ast.AST]:
+        """The decorators, the bases and the body of a class, and of its ancestors in the project."""
+        classes = [owner]
+        for each in classes:
+            bases = (base for name in each.bases for base in self._classes(_last_name(name)))
+            classes += [base for base in bases if base not in classes]
+        return [member for each in classes for member in (*each.decorator_list, *each.bases, *each.body)]
+
+    # References --------------------------------------------------------------------------------------
+
     def _references_in(self, file: _File, function: Definition) -> Iterator[Reference]:
         names = self._names_in(file, function)
-        for node, parent in file.parents.items():
+        for node in file.parents:
             if isinstance(node, ast.Name) and node.id in names and isinstance(node.ctx, ast.Load):
                 is_certain: bool | None = names[node.id]
             elif isinstance(node, ast.Attribute) and node.attr == function.name:
                 is_certain = self._means(node, file, function)
+            elif isinstance(node, ast.Constant) and node.value == function.name:
+                is_certain = False if file in self._mentioning["getattr"] else None
             else:
                 continue
             if is_certain is not None:
-                line = node.end_lineno or node.lineno
-                caller = file.around(line)
-                is_passed = isinstance(parent, ast.Call) and node is not parent.func
-                is_route = is_certain and is_passed and bool(_ROUTERS.fullmatch(_last_name(parent)))
-                frame = file.path, line, caller.name if caller else "the module"
-                yield Reference(frame, caller, is_certain, is_route)
+                yield from self._followed(file, node, is_certain)
+
+    def _followed(self, file: _File, node: ast.expr, is_certain: bool) -> list[Reference]:
+        """Takes a node that names a function. If that only registers the function, as in a table or for a
+        signal, the calls come from those who use the table or send the signal."""
+        reference, parent = file.reference(node, is_certain), file.parents[node]
+        if isinstance(parent, ast.Attribute) and isinstance(parent.ctx, ast.Store):
+            return []  # such as `close.short_description = ...`
+        is_called = isinstance(parent, ast.Call) and node is parent.func
+        for outer in () if is_called or not is_certain else file.ancestors(node):
+            if isinstance(outer, ast.Call) and _ROUTERS.fullmatch(_last_name(outer)):
+                return [reference._replace(is_entry=True)]
+            if isinstance(outer, ast.Call) and _last_name(outer) in (*_CONNECTORS, "listen"):
+                signal = _last_name(getattr(outer.func, "value", outer))
+                return self._senders_of(signal) or [reference._replace(is_certain=False)]
+            if isinstance(outer, ast.Assign | ast.AnnAssign) and reference.caller is None:
+                return self._users_of(file, outer, reference)
+        is_script = any(isinstance(outer, ast.If) and _is_main(outer) for outer in file.ancestors(node))
+        return [reference._replace(is_entry=is_certain and is_script)]
+
+    def _users_of(self, file: _File, table: ast.Assign | ast.AnnAssign, own: Reference) -> list[Reference]:
+        """Takes the assignment to a variable of a module or a class, such as the `actions` of an admin."""
+        name = _last_name(table.targets[0] if isinstance(table, ast.Assign) else table.target)
+        scope = file.parents[table]
+        if isinstance(scope, ast.ClassDef) and _is_entry_class(scope):
+            return [own._replace(frame=(*own.frame[:2], scope.name), is_entry=self._writes_unlocked(scope))]
+        uses = [node for node in file.uses(name) if scope in file.ancestors(node)]
+        return [file.reference(node, _takes_from(file.parents[node], node)) for node in uses] or [own]
+
+    def _writes_unlocked(self, view: ast.ClassDef) -> bool:
+        """We do not know the order in which a framework calls the methods, so a lock in any counts."""
+        if any(map(_READING_VIEWS.fullmatch, _names_of(view)[1:])):
+            return False
+        code = [node for member in self._members(view) for node in _code_of(member)]
+        return not self._has_lock(code, set(), with_row_locks=True, with_claims=True)
+
+    def _senders_of(self, signal: str) -> list[Reference]:
+        files = () if _MODEL_SIGNALS.fullmatch(signal) else self._mentioning.get(signal, ())
+        methods = [(file, file.parents[node]) for file in files for node in file.uses(signal)]
+        return [
+            file.reference(method, is_certain=True)
+            for file, method in methods
+            if isinstance(method, ast.Attribute) and _SENDING.fullmatch(method.attr)
+        ]
+
+    def _savers_of(self, owner: ast.ClassDef) -> Iterator[Reference]:
+        """The places that use the class of a serializer or a form. One that saves nothing only shows data."""
+        is_unique = len(self._classes(owner.name)) == 1
+        for file in self._mentioning[owner.name]:
+            for node in file.uses(owner.name):
+                reference, parent = file.reference(node, is_unique), file.parents[node]
+                view = next((each for each in file.ancestors(node) if isinstance(each, ast.ClassDef)), None)
+                if view and _is_entry_class(view) and isinstance(parent, ast.Assign | ast.Return):
+                    is_entry = is_unique and self._writes_unlocked(view)
+                    yield Reference((file.path, node.lineno, view.name), None, is_unique, 0, is_entry)
+                elif caller := reference.caller:
+                    saves = "save" in map(_last_name, ast.walk(caller.node))
+                    yield reference._replace(is_certain=is_unique and saves, last_line=caller.lines[-1])
 
     def _names_in(self, file: _File, function: Definition) -> dict[str, bool]:
         """The bare names by which a file may know a function, and whether each certainly stands for it."""
@@ -292,6 +414,26 @@ def _python_files(root: Path) -> Iterator[str]:
 def _module_name(file: str) -> str:
     path = Path(file)
     return path.parent.name if path.stem == "__init__" else path.stem
+
+
+def _names_of(owner: ast.ClassDef | None) -> list[str]:
+    """Those of a class and of its bases."""
+    return [owner.name, *map(_last_name, owner.bases)] if owner else []
+
+
+def _is_entry_class(owner: ast.ClassDef | None) -> bool:
+    return any(map(_ENTRY_CLASSES.search, _names_of(owner)))
+
+
+def _takes_from(parent: ast.AST, table: ast.AST) -> bool:
+    """Whether it gets at the functions in a table, and does not just ask for their names."""
+    if isinstance(parent, ast.Attribute):
+        return parent.attr in ("get", "values", "items")
+    return isinstance(parent, ast.Subscript) or getattr(parent, "func", None) is table
+
+
+def _is_main(condition: ast.If) -> bool:
+    return "__main__" in map(_word_of, ast.walk(condition.test))
 
 
 def _resembles(variable: str, class_name: str) -> bool:

@@ -42,6 +42,7 @@ class Call(ABC):
         self.facts: CallFacts | None = None
         self.context: Context | None = None
         """The context variables with which each replay begins, unless they are to be empty."""
+        self.test_file = ""
 
     @property
     def body(self) -> bytes:

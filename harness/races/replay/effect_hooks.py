@@ -1,4 +1,7 @@
-"""Notes the tasks that a replay queues, and the mocks that it calls. `side_effects.py` says which count."""
+"""Notes the tasks and signals of a replay, and the mocks and fakes that it calls.
+
+A fake is a function that a test has written by hand. `mock_calls.py` says which of these effects count.
+"""
 
 from __future__ import annotations
 
@@ -6,13 +9,15 @@ import re
 import sys
 from collections.abc import Callable, Mapping
 from functools import partial, wraps
-from itertools import islice
+from inspect import getargvalues
 from types import FrameType
 from typing import Any, Final
 
 from stormcellar.harness.races.replay import hook
-from stormcellar.harness.races.replay.messages import Effect
-from stormcellar.harness.races.replay.own_files import is_own_file
+from stormcellar.harness.races.replay.frames import end_of_call, is_new
+from stormcellar.harness.races.replay.messages import Effect, Frame
+from stormcellar.harness.races.replay.mock_calls import is_acting
+from stormcellar.harness.races.replay.own_files import is_own_file, is_test_code
 from stormcellar.harness.statements.drivers.imports import after_import
 
 _MOCKS: Final = ("unittest.mock", "mock.mock")
@@ -27,35 +32,48 @@ _QUEUES: Final[list[tuple[str, str, Callable[..., object]]]] = [
     ("django_tasks.task", "Task.enqueue", lambda task, *_, **__: task.module_path),
 ]
 """The module and the method that queue a task, and the way from its arguments to the task's name."""
+_SIGNALS: Final = {
+    "django.dispatch.dispatcher": ("send", "send_robust", "asend", "asend_robust"),
+    "blinker.base": ("send", "send_async"),
+}
+"""The sending methods of the class `Signal` in each module."""
 _IDEMPOTENCY: Final = re.compile(r"idempoten|dedup|^(task|job)_id$", re.IGNORECASE)
 _WRITE: Final = re.compile(r"\s*(INSERT|UPDATE|DELETE)\b", re.IGNORECASE)
 
 
 class EffectLog:
-    """Hooks the mocks and queues of this process, and must see each of its statements.
+    """Hooks the mocks, queues and signals of this process, and must see each of its statements. `frames`
+    returns the application's present frames, from the inside out.
 
     A correct loop may call a mock, fail to commit, and begin again. So a call is doubtful if the same call
     was made before such a setback."""
 
-    def __init__(self) -> None:
+    def __init__(self, test_file: str, frames: Callable[[], tuple[Frame, ...]]) -> None:
+        self._test_file, self._frames = test_file, frames
         self._effects: list[Effect] = []
         self._tentative: list[Effect] = []
         """The calls since the last commit."""
         self._abandoned: list[Effect] = []
+        self._fakes: dict[tuple[str, str], int] = {}
+        """For the file and the name of each fake, the position of its latest call among the effects."""
         self._statements = 0
         for name in _MOCKS:
             after_import(name, self._hook_mocks)
         for name, method, name_of in _QUEUES:
             after_import(name, partial(self._hook_queue, method, name_of))
+        for name, methods in _SIGNALS.items():
+            after_import(name, partial(self._hook_signals, methods))
 
     def take(self) -> list[Effect]:
         effects = self._effects
-        self._effects, self._tentative, self._abandoned = [], [], []
+        self._effects, self._tentative, self._abandoned, self._fakes = [], [], [], {}
         return effects
 
     def note(self, statement: hook.Statement, has_failed: bool) -> None:
         """Takes a statement that has been executed."""
         self._statements += 1
+        if self._fakes:
+            self._doubt_spies(statement)
         if not self._tentative:
             return
         is_write = bool(_WRITE.match(statement.sql))
@@ -65,22 +83,82 @@ class EffectLog:
         elif statement.sql == "COMMIT" or (is_write and not statement.leaves_transaction_open):
             self._tentative = []
 
+    def note_frame(self, frame: FrameType) -> None:
+        """Takes each frame that begins or resumes, because only that shows the call of a fake. If a library
+        calls it for the project, as after a commit, only the fake's own name says what it does."""
+        code, caller = frame.f_code, frame.f_back
+        if not self._is_of_tests(code.co_filename) or caller is None or not is_new(frame):
+            return
+        if self._is_of_project(caller.f_code.co_filename):
+            if code.co_name.startswith("__") and code.co_name != "__call__":
+                return
+            call = Effect("", end_of_call(caller), kind="fake")
+        elif self._is_of_tests(caller.f_code.co_filename) or _is_of_mock(caller):
+            return
+        elif is_acting(code.co_name, discards_result=False):
+            call = Effect(code.co_name, kind="fake")
+        else:
+            return
+        _, _, keywords, values = getargvalues(frame)
+        self._fakes[code.co_filename, code.co_name] = len(self._effects)
+        self._note_call(call, _key_among({**values, **values.get(keywords or "", {})}))
+
+    def _doubt_spies(self, statement: hook.Statement) -> None:
+        """A fake that writes, or lets the project use the database, is judged by the rows. Any other query
+        may just load one of its arguments."""
+        is_spy = not statement.sql.startswith("SELECT")
+        for file, _, name in self._frames():
+            is_spy |= self._is_of_project(file)
+            if is_spy and (at := self._fakes.get((file, name))) is not None:
+                self._effects[at] = self._effects[at]._replace(is_doubtful=True)
+
+    def _is_of_tests(self, file: str) -> bool:
+        return file == self._test_file or (is_own_file(file) and is_test_code(file))
+
+    def _is_of_project(self, file: str) -> bool:
+        return is_own_file(file) and not self._is_of_tests(file)
+
     def _hook_mocks(self, module: Any) -> None:
         usual = module.CallableMixin._increment_mock_call
 
         def _increment_mock_call(mock: Any, /, *arguments: Any, **keywords: Any) -> None:
             usual(mock, *arguments, **keywords)
             if not _is_spy(mock):
-                self._note_call(mock._extract_mock_name(), _key_among(keywords))
+                caller = sys._getframe(1)
+                while caller.f_back and _is_of_mock(caller):
+                    caller = caller.f_back
+                self._note_call(Effect(mock._extract_mock_name(), end_of_call(caller)), _key_among(keywords))
 
         module.CallableMixin._increment_mock_call = _increment_mock_call
 
-    def _note_call(self, name: str, key: str) -> None:
-        frame = sys._getframe(2)
-        while frame.f_back and _is_of_mock(frame):
-            frame = frame.f_back
-        _, line, _, column = next(islice(frame.f_code.co_positions(), frame.f_lasti // 2, None))
-        call = Effect(name, end=(frame.f_code.co_filename, line or 0, column or 0))
+    def _hook_signals(self, methods: tuple[str, ...], module: Any) -> None:
+        for name in methods:
+            if usual := getattr(module.Signal, name, None):
+                setattr(module.Signal, name, self._sending(usual))
+
+    def _sending(self, usual: Callable[..., Any]) -> Callable[..., Any]:
+        """Real receivers are judged by what they do. So a signal only counts if a test has put its own in
+        their place, or if it has none, as in a reusable application."""
+
+        @wraps(usual)
+        def send(signal: Any, /, *arguments: Any, **keywords: Any) -> Any:
+            caller = sys._getframe(1)
+            if self._is_of_project(caller.f_code.co_filename):
+                receivers = _receivers_of(signal, arguments[0] if arguments else keywords.get("sender"))
+                if not receivers or any(map(self._stands_in, receivers)):
+                    self._note_call(Effect("", end_of_call(caller), kind="signal"), _key_among(keywords))
+            return usual(signal, *arguments, **keywords)
+
+        return send
+
+    def _stands_in(self, receiver: Any) -> bool:
+        """Whether the receiver of a signal is a mock or a fake."""
+        if hasattr(type(receiver), "_increment_mock_call"):
+            return not _is_spy(receiver)
+        module = sys.modules.get(getattr(receiver, "__module__", None) or "")
+        return self._is_of_tests(getattr(module, "__file__", None) or "<unknown>")
+
+    def _note_call(self, call: Effect, key: str) -> None:
         is_retry = call in self._abandoned
         if is_retry:
             self._abandoned.remove(call)
@@ -98,10 +176,18 @@ class EffectLog:
             before = self._statements
             result = usual(*arguments, **keywords)
             if self._statements == before:
-                self._effects.append(Effect(str(name_of(*arguments, **keywords))))
+                self._effects.append(Effect(str(name_of(*arguments, **keywords)), kind="task"))
             return result
 
         setattr(owner, name, queue)
+
+
+def _receivers_of(signal: Any, sender: object) -> list[Any]:
+    """Since version 5, Django lists the synchronous and the asynchronous ones separately."""
+    if hasattr(signal, "receivers_for"):
+        return list(signal.receivers_for(sender))
+    receivers = signal._live_receivers(sender)
+    return [*receivers[0], *receivers[1]] if isinstance(receivers, tuple) else receivers
 
 
 def _is_of_mock(frame: FrameType) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.races.replay.databases.base import (
@@ -114,6 +114,7 @@ class Order(NamedTuple):
     is_watched: bool = False
     lists_code: bool = False
     facts: CallFacts | None = None
+    follows_fakes: bool = False
 
 
 class Sent(NamedTuple):
@@ -147,13 +148,15 @@ class Replied(NamedTuple):
 
 
 class Effect(NamedTuple):
-    """A task that was queued, or the call of a mock, whose `end` in the source is a file, a line and a
-    column. `key` is its idempotency key. It `is_doubtful` if it may only repeat an earlier attempt."""
+    """A task that was queued, or the call of a mock, a fake or a signal, whose `end` in the source is a file,
+    a line and a column. `key` is its idempotency key. It `is_doubtful` if it may only repeat an earlier
+    attempt, or if a fake has done work that the rows show."""
 
     name: str
     end: tuple[str, int, int] | None = None
     key: str = ""
     is_doubtful: bool = False
+    kind: Literal["task", "mock", "fake", "signal"] = "mock"
 
 
 class Ended(NamedTuple):

@@ -1,7 +1,7 @@
 """Tells the call of a mock that does something, such as a payment, from one that only reads, as from a clock.
 
-A mock does not say what it stands for, so its name and the calling line have to. Whatever is in doubt is
-taken for a read, because a finding must be a real bug.
+A mock does not say what it stands for, so its name and the calling line have to. The same holds for a fake
+and for a signal. Whatever is in doubt is taken for a read, because a finding must be a real bug.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from stormcellar.harness.races.replay.messages import Effect
 _HARMLESS: Final = """
     log logs logger logging print echo stdout stderr metric metrics statsd stats counter gauge histogram timer
     sentry span tracer telemetry cache cached lock locks mutex sleep time clock timezone datetime random uuid
-    settings config exception
+    settings config exception progress
 """
 """The words for things that may be used any number of times."""
 _REPEATABLE: Final = """
@@ -26,7 +26,7 @@ _REPEATABLE: Final = """
     ensure assert require raise authenticate calculate compute estimate quote render format build parse
     generate sign now today open close connect disconnect quit login ehlo starttls acquire release wait set
     refresh invalidate clear sync index reindex recalculate debug info warning warn error critical inc incr
-    observe write flush
+    observe write flush begin commit rollback
 """
 """The verbs of calls that only read, or whose repetition changes nothing."""
 _ACTING: Final = """
@@ -36,7 +36,10 @@ _ACTING: Final = """
 """The verbs of calls that do something, even if their result is used."""
 _MADE: Final = "charge payment intent refund payout transfer invoice order customer subscription shipment"
 """What a call of `create` may make in another service."""
-_SIGNALS: Final = "django/dispatch/dispatcher.py"
+_NOTICES: Final = """
+    pre before will start started changed updated modified saved viewed accessed seen failed invalidated
+"""
+"""The words for signals that the loser of a race may send, too, or that only report the present state."""
 
 
 class _Site(NamedTuple):
@@ -50,10 +53,10 @@ def name_of_effect(call: Effect) -> str:
         return call.name
     file, line, column = call.end
     own_name = re.sub(r"^mock(\.|$)|\(\)", "", call.name).strip(".")
-    if file.endswith(_SIGNALS):
-        return own_name or "the receiver of a signal"
     site = _sites(file).get((line, column), _Site("", discards_result=False))
     if own_name.endswith("__") or not (name := own_name or site.callee):
+        return ""
+    if call.kind == "signal" and (not site.discards_result or _is_among(_words(name), _NOTICES)):
         return ""
     path = f"{site.callee.rpartition('.')[0]}.{name}"
     return name if is_acting(path, site.discards_result) else ""

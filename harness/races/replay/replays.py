@@ -32,6 +32,7 @@ from stormcellar.harness.races.replay.messages import (
     Sent,
     Site,
 )
+from stormcellar.harness.races.replay.mock_calls import name_of_effect
 from stormcellar.harness.races.replay.redis_hook import REDIS
 from stormcellar.harness.races.replay.side_effects import SideEffects
 from stormcellar.harness.statements.accesses import EVERYTHING
@@ -131,6 +132,9 @@ class Replays:
         self.traffic = Traffic(self._clock)
         self.traffic.watch(workers=(), stores=(DB, REDIS))
         self._gate = Gate()
+        self._calls_fakes: dict[str, bool] = {}
+        """For each copy, whether its first replay has called a fake that acts. Only then do the later ones
+        look for fakes, because that slows them down."""
         self._idle: list[_Worker] = []
         self._running: list[Execution] = []
 
@@ -201,7 +205,8 @@ class Replays:
             )
             self._running.append(execution)
             order = Order(replay.request, replay.is_guest, is_watched, lists_code, replay.capture.facts)
-            execution.worker.channel.send(order)
+            follows_fakes = self._calls_fakes.get(replay.capture.address, True)
+            execution.worker.channel.send(order._replace(follows_fakes=follows_fakes))
         except (EOFError, OSError):
             raise Stuck("the copy of its test's process did not start") from None
         self._gate.started(operation, operation)
@@ -317,6 +322,8 @@ class Replays:
         """A request that leaves a transaction open would keep its locks in an idle worker."""
         execution.ended, execution.ended_ns = ended, time.monotonic_ns()
         self.effects.note(ended)
+        fakes = [effect for effect in ended.effects if effect.kind == "fake"]
+        self._calls_fakes.setdefault(execution.worker.address, any(map(name_of_effect, fakes)))
         if ended.refusal:
             self.refusals.setdefault(execution.replay.capture.route, ended.refusal)
         self._running.remove(execution)

@@ -1,4 +1,4 @@
-"""What replays change besides the database: Django's mails and caches, queued tasks and mocks."""
+"""What replays change besides the database: Django's mails and caches, tasks, signals, mocks and fakes."""
 
 from __future__ import annotations
 

@@ -60,7 +60,8 @@ class Worker:
         self._code: dict[int, CodeType] = {}
         self._sqlalchemy = Replaying()
         self._assignments = Assignments(application_frames)
-        self._effects = EffectLog()
+        self._effects = EffectLog(call.test_file, application_frames)
+        self._follows_fakes = False
         self._background = Background()
         if for_django.is_in_use():
             for_django.leave_test(site, self._errors.append)
@@ -86,12 +87,12 @@ class Worker:
         self._assignments.clear()
         self._effects.take()
         self._has_committed = False
-        self._call.facts = self._order.facts
+        self._call.facts, self._follows_fakes = self._order.facts, self._order.follows_fakes
         with ExitStack() as stack:
             if self._order.is_guest and for_django.is_in_use():
                 stack.enter_context(for_django.trusting_sessions())
-            if self._order.lists_code:
-                stack.enter_context(self._listing_code())
+            if self._order.lists_code or self._follows_fakes:
+                stack.enter_context(self._tracing())
             try:
                 with self._background.awaited():
                     response = self._respond(self._order.request)
@@ -122,10 +123,13 @@ class Worker:
         return sessions.log_in_another(request) if request.method == LOG_IN else self._call.replay(request)
 
     @contextmanager
-    def _listing_code(self) -> Iterator[None]:
+    def _tracing(self) -> Iterator[None]:
         def note(frame: FrameType, event: str, argument: object) -> None:
-            self._code[id(frame.f_code)] = frame.f_code
-            if not self._order.lists_code:  # a pool's thread outlives the request
+            if self._order.lists_code:
+                self._code[id(frame.f_code)] = frame.f_code
+            if self._follows_fakes:
+                self._effects.note_frame(frame)
+            elif not self._order.lists_code:  # a pool's thread outlives the request
                 sys.settrace(None)
 
         threading.settrace(note)

@@ -11,6 +11,9 @@ class Silo:
         pass
 """
 FROM_VIEW = "\n@app.post('/grind')\ndef view():\n    grind()"
+GRIND = "def grind():\n    silo.take()\n"
+SERIALIZER = "class SiloSerializer(Serializer):\n    def update(self, silo):\n        silo.take()\n"
+LOCKING_METHOD = "    def get_queryset(self):\n        return silos.select_for_update()\n"
 
 
 def described(folder, source, *reaches):
@@ -33,6 +36,16 @@ def described(folder, source, *reaches):
         "def grind():\n    silo.take()\n    Silo.objects.select_for_update()",
         "def grind():\n    'Takes no lock.'\n    block = clock()\n    silo.take()",
         "def safe():\n    with lock:\n        silo.take()\ndef grind():\n    silo.take()",
+        GRIND + "grind.short_description = 'Grind'\nclass SiloAdmin(ModelAdmin):\n    actions = [grind]",
+        GRIND + "urlpatterns = [path('grind', login_required(grind))]",
+        GRIND + "if __name__ == '__main__':\n    grind()",
+        GRIND + "STEPS = {'grind': grind}\n@shared_task\ndef work(name):\n    STEPS[name]()",
+        "@receiver([filled])\n" + GRIND + "def fill():\n    signals.filled.send(None)",
+        "@filled.connect\n" + GRIND + "def fill():\n    filled.send(None)",
+        GRIND + "def ready():\n    filled.connect(grind)\ndef fill():\n    filled.send(None)",
+        SERIALIZER + "class Mill(ModelViewSet):\n    serializer_class = SiloSerializer",
+        SERIALIZER + "def view(data):\n    SiloSerializer(data).save()",
+        "class SiloAdmin(Base):\n    def response_change(self):\n        silo.take()\n        super().x()",
     ],
 )
 def test_caller_without_lock_is_shown(tmp_path, source):
@@ -52,6 +65,20 @@ def test_caller_without_lock_is_shown(tmp_path, source):
         "class Mill(View):\n    rows = silos.select_for_update()\n    def post(self):\n        silo.take()",
         "@receiver(post_save)\ndef grind():\n    silo.take()",
         "class Queue:\n    def take(self): ...\ndef grind():\n    thing.take()",
+        GRIND + "class SiloAdmin(ModelAdmin):\n    actions = [grind]\n" + LOCKING_METHOD,
+        GRIND + "STEPS = [grind]\ndef work():\n    step = STEPS[0]\n    with lock:\n        step()",
+        "@receiver(filled)\n" + GRIND + "def fill():\n    with lock:\n        filled.send(None)",
+        GRIND + "STEPS = {'grind': grind}\ndef is_known(name):\n    return name in STEPS",
+        SERIALIZER + "class Silos(ListAPIView):\n    serializer_class = SiloSerializer",
+        GRIND + "def ready():\n    post_save.connect(grind)",
+        GRIND + "def ready():\n    event.listen(Silo, 'after_update', grind)",
+        SERIALIZER + "class Mill(ModelViewSet):\n    serializer_class = SiloSerializer\n" + LOCKING_METHOD,
+        SERIALIZER + "def view(data):\n    form = SiloSerializer(data)\n    with lock:\n        form.save()",
+        "class Base:\n"
+        + LOCKING_METHOD
+        + "class Mill(Base, View):\n    def post(self):\n        silo.take()",
+        "def grind():\n    silo.take(\n        sacks.select_for_update()\n    )",
+        "def grind():\n    with lock:\n        getattr(silo, 'take')()",
     ],
 )
 def test_doubtful_helper_names_its_caller(tmp_path, source):
