@@ -83,8 +83,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
     add("--chaos-traces", action="store_true", help="record what every node did for each operation")
 
-    add = parser.getgroup("races", "races between the tests' requests (stormcellar)").addoption
-    add("--races", action="store_true", help="after the tests, let their requests overlap")
+    add = parser.getgroup("races", "races between the tests' requests and calls (stormcellar)").addoption
+    add("--races", action="store_true", help="after the tests, let their requests and calls overlap")
     add_races_flags(add)
 
 

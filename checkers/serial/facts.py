@@ -7,6 +7,7 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from stormcellar.checkers.serial.changes import Change, bare_name, is_of_sql
+from stormcellar.checkers.serial.statuses import noun_of, plural_of
 
 NO_RESPONSE: Final = 0
 READS: Final = ("GET", "HEAD", "OPTIONS")
@@ -102,6 +103,10 @@ class Known(Struct, frozen=True, omit_defaults=True):
     route: str
     tables: tuple[str, ...] = ()
     has_job: bool = False
+
+    @property
+    def noun(self) -> str:
+        return noun_of(self.route)
 
     @property
     def is_read(self) -> bool:
@@ -201,3 +206,11 @@ class Facts(Struct, frozen=True, omit_defaults=True):
     effects: str = ""
     """The table whose rows are only counted. See `effects.py`."""
     stall: Stall | None = None
+
+    @property
+    def plural(self) -> str:
+        """What the try consists of, such as `requests` or `calls`."""
+        return plural_of(self.requests[span.position].route for span in self.spans)
+
+    def noun_of(self, span: Span) -> str:
+        return self.requests[span.position].noun

@@ -16,9 +16,9 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.serial import times
 from stormcellar.checkers.serial.changes import Change
-from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
+from stormcellar.checkers.serial.facts import Experiment, Facts, Known, Outcome, Reply, Span
 from stormcellar.checkers.serial.model import Model, Sample, has_written, matcher_of, models_of, sizes_of
-from stormcellar.checkers.serial.statuses import OF_CALLS, status_words
+from stormcellar.checkers.serial.statuses import status_words
 from stormcellar.checkers.serial.values import Mismatch
 
 ROUNDS: Final = 5
@@ -47,6 +47,7 @@ class Candidate(NamedTuple):
 class Reference(NamedTuple):
     candidate: Candidate
     model: Model
+    requests: tuple[Known, ...]
 
     def replies_to(self, span: Span) -> list[Reply]:
         """One for each sample, or none if the request is left out."""
@@ -62,13 +63,12 @@ class Reference(NamedTuple):
         """For example, `request 2 (200), then request 3 (409)`."""
         steps = []
         for span in self.candidate.spans:
-            status = self.status_of(span)
-            steps.append(
-                f"{'call' if status in OF_CALLS else 'request'} {span.position + 1} ({status_words(status)})"
-            )
+            noun = self.requests[span.position].noun
+            steps.append(f"{noun} {span.position + 1} ({status_words(self.status_of(span))})")
         if self.candidate.experiment.jobs != "each":
             steps.append("their jobs")
-        return ", then ".join(steps) or "no request at all"
+        nouns = sorted({request.noun for request in self.requests}, reverse=True)
+        return ", then ".join(steps) or f"no {' or '.join(nouns)} at all"
 
 
 class References:
@@ -152,7 +152,7 @@ class References:
         key = candidate.experiment, depth
         if key not in self._references:
             self._references[key] = self._models(*key)
-        return [Reference(candidate, model) for model in self._references[key]]
+        return [Reference(candidate, model, self._facts.requests) for model in self._references[key]]
 
     def play(self, *experiments: Experiment) -> list[Sample]:
         if missing := [experiment for experiment in experiments if experiment not in self._outcomes]:

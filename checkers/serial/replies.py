@@ -92,7 +92,7 @@ class Replies:
                 continue
             self._rows.check_repeatable(nearest)
             route, got = self._rows.routes([span]), status_words(reply.status)
-            sentence = f"{route} got {got}, which it gets in no order of the requests"
+            sentence = f"{route} got {got}, which it gets in no order of the {self._facts.plural}"
             yield about_replies(got, route, sentence, self._serial_statuses(), Harm.SINGLE_ERROR)
 
     def differences(self, nearest: Reference) -> list[SerialAnomaly]:
@@ -197,14 +197,19 @@ class Replies:
             alone, lost = self._rows.overwritten(span)
             if lost:
                 own = status_words(self._got[span].status)
-                claim = f"a request got {own} instead of a refusal, and its change is lost"
+                claim = (
+                    f"a {self._facts.noun_of(span)} got {own} instead of a refusal, and its change is lost"
+                )
                 lines += [f"compared with {alone}:", *listed(lost)]
                 return about_rows("lost", claim, lost, lines, Harm.LOST_CHANGE)
         if any(_DELETION.search(self._rows.routes([span])) for span in self._racing):
             return None
         routes, got = self._rows.routes(self._racing), self._statuses()
         sentence = f"{routes} got {got} at once, although one at a time, one of the two is refused"
-        difference = "both requests were told that they had succeeded, but one at a time, only the first is"
+        difference = (
+            f"both {self._facts.plural} were told that they had succeeded, "
+            "but one at a time, only the first is"
+        )
         if all(self._got[span].status in OF_CALLS for span in self._racing):
             sentence = f"{routes} returned twice at once, although one at a time, one of the two is refused"
             difference = "both calls have returned, but one at a time, the second raises an exception"
@@ -227,13 +232,14 @@ class Replies:
             return found
         span = (wrong or own)[0][0]
         told = describe_mismatches([mismatch for other, mismatch in wrong or own if other == span])
-        difference = f"the response to request {span.position + 1}: {told}"
+        difference = f"the response to {self._facts.noun_of(span)} {span.position + 1}: {told}"
         lines = [f"compared with {nearest}:", f"  {difference}"]
         route = self._rows.routes([span])
         if wrong:
-            sentence = f"the response to {route} has a value that no order of the requests gives"
+            sentence = f"the response to {route} has a value that no order of the {self._facts.plural} gives"
             return about_replies("response", route, sentence, lines, Harm.WRONG_RESPONSE, [difference])
-        sentence = f"the response to {route} shows data from the middle of another request"
+        other = self._facts.plural.removesuffix("s")
+        sentence = f"the response to {route} shows data from the middle of another {other}"
         return about_replies("glimpse", route, sentence, lines, Harm.LESSER, [difference])
 
     def _was_true(self, span: Span, mismatch: Mismatch, nearest: Reference) -> bool:

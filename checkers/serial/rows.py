@@ -91,7 +91,7 @@ class Rows:
         if len(self._facts.spans) == 1:
             return self._finding("race", "no order of the request and its job gives this result", nearest)
         self._check_pace(nearest)
-        return self._finding("race", "no order of the requests gives this result", nearest)
+        return self._finding("race", f"no order of the {self._facts.plural} gives this result", nearest)
 
     def of_crash(self, nearest: Reference) -> list[SerialAnomaly]:
         """A request must have happened once or not at all, and once if its client was told so."""
@@ -121,7 +121,8 @@ class Rows:
             claim = "a retry after the crash calls an outside service again, without the same Idempotency-Key"
             self.check_repeatable(once, after_retry.wrong)
             return [_anomaly("retry", claim, once, after_retry.wrong, Harm.DUPLICATE)]
-        found = self._finding("crash", "the request is half done, and a retry does not repair that", whole)
+        claim = f"the {self._crashed} is half done, and a retry does not repair that"
+        found = self._finding("crash", claim, whole)
         if new := [each for each in after_retry.wrong if not set(each.names) <= set(found.columns)]:
             found = replace(
                 found, lines=[*found.lines, "after the retry:", *listed(new, once.model.generated)]
@@ -158,7 +159,7 @@ class Rows:
         if wrong and tables <= unsteady:
             names = " and ".join(sorted(tables))
             raise CannotTell(
-                f"the same requests change more or fewer rows of {names} each time", sorted(tables)
+                f"the same {facts.plural} change more or fewer rows of {names} each time", sorted(tables)
             )
         restless = {name for change in facts.habits.when_idle for name in _places(change)}
         places = {name for each in wrong for name in (each.names if each.kind == "other" else [each.table])}
@@ -187,7 +188,8 @@ class Rows:
         if _paths(wrong) <= _paths(after_waiting):
             places = sorted({name for difference in wrong for name in difference.names})
             names = " and ".join(places)
-            raise CannotTell(f"waiting changes {names}, even if the requests come one at a time", places)
+            reason = f"waiting changes {names}, even if the {self._facts.plural} come one at a time"
+            raise CannotTell(reason, places)
 
     def _compare(
         self, got: Outcome, failed: Sequence[Reply], reference: Reference, renaming: Renaming | None = None
@@ -222,7 +224,7 @@ class Rows:
         wrong = keep_only(left, "session", "a crash loses a change of the session")
         if self._unanswered:
             left = excuses.beyond_request_log(wrong, self._facts)
-            wrong = keep_only(left, "log", "a crash leaves the log of its request incomplete")
+            wrong = keep_only(left, "log", f"a crash leaves the log of its {self._crashed} incomplete")
         if len(reference.candidate.spans) == len(self._facts.spans):
             left = excuses.beyond_expiring_keys(wrong, self._facts)
             wrong = keep_only(left, "expiring", "a crash leaves a key that expires by itself")
@@ -245,7 +247,7 @@ class Rows:
         wrong = [entry for entry in entries if entry.table not in of_refusals]
         if not (excused := [difference for difference in compared.wrong if difference not in wrong]):
             return compared
-        claim = "a refused request leaves a record of itself"
+        claim = f"a refused {self._facts.noun_of(refused[0])} leaves a record of itself"
         lesser = _anomaly("refusal", claim, reference, excused, Harm.LESSER)
         return Compared(wrong, [*compared.lesser, lesser], compared.renaming)
 
@@ -261,6 +263,11 @@ class Rows:
     @cached_property
     def _unanswered(self) -> list[Span]:
         return [span for span, reply in self._references.replies.items() if reply.is_error]
+
+    @property
+    def _crashed(self) -> str:
+        """The noun for what the crash has left without a response."""
+        return self._facts.noun_of(self._unanswered[0])
 
     def _finding(self, family: str, claim: str, nearest: Reference) -> SerialAnomaly:
         wrong = self.compare(nearest).wrong
@@ -337,7 +344,7 @@ class Rows:
         if self._like_once(twice.outcome)[1].wrong:
             return []
         self.check_repeatable(once, after_retry.wrong)
-        claim = "a retry after the crash gives another result than a single request"
+        claim = f"a retry after the crash gives another result than a single {self._crashed}"
         if any(map(files.is_of_session, once.model.compare(self._references.got)[0])):
             claim = "a crash before the file of its session is saved lets a retry repeat the request"
             return [_anomaly("session", claim, once, after_retry.wrong, Harm.LESSER)]

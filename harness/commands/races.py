@@ -30,8 +30,8 @@ The exit code is that of the test command. To list the options of the search, ru
 
 def add_to(parser: argparse.ArgumentParser) -> None:
     parser.description = (
-        "Run your tests as usual, and then search their requests for races. The tests run in your\n"
-        "project's own Python, in which nothing is installed or changed."
+        "Run your tests as usual, and then search their requests and calls for races. The tests run\n"
+        "in your project's own Python, in which nothing is installed or changed."
     )
     parser.epilog = EXAMPLES
     parser.add_argument(

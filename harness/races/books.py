@@ -67,7 +67,7 @@ CONCURRENT: Final = Entry(
 )
 PROCEDURE: Final = Entry(
     "unsearched",
-    "a request cannot be held inside a stored procedure",
+    "the search cannot hold a statement inside a stored procedure",
     "Check by hand that the procedure locks the rows that it reads.",
 )
 IN_FAKE_REDIS: Final = Entry(

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from types import FrameType
 from typing import Final, NamedTuple
 
-from stormcellar.harness.races.replay.messages import CALL, Frame
+from stormcellar.checkers.serial.statuses import CALL
+from stormcellar.harness.races.replay.messages import Frame
 from stormcellar.harness.races.replay.worker import application_frames
 from stormcellar.harness.races.senders import (
     CallKind,

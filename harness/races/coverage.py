@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import Final
 
 from stormcellar.checkers.operations import counted
+from stormcellar.checkers.serial.statuses import CALL
 from stormcellar.escape import one_line
 from stormcellar.harness.races.books import OUTSIDE_THE_PAIRS, books_of
 from stormcellar.harness.races.code import unwatched_libraries
 from stormcellar.harness.races.options import FOLDER
 from stormcellar.harness.races.pairs import COPIES_MAX
 from stormcellar.harness.races.replay.databases.choice import KINDS
-from stormcellar.harness.races.replay.messages import CALL
 from stormcellar.harness.races.replay.redis_hook import KEYS
 from stormcellar.harness.races.results import Fate
 from stormcellar.harness.races.verdict import SuiteResult
@@ -33,7 +33,7 @@ OTHER_FATES: Final[dict[Fate, tuple[str, str]]] = {
         "needs no try, as its statements cannot form a cycle",
         "need no try, as their statements cannot form a cycle",
     ),
-    "apart": ("has no rows on which both requests work", "have no rows on which both requests work"),
+    "apart": ("has no rows on which both work", "have no rows on which both work"),
     "begun": ("has tries left", "have tries left"),
     "postponed": (
         "has tries that wait until these races are fixed or accepted",
@@ -164,7 +164,7 @@ class Coverage:
         if names := sorted(" with ".join(routes) for routes in apart - met):
             yield (
                 f"Never overlapped: {some_of(names, len(names) if is_whole else GAPS_MAX)}. We found no rows "
-                "on which both work, so add a test that sends both to one object."
+                "on which both work, so add a test that applies both to one object."
             )
 
     def _unsearched(self) -> Iterator[str]:

@@ -6,13 +6,14 @@ import json
 from collections.abc import Iterator
 from itertools import count
 
+from stormcellar.checkers.serial.statuses import CALL
 from stormcellar.harness.definitions.journey.derivation.deriver import Derived, Login, derive
 from stormcellar.harness.definitions.journey.derivation.mentions import login_of
 from stormcellar.harness.definitions.journey.derivation.plays import Play
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
 from stormcellar.harness.definitions.journey.stage import Contents
 from stormcellar.harness.races.operations import Operation
-from stormcellar.harness.races.replay.messages import CALL, LOG_IN
+from stormcellar.harness.races.replay.messages import LOG_IN
 from stormcellar.harness.races.setups import USED_UP, PairSetup, Setups, SoloRun
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from stormcellar.checkers.serial.statuses import CALL, noun_of
 from stormcellar.harness.one_run.analysis.node_errors import short_path
 from stormcellar.harness.statements.helpers import function_of, knows_statement, stack_of
 from stormcellar.harness.statements.source_lines import module_of
@@ -23,7 +24,7 @@ def writing_functions(write: Step | None, route: str, with_view: bool = False) -
     A write that only follows from a decision may come from a function that all views share, such as `log`.
     For that, `with_view` adds the outermost function, whatever it knows."""
     if write is None or write.origin is None:
-        return f"the view of {route}"
+        return route if noun_of(route) == CALL else f"the view of {route}"
     lines = [line for line in reversed(stack_of(write)) if knows_statement(line, write)]
     if not lines:
         return f"{function_of(write.origin)} for {route}"

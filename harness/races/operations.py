@@ -15,14 +15,14 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.serial.statuses import RETURNED
+from stormcellar.checkers.serial.statuses import CALL, RETURNED
 from stormcellar.harness.races.call_log import Attribution, CallLog, SeenCall
 from stormcellar.harness.races.code import digest_of, is_own_file
 from stormcellar.harness.races.replay import clients, hook, orm_hooks, redis_hook, views
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.databases.originals import Originals
 from stormcellar.harness.races.replay.first_run import Copier
-from stormcellar.harness.races.replay.messages import CALL, Frame
+from stormcellar.harness.races.replay.messages import Frame
 from stormcellar.harness.races.replay.own_files import is_test_code
 from stormcellar.harness.races.replay.redis_hook import KEYS, REDIS
 from stormcellar.harness.races.replay.worker import application_frames

@@ -318,9 +318,7 @@ def update_ledger(ledger: Ledger, result: SuiteResult) -> None:
         if fate in ("present", "accepted"):  # a failing one is kept again below, with its present names
             ledger.forget(folder)
         elif entry.pair in of_pairs:
-            why = (
-                "its requests were searched again" if is_searched else "its pair was not searched completely"
-            )
+            why = "its pair was searched again" if is_searched else "its pair was not searched completely"
             result.earlier.append(EarlierFinding(entry.name, fate, why))
             if fate == "untried" and not (searched and searched.is_apart):
                 result.unchecked.append(entry.name)

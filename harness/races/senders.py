@@ -18,8 +18,9 @@ from time import sleep
 from types import CodeType, FrameType
 from typing import Final, Literal, NamedTuple
 
+from stormcellar.checkers.serial.statuses import CALL
 from stormcellar.harness.races.code import is_own_file
-from stormcellar.harness.races.replay.messages import CALL, Frame
+from stormcellar.harness.races.replay.messages import Frame
 from stormcellar.harness.races.replay.own_files import is_test_code
 from stormcellar.harness.races.stacks import LOOK_S, LOOKS_MAX, logical_stack, present_job, stack_of
 from stormcellar.harness.simulator.inside.origins import is_application, waiting_frames

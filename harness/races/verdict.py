@@ -6,6 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
+from stormcellar.checkers.serial.statuses import CALL, noun_of
 from stormcellar.harness.definitions.journey.names import comparable
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
 from stormcellar.harness.races.operations import Suite
@@ -24,7 +25,7 @@ from stormcellar.harness.races.results import (
 class Blocked(NamedTuple):
     """How many of the views or pairs that the search has `reached` could not be searched completely."""
 
-    noun: Literal["test", "writing view", "pair"]
+    noun: Literal["test", "writing view", "writing function", "pair"]
     number: int
     reached: int
 
@@ -202,9 +203,10 @@ class SuiteResult:
                 if pair.kind == "itself":
                     of_views.setdefault(pair.first.route, set()).add(fate)
         views = sum(own - {"needless"} == {"blocked"} for own in of_views.values())
+        has_calls = CALL in map(noun_of, of_views)
         for blocked in (
             Blocked("test", len(self.suite.failures.keys() & self.suite.tests.keys()), len(self.suite.tests)),
-            Blocked("writing view", views, len(of_views)),
+            Blocked("writing function" if has_calls else "writing view", views, len(of_views)),
             Blocked("pair", fates["blocked"], fates.total()),
         ):
             if 2 * blocked.number > blocked.reached:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextvars
 import re
 import sys
+from asyncio import AbstractEventLoop
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import cache
 from importlib import import_module
@@ -13,13 +15,13 @@ from types import CellType, FrameType, FunctionType
 from typing import Any, Final
 from weakref import WeakSet
 
-from stormcellar.checkers.serial.statuses import FAILED, RAISED, RETURNED
+from stormcellar.checkers.serial.statuses import CALL, FAILED, RAISED, RETURNED
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
-from stormcellar.harness.races.replay import for_django, for_sqlalchemy, hook
+from stormcellar.harness.races.replay import for_django, for_sqlalchemy, hook, sockets
 from stormcellar.harness.races.replay.arguments import Arguments
 from stormcellar.harness.races.replay.calls import Call, event_loop, response_of_django
 from stormcellar.harness.races.replay.instances import is_stored_by_django
-from stormcellar.harness.races.replay.messages import CALL, CallFacts, Frame
+from stormcellar.harness.races.replay.messages import CallFacts, Frame
 
 _BUGS: Final = (AttributeError, TypeError, NameError, LookupError, ArithmeticError, AssertionError, OSError)
 _FAILURES: Final = re.compile(
@@ -180,6 +182,14 @@ def _revive_portals() -> None:
 
         if portal in living:
             return usual_call(portal, function, *arguments)
-        return event_loop().run_until_complete(run())
+        if not event_loop().is_running():
+            return event_loop().run_until_complete(run())
+        with ThreadPoolExecutor(1) as thread:  # an asynchronous client blocks its own loop meanwhile
+            return thread.submit(_second_loop().run_until_complete, run()).result()
 
     portal_class.__init__, portal_class.call = __init__, call
+
+
+@cache
+def _second_loop() -> AbstractEventLoop:
+    return sockets.new_event_loop()

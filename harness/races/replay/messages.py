@@ -15,9 +15,6 @@ from stormcellar.harness.races.replay.databases.base import (
 from stormcellar.harness.races.replay.private_redis import Commands, PrivateRedis
 from stormcellar.harness.statements.wire import ProtocolName
 
-CALL: Final = "call"
-"""Takes the place of the method in the request and the route of a direct call."""
-
 Frame = tuple[str, int, str]
 """A file, a line and a function."""
 Mail = dict[str, str | None]

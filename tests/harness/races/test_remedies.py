@@ -12,9 +12,7 @@ pytestmark = [pytest.mark.real, pytest.mark.needs("postgres", "mounts")]
 
 COMMAND = "python -m pytest --ds settings checks.py --races-strict --junitxml junit.xml"
 LOCK_ROW = "Wherever you check or change the row, read it with select_for_update()"
-LOCK_PARENT = (
-    "First of all, lock a row that both requests share, such as the parent, with select_for_update()"
-)
+LOCK_PARENT = "First of all, lock a row that both sides share, such as the parent, with select_for_update()"
 REMEDIES = {
     "dispense": LOCK_ROW,
     "spend": LOCK_ROW,
@@ -26,7 +24,7 @@ REMEDIES = {
     "schedule": LOCK_PARENT,
     "leave": LOCK_PARENT,
     "inspect": "Take the locks in the same order",
-    "bill": "Make all changes of the request in one transaction.",
+    "bill": "Make all of its changes in one transaction.",
 }
 
 

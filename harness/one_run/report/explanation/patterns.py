@@ -35,7 +35,7 @@ DEADLOCK, UNIQUE_VIOLATION = "40P01", "23505"
 HALF_DONE: Final = Diagnosis(
     "half-done change",
     "A had committed a part of its changes when its process was killed.",
-    "Make all changes of the request in one transaction.",
+    "Make all of its changes in one transaction.",
 )
 """Explains the wrong rows after the crash of a single request that uses nothing but its database."""
 

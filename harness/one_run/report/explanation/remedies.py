@@ -68,18 +68,18 @@ HANDLE_DUPLICATE: Final[Remedy] = {
     "Sequelize": "Use findOrCreate(), or catch UniqueConstraintError.",
 }
 LOCK_SHARED_ROW: Final[Remedy] = {
-    "": "First of all, lock a row that both requests share, such as the parent, with SELECT ... FOR "
+    "": "First of all, lock a row that both sides share, such as the parent, with SELECT ... FOR "
     "UPDATE in the transaction that writes.",
-    "Django": "First of all, lock a row that both requests share, such as the parent, with "
+    "Django": "First of all, lock a row that both sides share, such as the parent, with "
     "select_for_update() in the transaction.atomic() that writes.",
-    "SQLAlchemy": "First of all, lock a row that both requests share, such as the parent, with "
+    "SQLAlchemy": "First of all, lock a row that both sides share, such as the parent, with "
     "with_for_update(), and only commit after the write.",
-    "ActiveRecord": "Read and write within with_lock of a row that both requests share, such as the parent.",
-    "Sequelize": "First of all, lock a row that both requests share, such as the parent, with "
+    "ActiveRecord": "Read and write within with_lock of a row that both sides share, such as the parent.",
+    "Sequelize": "First of all, lock a row that both sides share, such as the parent, with "
     "{ transaction, lock: true }, and read and write in that transaction.",
 }
 LOCK_SAME_ROW: Final[Remedy] = {
-    "": "The present lock does not keep the two requests apart. Both must lock the same row before the read, "
+    "": "The present lock does not keep the two sides apart. Both must lock the same row before the read, "
     "and hold it until the write is committed."
 }
 WITHOUT_SHARED_ROW: Final = "If they share none, use SERIALIZABLE and retry."

@@ -158,7 +158,7 @@ def test_only_equality_gets_unique_index(check, result, is_unique):
         (["SELECT n FROM t WHERE id = 1 => (1)"], "read it with SELECT ... FOR UPDATE"),
         (["SELECT id, n FROM t WHERE id IN (1, 2) => (1, 1), (2, 1)"], "order of their ids"),
         (["SELECT t.n FROM t LEFT JOIN u ON u.id = t.u WHERE t.id = 1 => (1)"], "FOR UPDATE OF"),
-        (["SELECT sum(n) FROM t => (1)"], "lock a row that both requests share"),
+        (["SELECT sum(n) FROM t => (1)"], "lock a row that both sides share"),
         (["SELECT n FROM u WHERE id = {} FOR UPDATE => (1)", "SELECT sum(n) FROM t => (1)"], "present lock"),
     ],
 )
