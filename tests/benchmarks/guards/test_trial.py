@@ -51,12 +51,13 @@ def searched(*names, exit_code=0, failed_tests=(), is_whole=True):
     return Search(exit_code, list(names), list(failed_tests), is_whole, output=[])
 
 
-def reaching(test, path="view", is_request=True, has_passed=True):
-    return Traced(test, has_passed, [Reach("seats", path, is_request, GUARD.name)], [])
+def reaching(test, path="view", is_request=True, has_passed=True, is_set_up=False, statements=9):
+    reach = Reach("seats", ("taken",), path, is_request, is_set_up, GUARD.name)
+    return Traced(test, has_passed, [reach], [], statements)
 
 
-def changing(test, table_name, path):
-    return Traced(test, True, [], [Change(table_name, path, is_request=True)])
+def changing(test, table_name, path, columns=("taken", "price"), is_set_up=False):
+    return Traced(test, True, [], [Change(table_name, columns, path, True, is_set_up)], 9)
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -67,11 +68,20 @@ def test_chosen_tests_are_varied(seed):
         reaching("direct", "task", is_request=False),
         reaching("broken", "admin", has_passed=False),
         changing("other table", "shows", "rename"),
-        changing("set-up", "seats", ""),
+        changing("same column", "seats", "free", ("taken",)),
+        changing("set-up", "seats", "save", is_set_up=True),
+        reaching("factory", "create", is_set_up=True),
+        reaching("test_claim_races", "claim"),
+        reaching("long", "checkout", statements=5_000),
     ]
     selection = select(GUARD, suite, most_tests=2, most_partners=2, seed=seed)
     assert [test.split()[0] for test in selection.all] == ["partner", "request", "direct"]
     assert selection.partners == ["partner"]
+
+
+def test_one_long_test_is_enough():
+    suite = [reaching(f"long {statements}", statements=statements) for statements in (900, 700, 800)]
+    assert select(GUARD, suite, most_tests=3, most_partners=2, seed=1).all == ["long 700"]
 
 
 @pytest.mark.parametrize(
