@@ -62,8 +62,8 @@ class _Candidate(NamedTuple):
 def select(
     guard: Guard, suite: Sequence[Traced], most_tests: int, most_partners: int, seed: int
 ) -> Selection:
-    """Tests that fail in the unchanged project are never chosen. Neither are those whose names speak of races,
-    because a team that had not thought of the guard would not have written them."""
+    """Tests that fail in the unchanged project are never chosen. Neither are those whose names speak of
+    races, because a team that had not thought of the guard would not have written them."""
     passing = [traced for traced in suite if traced.has_passed and not _ABOUT_RACES.search(traced.test)]
     own = [
         _Candidate(traced, reach)

@@ -25,7 +25,7 @@ from stormcellar.errors import Failed
 from stormcellar.harness.definitions.service.servers import installed
 from stormcellar.harness.races.likeness import Likeness
 from stormcellar.harness.races.operations import Operation, RequestId, Suite
-from stormcellar.harness.races.pairs import COPIES_MAX, requests_of
+from stormcellar.harness.races.pairs import COPIES_MAX, requests_with_earlier
 from stormcellar.harness.races.replay import pickles
 from stormcellar.harness.races.replay.databases.choice import KINDS
 from stormcellar.harness.races.replay.messages import Capture, Site
@@ -52,7 +52,7 @@ class Captures:
         """Those that have run again."""
         self.likeness = Likeness(assignment, site.database)
         self.site, self._assignment = site, assignment
-        self._operations = requests_of(assignment.pairs)
+        self._operations = requests_with_earlier(assignment.pairs)
         self._reruns = 0
         self._unguarded: set[RequestId] = set()
 

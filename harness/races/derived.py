@@ -1,28 +1,47 @@
-"""Derives further setups from a request of a test, by replaying it and its variants."""
+"""Derives further setups from a pair, by replaying its requests and their variants."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from functools import cached_property
 from itertools import count
 
 from stormcellar.checkers.serial.statuses import CALL
+from stormcellar.harness.definitions.journey.derivation.belongings import Stored
 from stormcellar.harness.definitions.journey.derivation.deriver import Derived, Login, derive
 from stormcellar.harness.definitions.journey.derivation.mentions import login_of
+from stormcellar.harness.definitions.journey.derivation.newcomers import Sent
 from stormcellar.harness.definitions.journey.derivation.plays import Play
-from stormcellar.harness.definitions.journey.messages import RecordedRequest
+from stormcellar.harness.definitions.journey.messages import Headers, RecordedRequest
 from stormcellar.harness.definitions.journey.stage import Contents
 from stormcellar.harness.races.operations import Operation
+from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.messages import LOG_IN
-from stormcellar.harness.races.setups import USED_UP, PairSetup, Setups, SoloRun
+from stormcellar.harness.races.setups import USED_UP, NotReplayable, PairSetup, Setups, SoloRun
+from stormcellar.harness.statements.datastores.errors import NotRestorable
 
 
-def derived_setups(setups: Setups, operation: Operation) -> Iterator[tuple[Derived, PairSetup]]:
+def derived_setups(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tuple[Derived, PairSetup]]:
+    """Takes the pair's own setup. Raises as the methods of `Setups` do."""
+    return _of_one_request(setups, pair) if pair.kind == "itself" else _on_side_rows(setups, pair, usual)
+
+
+def _on_side_rows(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tuple[Derived, PairSetup]]:
+    for number, (table, setup) in enumerate(setups.on_side_rows(pair, usual)):
+        first, second = (solo.execution.replay.request for solo in (setup.host, setup.guest))
+        account = f"{setup.guest.operation.route} was given another row of {table} that the other one changes"
+        derived = Derived("actor", f"side row {number}", setup.contents, first, second, account)
+        yield derived, setup._replace(derivation=account)
+
+
+def _of_one_request(setups: Setups, pair: Pair) -> Iterator[tuple[Derived, PairSetup]]:
     """Each request is replayed once more, because it may only have worked or failed through what its worker
-    remembered. Raises as the methods of `Setups` do."""
-    home = setups.at_home(operation)
+    remembered."""
+    home = setups.at_home(pair.first)
     player, original = _ReplayPlayer(setups, home.host), _as_play(home.host, home.contents)
-    for derived in derive(player, original, setups.usage(home.host)):
+    past = None if pair.earlier is None else _ReplayPast(setups, player, home.host, pair.earlier)
+    for derived in derive(player, original, setups.usage(home.host), past):
         requests = dict.fromkeys([derived.first, derived.second])
         solos = [player.run(request, derived.contents) for request in requests]
         if all(_as_play(solo, derived.contents).works_like(original) for solo in solos):
@@ -54,17 +73,18 @@ class _ReplayPlayer:
         for login in dict.fromkeys(map(login_of, self._setups.requests_of(self._original.operation.id.test))):
             if own and login and login != own:
                 yield Login(login, contents)
-        if any(name.lower() == "cookie" for name, _ in own):
-            yield from self._new_sessions(contents)
-
-    def _new_sessions(self, contents: Contents) -> Iterator[Login]:
         usage = self._setups.usage(self._original)
         rows = [row for key in usage.named.values() for row in usage.found_by(key)]
-        ids = json.dumps(
-            [value for row in rows for column, value in row.values.items() if column.endswith("id")]
-        )
+        ids = [value for row in rows for column, value in row.values.items() if column.endswith("id")]
+        yield from self.new_sessions(ids, contents)
+
+    def new_sessions(self, ids: Sequence[str], contents: Contents) -> Iterator[Login]:
+        """The users with these ids come first."""
+        if not any(name.lower() == "cookie" for name, _ in login_of(self._replay.request)):
+            return
+        body = json.dumps(ids).encode()
         for position in count():
-            request = self._replay.request._replace(method=LOG_IN, target=str(position), body=ids.encode())
+            request = self._replay.request._replace(method=LOG_IN, target=str(position), body=body)
             solo = self._setups.run_solo(
                 self._original.operation, self._replay._replace(request=request), contents
             )
@@ -74,8 +94,43 @@ class _ReplayPlayer:
             yield Login(solo.execution.ended.response.headers, solo.left)
 
 
+class _ReplayPast:
+    """Implements `Past` with the `earlier` operations of the test."""
+
+    def __init__(
+        self, setups: Setups, player: _ReplayPlayer, original: SoloRun, earlier: Sequence[Operation]
+    ) -> None:
+        self._setups, self._player, self._earlier = setups, player, earlier
+        self.catalog = original.catalog
+
+    @cached_property
+    def earlier(self) -> Sequence[Sent] | None:
+        if not all(map(self._setups.has_captured, self._earlier)):
+            return None
+        try:
+            homes = [self._setups.at_home(operation) for operation in self._earlier]
+        except NotReplayable:
+            return None
+        return [Sent(_as_play(home.host, home.contents), self._setups.usage(home.host)) for home in homes]
+
+    def play_earlier(self, position: int, request: RecordedRequest, contents: Contents) -> Play:
+        solo = self._setups.at_home(self._earlier[position]).host
+        return _ReplayPlayer(self._setups, solo).play(request, contents)
+
+    def with_rows(self, contents: Contents, rows: Sequence[Stored]) -> Contents | None:
+        try:
+            return self._setups.with_rows(contents, [(table, row.values) for table, row in rows])
+        except NotRestorable:
+            return None
+
+    def log_in(self, id: str, contents: Contents) -> tuple[Headers, Contents] | None:
+        return next(self._player.new_sessions([id], contents), None)
+
+
 def _as_play(solo: SoloRun, before: Contents) -> Play:
     accesses = [access for seen in solo.observation.own for access in seen.footprint.accesses]
+    execution = solo.execution
+    response = execution.ended.response if execution.ended else None
     return Play(
-        solo.execution.replay.request, solo.execution.status, before, solo.left, solo.changes, accesses
+        execution.replay.request, execution.status, before, solo.left, solo.changes, accesses, response
     )

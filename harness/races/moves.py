@@ -19,6 +19,7 @@ from stormcellar.harness.definitions.journey.messages import RecordedRequest
 
 GUESSES_MAX: Final = 2
 """The ways of choosing the host's rows that are tried, because each costs replays."""
+ROWS_MAX: Final = 3
 _CODE: Final = re.compile(r"(?=.*(\d|[a-z].*[A-Z].*[A-Z])).{8,}")
 _VERSION: Final = re.compile(r"v\d+")
 
@@ -31,6 +32,16 @@ def moved_requests(guest: Usage, host: Usage) -> list[RecordedRequest]:
     if all(host.found_by(key) or not guest.found_by(key) for key in guest.named.values()):
         requests.append(guest.request)
     return list(dict.fromkeys(requests))
+
+
+def moved_to_each_row(guest: Usage, host: Usage) -> Iterator[tuple[str, RecordedRequest]]:
+    """If the host changes several rows of a table, the guest for each of them, with that table. The host may
+    guard the row that it names, and be careless with the others."""
+    values = next(_guesses(guest, host))
+    for key in filter(guest.changes_row, values):
+        rows = [row for row in host.changed(key.table) if key.column in row.values]
+        for row in rows[:ROWS_MAX] if len(rows) > 1 else ():
+            yield key.table, guest.text.rewritten(_mentions_to(guest, values | {key: row.values[key.column]}))
 
 
 def _mentions_to(guest: Usage, values: Mapping[Key, str]) -> dict[Mention, str]:

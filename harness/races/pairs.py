@@ -26,18 +26,23 @@ CALL_PARTNERS_MAX: Final = 3
 CALL_REPEATS_MAX: Final = 2
 """Many tests prepare their rows with direct calls. So a call has fewer partners, and only this many of the
 calls that look like it overlap themselves in every command."""
+EARLIER_MAX: Final = 8
 FURTHER_MIN: Final = 100
 """The least number of these last pairs that one command plans."""
 
 
 class Pair(Struct, frozen=True):
     """A request with `itself`, with its `follower` in the same test, or with any `other` one. A pair
-    `is_late` if it looks like an earlier one, or is unlikely to race."""
+    `is_late` if it looks like an earlier one, or is unlikely to race.
+
+    A request with itself has the `earlier` operations of its test, which a second user has to repeat. They
+    are None if there are too many."""
 
     kind: Literal["itself", "follower", "other"]
     first: Operation
     second: Operation
     is_late: bool = False
+    earlier: tuple[Operation, ...] | None = None
 
     @property
     def has_refusal(self) -> bool:
@@ -80,7 +85,8 @@ def pairs_of(suite: Suite) -> Pairs:
     alike = _by_signature(operations)
     distinct = [own[0] for own in alike]
     followers = list(_followers(operations))
-    chosen = [Pair("itself", operation, operation) for operation in distinct]
+    earlier = _earlier(operations)
+    chosen = [Pair("itself", each, each, earlier=earlier.get(each.id)) for each in distinct]
     chosen += [pair for pair in followers if not pair.is_late]
     others = [Pair("other", first, rest[0]) for first, *rest in alike if rest and _may_collide(first, first)]
     requests = [operation for operation in distinct if not operation.id.is_call]
@@ -125,6 +131,19 @@ def _usable(suite: Suite) -> list[Operation]:
     return sorted(usable, key=lambda operation: places.get(operation.id.test, 0))
 
 
+def _earlier(operations: Sequence[Operation]) -> dict[RequestId, tuple[Operation, ...]]:
+    """What each operation's test has done before it, apart from refused requests."""
+    found: dict[RequestId, tuple[Operation, ...]] = {}
+    for _, of_test in groupby(operations, lambda operation: operation.id.test):
+        done: tuple[Operation, ...] = ()
+        for operation in of_test:
+            if len(done) <= EARLIER_MAX:
+                found[operation.id] = done
+                if operation.writes or operation.status < 400:
+                    done += (operation,)
+    return found
+
+
 def _by_signature(operations: Sequence[Operation]) -> list[list[Operation]]:
     """The writing requests that look alike."""
     alike: dict[str, list[Operation]] = {}
@@ -142,12 +161,16 @@ def _repeats(alike: Sequence[Sequence[Operation]]) -> list[Operation]:
 def _partners_of_calls(
     distinct: Sequence[Operation], taken: set[tuple[RequestId, RequestId]]
 ) -> Iterator[Pair]:
-    partners = Counter[RequestId]()
+    """The nearest partners of a call are usually other calls of its test. So it also meets the nearest
+    requests that change one of its tables."""
+    partners = Counter[tuple[RequestId, bool]]()
     for one, two in _nearest_first(distinct):
         pair = Pair("other", distinct[one], distinct[two])
-        has_room = any(id.is_call and partners[id] < CALL_PARTNERS_MAX for id in _ids(pair))
+        calls = [id for id in _ids(pair) if id.is_call]
+        may_overwrite = len(calls) == 1 and not pair.first.changes.isdisjoint(pair.second.changes)
+        has_room = any(partners[id, may_overwrite] < CALL_PARTNERS_MAX for id in calls)
         if has_room and _ids(pair) not in taken and _may_collide(pair.first, pair.second):
-            partners.update(_ids(pair))
+            partners.update((id, may_overwrite) for id in calls)
             yield pair
 
 
@@ -250,3 +273,12 @@ def _in_blocks(pairs: Sequence[Pair], suite: Suite) -> Iterator[list[Pair]]:
 
 def requests_of(pairs: Sequence[Pair]) -> dict[RequestId, Operation]:
     return {operation.id: operation for pair in pairs for operation in (pair.first, pair.second)}
+
+
+def requests_with_earlier(pairs: Sequence[Pair]) -> dict[RequestId, Operation]:
+    """Adds the earlier requests of their tests, such as a login, as far as the batch has room for them."""
+    found = requests_of(pairs)
+    for operation in (operation for pair in pairs for operation in pair.earlier or ()):
+        if len(found) < COPIES_MAX and not operation.id.is_call:
+            found.setdefault(operation.id, operation)
+    return found

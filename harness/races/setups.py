@@ -7,7 +7,7 @@ the two can meet in production.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from itertools import zip_longest
@@ -24,7 +24,7 @@ from stormcellar.harness.definitions.journey.messages import RecordedRequest
 from stormcellar.harness.definitions.journey.stage import Contents
 from stormcellar.harness.races.code import is_own_file, unit_of
 from stormcellar.harness.races.lost_writes import lost_tables, tables_among, tables_written
-from stormcellar.harness.races.moves import moved_requests
+from stormcellar.harness.races.moves import moved_requests, moved_to_each_row
 from stormcellar.harness.races.operations import Operation, RequestId
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.databases.base import (
@@ -101,6 +101,10 @@ class SoloRun:
     @property
     def tables(self) -> frozenset[str]:
         return frozenset(change.table for change in self.changes)
+
+    @property
+    def catalog(self) -> Catalog:
+        return next((step.catalog for step in self.execution.steps if step.catalog), Catalog())
 
     @property
     def changes_rows(self) -> bool:
@@ -197,11 +201,39 @@ class Setups:
         setup = (
             self._of_follower(first, second) if pair.kind == "follower" else self._of_two_tests(first, second)
         )
-        if setup is None or not setup.changes_rows:
-            return setup
-        return setup._replace(
-            host=setup.host.without_expiring_keys(), guest=setup.guest.without_expiring_keys()
-        )
+        return _as_compared(setup) if setup else None
+
+    def has_side_rows(self, pair: Pair) -> bool:
+        return any(self._visits_to_side_rows(pair))
+
+    def on_side_rows(self, pair: Pair, usual: PairSetup) -> Iterator[tuple[str, PairSetup]]:
+        """Further setups, in which the guest gets another of the rows that its host changes, each with the
+        table of that row."""
+        sent = usual.guest.execution.replay.request
+        for host, guest, table, request in self._visits_to_side_rows(pair):
+            if with_login(request, ()) == with_login(sent, ()):
+                continue
+            theirs = login_of(host.execution.replay.request)
+            for form in dict.fromkeys([request, with_login(request, theirs or login_of(request))]):
+                if setup := self._visit(host, guest, form):
+                    yield table, _as_compared(setup)
+                    break
+
+    def _visits_to_side_rows(self, pair: Pair) -> Iterator[tuple[SoloRun, SoloRun, str, RecordedRequest]]:
+        if pair.kind != "other" or pair.first.route == pair.second.route:
+            return
+        first, second = self.at_home(pair.first).host, self.at_home(pair.second).host
+        for host, guest in ((first, second), (second, first)):
+            for table, request in moved_to_each_row(self.usage(guest), self.usage(host)):
+                yield host, guest, table, request
+
+    def with_rows(self, contents: Contents, rows: Iterable[tuple[str, Mapping[str, str]]]) -> Contents:
+        """Takes each new row with its table."""
+        parts = contents["db"]
+        for table, values in rows:
+            parts = self._database.with_row(parts, table, values)
+        self.states["db"].restore(parts)
+        return {**contents, "db": self.states["db"].read()}
 
     def may_share_keys(self, one: SoloRun, two: SoloRun) -> bool:
         """Whether both name keys of one kind in Redis, such as `room:blue` and `room:red`. Their commands
@@ -213,6 +245,9 @@ class Setups:
     def requests_of(self, test: str) -> list[RecordedRequest]:
         """Those that the batch has captured."""
         return [capture.request for id, capture in self._captures.items() if id.test == test]
+
+    def has_captured(self, operation: Operation) -> bool:
+        return operation.id in self._captures
 
     def use_fresh_workers(self, operation: Operation) -> bool:
         """Gives a request a new worker for each replay from now on. Returns whether that is a change."""
@@ -277,7 +312,6 @@ class Setups:
         """Takes a run on the rows of its own test."""
         if solo.operation.id not in self._usages:
             capture, steps = solo.execution.replay.capture, solo.observation.own
-            catalog = next((seen.step.catalog for seen in steps if seen.step.catalog), Catalog())
             in_redis = [
                 access.name for seen in steps if seen.step.uses_keys for access in seen.footprint.accesses
             ]
@@ -292,7 +326,7 @@ class Setups:
                 solo.changes,
                 list(self._sizes(solo)),
                 partial(self._database.rows, _rows_of(capture)),
-                catalog.are_linked,
+                solo.catalog.are_linked,
                 used_in_redis=in_redis,
                 stored_in_redis=[key.decode(errors="replace") for _, key in stored],
             )
@@ -401,6 +435,12 @@ class Setups:
                 changes += state.changes(contents[name], left[name])
         solo = SoloRun(operation, execution, [change for change in changes if change.table != SESSIONS], left)
         return solo.without_expiring_keys() if solo.changes_rows else solo
+
+
+def _as_compared(setup: PairSetup) -> PairSetup:
+    if not setup.changes_rows:
+        return setup
+    return setup._replace(host=setup.host.without_expiring_keys(), guest=setup.guest.without_expiring_keys())
 
 
 def _flaw(solo: SoloRun) -> str:

@@ -11,9 +11,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.changes import Change, bare_name
 from stormcellar.harness.races.operations import RequestId
-from stormcellar.harness.races.replay.databases.base import Mixing, PrivateDatabase, replay_name
+from stormcellar.harness.races.replay.databases.base import REPLAYS, Mixing, PrivateDatabase, replay_name
 from stormcellar.harness.races.replay.messages import Capture, Site
 from stormcellar.harness.statements.datastores.catalog import Catalog, HasCatalog
 from stormcellar.harness.statements.datastores.pairing import Keyed
@@ -88,6 +88,15 @@ class ReplayDatabases:
 
     def mixed(self, parts: Parts, others: Parts, mixing: Mixing) -> Parts:
         return tuple(self._private.mixed(*both, mixing) for both in zip(parts, others, strict=True))
+
+    def with_row(self, parts: Parts, table: str, values: Mapping[str, str]) -> Parts:
+        """Takes the `bare_name` of the table, and the parts as a state has read them."""
+        found = [self._private.moved(part, REPLAYS) for part in parts]
+        for place, part in enumerate(found):
+            if names := [name for name in self._private.sizes(part) if bare_name(name) == table]:
+                found[place] = self._private.with_row(part, names[0], values)
+                break
+        return tuple(found)
 
     def _completed(self, id: RequestId, by_place: Mapping[RequestId, Mapping[int, Any]]) -> Parts:
         donors = sorted(by_place, key=lambda other: (other != id, other.test != id.test))

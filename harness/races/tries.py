@@ -79,7 +79,8 @@ class PairSearch:
     """The search of one pair. Its first step observes each request on the rows of its own test, and plans the
     tries. Finding rows for both costs several replays, so that waits until one of these tries is due, and the
     tries are then planned again. Each further step makes one try. A request with itself takes one more step,
-    which derives other setups from it, and adds their tries."""
+    which derives other setups from it, and adds their tries. So does a pair that can meet on several
+    rows."""
 
     def __init__(
         self, pair: Pair, assignment: Assignment, setups: Setups, ranking: Ranking, prover: Prover
@@ -94,6 +95,7 @@ class PairSearch:
         self._tries: list[Try] | None = None
         self._runners: dict[str, ScheduleRunner] = {}
         """By the names of the derived setups. The pair's own has an empty name."""
+        self._derives_from: PairSetup | None = None
         self._must_derive = False
         self._may_have_new = not pair.is_late and (self.result.has_new or not self.is_resuming)
         self._works_at_home = True
@@ -181,7 +183,7 @@ class PairSearch:
             result.has_new |= self._may_have_new
         elif any(planned.derived for planned in tries):
             result.done.discard(DERIVATION)
-        elif self.pair.kind == "itself":
+        elif self.pair.kind == "itself" or self._derives_from:
             result.done.add(DERIVATION)
 
     def _step_steadily(self) -> None:
@@ -225,7 +227,8 @@ class PairSearch:
         self.result.is_apart = not setup.is_complete
         planned = tries_of(self.pair, self._add_runner("", setup).requests)
         self._tries = [each for each in planned if each.id not in self.result.done]
-        if self.pair.kind == "itself" and setup.host.works:
+        if (self.pair.kind == "itself" and setup.host.works) or self._setups.has_side_rows(self.pair):
+            self._derives_from = setup
             self._must_derive = DERIVATION not in self.result.done
             if self.result.again - {each.id for each in planned}:
                 self._derive()
@@ -233,9 +236,10 @@ class PairSearch:
     def _derive(self) -> None:
         """A request that breaks down meanwhile still gets its other tries."""
         assert self._tries is not None
+        assert self._derives_from is not None
         self._must_derive = False
         try:
-            for derived, setup in derived_setups(self._setups, self.pair.first):
+            for derived, setup in derived_setups(self._setups, self.pair, self._derives_from):
                 planned = derived_tries(self.pair, self._add_runner(derived.name, setup).requests, derived)
                 self._tries += [each for each in planned if each.id not in self.result.done]
         except (Stuck, NotRestorable) as error:

@@ -31,12 +31,14 @@ class Code(NamedTuple):
 
 
 class Reference(NamedTuple):
-    """A foreign key of `child` to these `columns` of `parent`. If it `cascades`, it changes the child."""
+    """A foreign key of `child` to these `columns` of `parent`. If it `cascades`, it changes the child.
+    `column` is that of the child, unless the key has several."""
 
     parent: str
     columns: frozenset[str]
     child: str
     cascades: bool
+    column: str = ""
 
 
 class Facts(NamedTuple):
@@ -49,6 +51,8 @@ class Facts(NamedTuple):
     """Each partition or inheriting table, with its parent."""
     sequences: Sequence[tuple[str, str]] | None = None
     """Each table with each sequence from which its defaults draw, if we know them."""
+    unique: Sequence[tuple[str, Sequence[str]]] = ()
+    """Each table with the columns of each of its unique indexes."""
 
 
 class Catalog:

@@ -86,7 +86,6 @@ urlpatterns = [path("join", join)]
 def test_join(client, db, settings):
     settings.ROOT_URLCONF = __name__
     Till.objects.create()
-    User.objects.create_user("second")
     client.force_login(User.objects.create_user("first"))
     assert client.post("/join").status_code == 204
 """
@@ -429,11 +428,11 @@ def test_operations_of_one_route_stay_apart() -> None:
 
 
 def test_second_user_is_derived() -> None:
-    """A user only joins once, so the race needs the other one, whom the test never logs in."""
+    """A user only joins once, so the race needs another one, whom the test never creates."""
     copy("cinema")
     Path("test_join.py").write_text(SECOND_USER)
     command = "python -m pytest --ds settings --races-db sqlite --junitxml junit.xml"
-    account = "one request is a copy of the other, with another login"
+    account = "one request is a copy of the other, with a new row of auth_user"
     output = run(command, 1)
     assert f"derived: {account}" in output
     assert "of 1 pair of 1 writing request" in output

@@ -12,7 +12,7 @@ from stormcellar.checkers.serial.changes import Change
 from stormcellar.harness.definitions.journey.derivation.mentions import RequestText
 from stormcellar.harness.definitions.journey.derivation.usage import Query, Usage
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
-from stormcellar.harness.races.moves import moved_requests
+from stormcellar.harness.races.moves import moved_requests, moved_to_each_row
 from stormcellar.harness.statements.sql.accesses import accesses
 from tests.support.seeds import seeds
 
@@ -163,3 +163,12 @@ def test_own_choice_stays_within_view() -> None:
         return usage(post(f"/articles/{article}/tags", {"tag": tag}), *lookups, route="POST /tags", **rows)
 
     assert moved_requests(of(1, 7), of(2, 8))[0] == of(2, 7).request
+
+
+@pytest.mark.parametrize(("changed", "targets"), [([4], []), ([4, 5], [4, 5])])
+def test_guest_visits_each_changed_row(changed: list[int], targets: list[int]) -> None:
+    guest = usage(post("/orders/1/cancel"), find("orders", 1), orders=[{"id": 1, "written": ""}])
+    orders = [{"id": 3}, *({"id": id, "written": ""} for id in changed)]
+    host = usage(post("/orders/4/refund"), find("orders", 4), orders=orders)
+    expected = [("orders", post(f"/orders/{id}/cancel")) for id in targets]
+    assert list(moved_to_each_row(guest, host)) == expected

@@ -27,6 +27,7 @@ from stormcellar.harness.races.pairs import (
     key_of,
     pairs_of,
     requests_of,
+    requests_with_earlier,
 )
 from stormcellar.harness.races.ranking import Promise, promise_of
 from stormcellar.harness.races.replay.databases.choice import KINDS, choose
@@ -372,6 +373,20 @@ def test_rejected_fixtures_have_remedy(
 def call(test: str, name: str, number: int = 0) -> Operation:
     statements = [Statement("sqlite", None, text) for text in ("SELECT n FROM a", "UPDATE a SET n = 1")]
     return operation_of(RequestId(test, "call", "call test+1", number), f"call {name}", 290, statements)
+
+
+def test_call_meets_a_distant_request():
+    calls = [call(f"test{number}", f"function{number}") for number in range(30)]
+    request = operation("last", "POST /edit", "SELECT n FROM a", "UPDATE a SET n = 2")
+    assert ("other", "call function0", "POST /edit") in chosen(*calls, request)
+
+
+def test_batch_has_the_earlier_login():
+    login = operation("test", "POST /login", "SELECT * FROM users")
+    refused = operation("test", "POST /admin", "SELECT * FROM users", status=403, number=1)
+    vote = operation("test", "POST /vote", "UPDATE a SET n = 2", number=2)
+    pairs = pairs_of(suite_of(login, refused, vote)).chosen
+    assert requests_with_earlier(pairs).keys() == {login.id, vote.id}
 
 
 def test_calls_get_few_pairs_at_first():

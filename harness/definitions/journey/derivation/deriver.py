@@ -1,18 +1,20 @@
 """Derives pairs of requests from one that works: at its limit, with its mirror image, and with another actor.
 
-It never writes a row. It only sends requests one at a time, and keeps a pair if each of the two works by
-itself on the same contents. So users could bring about every pair, and a race between them is real.
+It sends requests one at a time, and keeps a pair if each of the two works by itself on the same contents. So
+users could bring about every pair, and a race between them is real. The only rows that it writes itself are
+those of a newcomer (`newcomers.py`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from itertools import chain, islice, repeat
 from typing import Final, Literal, NamedTuple, Protocol
 
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.definitions.journey.derivation import variants
 from stormcellar.harness.definitions.journey.derivation.mentions import login_of, with_login
+from stormcellar.harness.definitions.journey.derivation.newcomers import Actor, Newcomers, Past, Sent
 from stormcellar.harness.definitions.journey.derivation.plays import Play
 from stormcellar.harness.definitions.journey.derivation.usage import Usage
 from stormcellar.harness.definitions.journey.derivation.variants import Series, Variant
@@ -23,6 +25,8 @@ REPETITIONS_MAX: Final = 25
 """A limit is found if it refuses one of this many repetitions."""
 GUESSES_MAX: Final = 2
 """How many rows, and how many other logins, are tried for one variant."""
+ACTORS_MAX: Final = 3
+"""How many ways of making a newcomer are tried."""
 
 Kind = Literal["limit", "mirror", "actor"]
 
@@ -62,15 +66,17 @@ class Player(Protocol):
         """The logins of other users that cannot be read from the rows, because they are signed."""
 
 
-def derive(player: Player, original: Play, usage: Usage) -> list[Derived]:
-    """`usage` is that of the `original`. Raises what the player raises."""
+def derive(player: Player, original: Play, usage: Usage, past: Past | None = None) -> list[Derived]:
+    """`usage` is that of the `original`. Without its `past`, there are no newcomers. Raises what the player
+    raises."""
     if not original.work:
         return []
     deriver = _Deriver(player, original, usage)
     distinct: dict[object, Derived] = {}
     for derived in chain(deriver.mirror_images(), deriver.limits(), deriver.actors()):
         distinct.setdefault((id(derived.contents), derived.first, derived.second), derived)
-    return list(distinct.values())
+    found = list(distinct.values())
+    return [*found, *deriver.with_newcomers(past, found)] if past else found
 
 
 class _Deriver:
@@ -108,7 +114,7 @@ class _Deriver:
                     return None
                 last, successes = following, successes + 1
             elif request == last.request or self._play(request, last.before).works_like(self._original):
-                account = _account_of_limit(self._player.noun, series, successes)
+                account = _account_of_limit(self._player.noun, series.words, successes)
                 return Derived("limit", series.subject, last.before, last.request, request, account)
             elif (skipped := skipped + 1) == GUESSES_MAX:
                 break
@@ -194,15 +200,57 @@ class _Deriver:
             )
         return self._logins[id(contents)]
 
+    # Newcomers ---------------------------------------------------------------------------------------
+
+    def with_newcomers(self, past: Past, found: Collection[Derived]) -> Iterator[Derived]:
+        """Adds the pairs for which the test's own rows were not enough."""
+        original = self._original
+        if not original.competes_with(original):
+            return
+        newcomers, roots = Newcomers(past, Sent(original, self._usage)), set[str]()
+        for actor in islice(newcomers.actors(self._is_repeatable), ACTORS_MAX):
+            kinds = {derived.kind for derived in found if derived.subject in ("login", *actor.tables)}
+            if actor.root.table in roots or {"actor", "limit"} <= kinds:
+                continue
+            second = newcomers.add(actor, original.before)
+            if second is None or not self._is_rival(second.request, second.contents):
+                continue
+            roots.add(actor.root.table)
+            subject = f"a new row of {actor.root.table}"
+            if "actor" not in kinds:
+                yield self._pair("actor", subject, Variant(second.request, second.words), second.contents)
+            if "limit" not in kinds and (limit := self._limit_of_newcomers(newcomers, actor, subject)):
+                yield limit
+
+    def _limit_of_newcomers(self, newcomers: Newcomers, actor: Actor, subject: str) -> Derived | None:
+        """They send the request in turn, until one is refused that would have worked just before."""
+        last = original = self._original
+        if not original.checked_tables:
+            return None
+        for successes in range(REPETITIONS_MAX):
+            newcomer = newcomers.add(actor, last.after)
+            following = self._play(newcomer.request, newcomer.contents) if newcomer else None
+            if following and following.works_like(original) and not following.tables < last.tables:
+                if not following.reads_work_of(last):
+                    return None
+                last = following
+                continue
+            rival = newcomers.add(actor, last.before) if successes else None
+            if rival is None or not self._play(rival.request, rival.contents).works_like(original):
+                return None
+            account = _account_of_limit(self._player.noun, rival.words, successes)
+            return Derived("limit", subject, rival.contents, last.request, rival.request, account)
+        return None
+
     def _play(self, request: RecordedRequest, contents: Contents) -> Play:
         if (request, id(contents)) not in self._plays:
             self._plays[request, id(contents)] = self._player.play(request, contents)
         return self._plays[request, id(contents)]
 
 
-def _account_of_limit(noun: str, series: Series, successes: int) -> str:
+def _account_of_limit(noun: str, words: str, successes: int) -> str:
     if not successes:
-        return f"one {noun} is a copy of the other, with {series.words}, and no longer works after that one"
+        return f"one {noun} is a copy of the other, with {words}, and no longer works after that one"
     times = "once" if successes == 1 else counted(successes, "time")
     account = f"the {noun} first ran {times}, which leaves room for only one more"
-    return f"{account}; each repetition has {series.words}" if series.words else account
+    return f"{account}; each repetition has {words}" if words else account

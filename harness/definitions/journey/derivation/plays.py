@@ -10,7 +10,7 @@ from stormcellar.checkers.serial.changes import Change, bare_name
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.times import NUMBER, TIME
 from stormcellar.harness.definitions.journey.derivation.mentions import normal
-from stormcellar.harness.definitions.journey.messages import RecordedRequest
+from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.definitions.journey.stage import Contents
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
 
@@ -28,6 +28,7 @@ class Play(NamedTuple):
     after: Contents
     changes: Sequence[Change]
     accesses: Sequence[Access]
+    response: Response | None = None
 
     @property
     def work(self) -> list[Change]:

@@ -27,6 +27,10 @@ class Key(NamedTuple):
     column: str
     value: str
 
+    @classmethod
+    def of(cls, table: str, column: str, value: str) -> Key:
+        return cls(table, column, normal(value))
+
 
 class Query(NamedTuple):
     text: str
@@ -47,7 +51,7 @@ class Row(NamedTuple):
         columns = [
             column for column in self.values if column not in self.primary and self.has(column, key.value)
         ]
-        return next((column for column in columns if _is_named_after(column, key.table)), "")
+        return next((column for column in columns if is_named_after(column, key.table)), "")
 
 
 @dataclass
@@ -98,7 +102,7 @@ class Usage:
     def rows(self, table: str) -> list[Row]:
         if table not in self._rows:
             stored = [name for name in self.tables if bare_name(name) == table]
-            self._rows[table] = [_row(*keyed) for name in stored for keyed in self.read_table(name)]
+            self._rows[table] = [row_of(*keyed) for name in stored for keyed in self.read_table(name)]
             for key, part in (each for name in self.stored_in_redis for each in _parts(name)):
                 if key.table == table:
                     self._rows[table].append(Row({key.column: part}, ()))
@@ -110,7 +114,7 @@ class Usage:
     def changed(self, table: str) -> list[Row]:
         """The old rows that it changes or deletes, as they were."""
         changes = [change for change in self.changes if bare_name(change.table) == table and change.before]
-        return [_row(change.key, change.before) for change in changes]
+        return [row_of(change.key, change.before) for change in changes]
 
     def changes_row(self, key: Key) -> bool:
         return any(row.has(key.column, key.value) for row in self.changed(key.table))
@@ -150,7 +154,7 @@ class Usage:
             if not (value and is_reference and self.text.mentions(value)):
                 continue
             for table in map(bare_name, self.tables):
-                if _is_named_after(column.lower(), table) or self.are_linked(bare_name(change.table), table):
+                if is_named_after(column.lower(), table) or self.are_linked(bare_name(change.table), table):
                     for row in self.rows(table):
                         if len(row.primary) == 1 and row.has(row.primary[0], normal(value)):
                             yield Key(table, row.primary[0], normal(value))
@@ -188,24 +192,22 @@ def _parts(name: str) -> Iterator[tuple[Key, str]]:
         yield Key(pattern, "key", normal(parts[at])), parts[at]
 
 
-def _row(key: str, values: Mapping[str, str | None]) -> Row:
+def row_of(key: str, values: Mapping[str, str | None]) -> Row:
     primary = [column.lower() for column in values if re.search(rf"(^|, ){re.escape(column)} = ", key)]
     return Row({column.lower(): value for column, value in values.items() if value is not None}, primary)
 
 
 def _fits(name: str, key: Key) -> bool:
     """Whether a name in a request, such as `orderId` or `OrderNode`, tells that it stands for this key."""
-    return _is_named_after(name, key.table) or (bool(_stem(name)) and _stem(name) == _stem(key.column))
+    return is_named_after(name, key.table) or (bool(_stem(name)) and _stem(name) == _stem(key.column))
 
 
 def _is_same_thing(key: Key, other: Key) -> bool:
     """Whether two keys with one value are the same, or one refers to the other."""
-    return (
-        key == other or _is_named_after(key.column, other.table) or _is_named_after(other.column, key.table)
-    )
+    return key == other or is_named_after(key.column, other.table) or is_named_after(other.column, key.table)
 
 
-def _is_named_after(name: str, table: str) -> bool:
+def is_named_after(name: str, table: str) -> bool:
     return bool(_stem(name)) and _stem(table).endswith(_stem(name))
 
 

@@ -100,6 +100,11 @@ class PrivateDatabase(ABC, Generic[C]):
     def mixed(self, contents: C, other: C, mixing: Mixing) -> C:
         """Both have the same tables. Raises `NotRestorable`."""
 
+    @abstractmethod
+    def with_row(self, contents: C, table: str, values: Mapping[str, str]) -> C:
+        """Takes a row as `rows` gives it, but with its columns in lower case, and without those that are
+        NULL. Raises `NotRestorable`."""
+
     # In the process of the tests ---------------------------------------------------------------------
 
     def provide_driver(self) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import signal
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from importlib import import_module
@@ -180,6 +180,12 @@ class PrivateMySQL(PrivateServer[MySQLContents]):
                 rows = mixed_rows(table.rows, other.tables[name].rows, how, partial(_key, table.layout))
                 tables[name] = table._replace(rows=rows)
         return contents._replace(tables=tables)
+
+    def with_row(self, contents: MySQLContents, table: str, values: Mapping[str, str]) -> MySQLContents:
+        stored = contents.tables[REPLAYS, table]
+        row = tuple(values.get(field.name.lower()) for field in stored.layout.fields)
+        longer = stored._replace(rows=(*stored.rows, row))
+        return contents._replace(tables={**contents.tables, (REPLAYS, table): longer})
 
     def create(self, name: str) -> None:
         with self._client() as client:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import signal
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -32,7 +32,7 @@ from stormcellar.harness.statements.datastores.postgres.client import (
     identifier,
     quoted,
 )
-from stormcellar.harness.statements.datastores.postgres.rows import DatabaseContents, Row, Table
+from stormcellar.harness.statements.datastores.postgres.rows import DatabaseContents, Row, Table, record_of
 from stormcellar.harness.statements.datastores.postgres.schema import (
     FINGERPRINT,
     QUERIES,
@@ -181,6 +181,13 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
                     table.rows, other[REPLAYS].tables[name].rows, how, partial(_key, table.relation)
                 )
                 tables[name] = table._replace(rows=rows)
+        return {REPLAYS: contents[REPLAYS]._replace(tables=tables)}
+
+    def with_row(self, contents: PostgresContents, table: str, values: Mapping[str, str]) -> PostgresContents:
+        tables = dict(contents[REPLAYS].tables)
+        [name] = [name for name in tables if name.replace('"', "") == table]
+        record = record_of(values.get(field.lower()) for field in tables[name].relation.fields)
+        tables[name] = tables[name]._replace(rows=(*tables[name].rows, record))
         return {REPLAYS: contents[REPLAYS]._replace(tables=tables)}
 
     def provide_driver(self) -> None:

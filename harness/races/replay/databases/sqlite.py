@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from stormcellar.harness.races.replay.databases.base import (
     REPLAYS,
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
     from stormcellar.harness.core.interleaving.gate import LockProbe
 
 keep_attributes(__name__)
+
+_BLOB: Final = re.compile(r"0x([0-9A-F]{2})*")
 
 
 class PrivateSQLite(PrivateDatabase[SQLiteContents]):
@@ -88,6 +91,15 @@ class PrivateSQLite(PrivateDatabase[SQLiteContents]):
                     db.execute(f"{verb} INTO main.{table} ({columns}) SELECT {columns} FROM other.{table}")
             for _, create in triggers:
                 db.execute(create)
+            return SQLiteContents(db.serialize(), {})
+
+    def with_row(self, contents: SQLiteContents, table: str, values: Mapping[str, str]) -> SQLiteContents:
+        with opened(contents.image) as db:
+            columns, _ = columns_of(db, table)
+            texts = [values.get(column.lower()) for column in columns]
+            row = [bytes.fromhex(text[2:]) if text and _BLOB.fullmatch(text) else text for text in texts]
+            names, marks = ", ".join(map(identifier, columns)), ", ".join("?" for _ in columns)
+            db.execute(f"INSERT INTO {identifier(table)} ({names}) VALUES ({marks})", row)
             return SQLiteContents(db.serialize(), {})
 
     def create(self, name: str) -> None:

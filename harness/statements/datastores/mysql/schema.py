@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
@@ -149,10 +149,15 @@ def read_facts(client: MySQLClient) -> Facts:
             for row in listed("LOWER(routine_name), routine_definition", "routines", "routine")
         ),
     ]
-    keys = listed("referenced_table_name, referenced_column_name, table_name", "key_column_usage", "table")
-    references = [
-        Reference(parent, frozenset({column, column.lower()}), child, cascades=True)
-        for parent, column, child in keys
-        if parent
-    ]
-    return Facts([name for [name] in listed("table_name", "tables", "table")], code, references)
+    columns = "referenced_table_name, referenced_column_name, table_name, column_name, constraint_name"
+    keys = listed(columns, "key_column_usage", "table")
+    sizes = Counter((table, name) for parent, _, table, _, name in keys if parent)
+    references, unique = [], defaultdict[tuple[str, str], list[str]](list)
+    for parent, target, table, column, name in keys:
+        if parent:
+            single = column if sizes[table, name] == 1 else ""
+            references.append(Reference(parent, frozenset({target, target.lower()}), table, True, single))
+        else:
+            unique[table, name].append(column)
+    tables = [name for [name] in listed("table_name", "tables", "table")]
+    return Facts(tables, code, references, unique=[(table, own) for (table, _), own in unique.items()])

@@ -36,7 +36,8 @@ SELECT json_build_array(
     ARRAY(SELECT json_build_array(kind, owner, source) FROM code),
     ARRAY(SELECT json_build_array(parent.relname,
             ARRAY(SELECT attname FROM attributes WHERE attrelid = confrelid AND attnum = ANY(confkey)),
-            child.relname, confdeltype NOT IN ('a', 'r') OR confupdtype NOT IN ('a', 'r'))
+            child.relname, confdeltype NOT IN ('a', 'r') OR confupdtype NOT IN ('a', 'r'),
+            concat((SELECT attname FROM attributes WHERE attrelid = conrelid AND ARRAY[attnum] = conkey)))
         FROM pg_constraint JOIN own parent ON parent.oid = confrelid JOIN own child ON child.oid = conrelid),
     ARRAY(SELECT json_build_array(part.relname, whole.relname)
         FROM pg_inherits JOIN own part ON part.oid = inhrelid JOIN own whole ON whole.oid = inhparent
@@ -44,17 +45,22 @@ SELECT json_build_array(
     ARRAY(SELECT json_build_array(c.relname, s.relname)
         FROM pg_attrdef d JOIN own c ON c.oid = adrelid
         JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid
-        JOIN pg_class s ON refclassid = 'pg_class'::regclass AND s.oid = refobjid AND s.relkind = 'S'))"""
+        JOIN pg_class s ON refclassid = 'pg_class'::regclass AND s.oid = refobjid AND s.relkind = 'S'),
+    ARRAY(SELECT json_build_array(relname, ARRAY(SELECT attname FROM attributes WHERE attrelid = indrelid
+            AND (attnum = ANY(indkey) OR attname = ANY(regexp_split_to_array(
+                pg_get_expr(indexprs, indrelid), '[^[:alnum:]_]'))) ORDER BY attnum))
+        FROM pg_index JOIN own c ON c.oid = indrelid WHERE indisunique))"""
 """The functions that defaults and checks call count as triggers."""
 
 
 def read_facts(client: PostgresClient) -> Facts:
     [[facts]] = client.texts(_FACTS)
-    tables, code, references, parts, sequences = json.loads(facts)
+    tables, code, references, parts, sequences, unique = json.loads(facts)
     return Facts(
         tables,
         [Code(*fields) for fields in code],
         [Reference(parent, frozenset(columns), *rest) for parent, columns, *rest in references],
         [(part, whole) for part, whole in parts],
         [(table, sequence) for table, sequence in sequences],
+        [(table, columns) for table, columns in unique],
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from stormcellar.harness.statements.datastores.pairing import Keyed, key_of
@@ -48,6 +48,17 @@ class Row(NamedTuple):
         fields = dict(zip(self.relation.fields, fields_of(self.record), strict=False))
         key = key_of(self.relation.key or self.relation.columns, fields)
         return key, {column: fields[column] for column in self.relation.columns}
+
+
+def record_of(fields: Iterable[str | None]) -> str:
+    """The opposite of `fields_of`, in the server's own spelling."""
+
+    def spelled(field: str) -> str:
+        if field and not re.search(r'["\\(),\s]', field, re.ASCII):
+            return field
+        return '"' + field.replace("\\", "\\\\").replace('"', '""') + '"'
+
+    return f"({','.join('' if field is None else spelled(field) for field in fields)})"
 
 
 def fields_of(record: str) -> Iterator[str | None]:

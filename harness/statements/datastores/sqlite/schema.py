@@ -78,16 +78,22 @@ def set_last_id(db: sqlite3.Connection, table: str, id: int) -> None:
 
 
 def read_facts(db: sqlite3.Connection) -> Facts:
-    tables, code, references = [], [], []
+    tables, code, references, unique = [], [], [], []
     for kind, owner, sql in db.execute("SELECT type, tbl_name, sql FROM sqlite_master").fetchall():
         if kind in ("table", "view"):
             tables.append(owner.lower())
         if kind in ("view", "trigger"):
             code.append(Code(kind, owner.lower(), sql.removeprefix("CREATE")))
     for child in compared_tables(db):
-        keys = db.execute('SELECT "table", "to" FROM pragma_foreign_key_list(?)', [child]).fetchall()
-        for parent, column in keys:
-            columns = [column] if column else columns_of(db, parent)[1]
+        keys = db.execute(
+            'SELECT id, "table", "to", "from" FROM pragma_foreign_key_list(?)', [child]
+        ).fetchall()
+        for id, parent, target, column in keys:
+            single = column if [key[0] for key in keys].count(id) == 1 else ""
+            columns = [target] if target else columns_of(db, parent)[1]
             spellings = frozenset({*columns, *map(str.lower, columns)})
-            references.append(Reference(parent.lower(), spellings, child.lower(), cascades=True))
-    return Facts(tables, code, references, sequences=())
+            references.append(Reference(parent.lower(), spellings, child.lower(), True, single))
+        for [index] in db.execute('SELECT name FROM pragma_index_list(?) WHERE "unique"', [child]).fetchall():
+            names = db.execute("SELECT name FROM pragma_index_info(?) WHERE name NOTNULL", [index])
+            unique.append((child.lower(), [name for [name] in names]))
+    return Facts(tables, code, references, sequences=(), unique=unique)
