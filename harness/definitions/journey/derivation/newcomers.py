@@ -27,9 +27,10 @@ from stormcellar.harness.definitions.journey.stage import Contents
 from stormcellar.harness.statements.datastores.catalog import Catalog
 
 BELONGINGS_MAX: Final = 50
-ID_DISTANCE: Final = 500
+ID_DISTANCE: Final = 20_000
 ID_STEP: Final = 10
-"""The ids of copies begin this far above the highest one, and leave gaps for those that a database gives."""
+"""The ids of copies begin this far above the highest one, which a shifted sequence does not reach, and a
+smallint still holds. They leave gaps for the ids that a database gives next."""
 _TOKEN: Final = re.compile(r"(access|auth|id)?_?token|access|jwt|(api_?)?key", re.IGNORECASE)
 _SECRET: Final = re.compile(r"\w{20,}")
 

@@ -71,6 +71,13 @@ def test_open_writer_stops_restore(db, state):
         state.restore(contents)
 
 
+def test_catalog_names_the_keys(db, state):
+    db.executescript("CREATE TABLE t (id PRIMARY KEY); CREATE TABLE c (a REFERENCES t, b, UNIQUE (a, b))")
+    [facts] = state.catalog().databases
+    assert [key.column for key in facts.references] == ["a"]
+    assert ("c", ["a", "b"]) in facts.unique
+
+
 def test_catalog_follows_triggers_and_keys(db, state):
     db.executescript(
         "CREATE TABLE t (id PRIMARY KEY); CREATE TABLE Log (a); CREATE TABLE other (a);"

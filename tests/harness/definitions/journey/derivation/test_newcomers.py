@@ -150,7 +150,7 @@ def shop(theatre):
 def test_stored_cart_is_copied(shop):
     shop.db.execute("INSERT INTO carts VALUES (1, 1, 7, 0)")
     derived = shop.derive(post("pay", cart=1))["actor: a new row of users"]
-    assert derived.second == post("pay", "anna", cart=511)
+    assert derived.second == post("pay", "anna", cart=20_011)
     assert derived.account.endswith("together with its rows of carts")
 
 
