@@ -17,7 +17,8 @@ from stormcellar.harness.races.replay.frames import is_new
 
 class CallTracer:
     """`on_begin` gets each new frame, and says whether to follow it. `on_end` then gets its result or its
-    exception. Only one frame is followed at a time. It must be made before the tests start any thread."""
+    exception. Only the latest of these frames is followed. It must be made before the tests start any
+    thread."""
 
     def __init__(
         self, on_begin: Callable[[FrameType], bool], on_end: Callable[[object, BaseException | None], None]
@@ -40,8 +41,8 @@ class CallTracer:
         self._is_on, self._followed = False, None
 
     def _trace(self, frame: FrameType, event: str, argument: Any) -> Any:
-        if self._followed is not None:
-            return self._follow if frame is self._followed else None
+        if frame is self._followed:
+            return self._follow
         if not (self._is_on and is_new(frame) and self._on_begin(frame)):
             return None
         self._followed, self._raised, frame.f_trace_lines = frame, None, False

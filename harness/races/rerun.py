@@ -202,11 +202,13 @@ class Capturer(Numbering):
         return self.test in self._with_calls and self._phase == "call"
 
     def _begin_call(self, frame: FrameType) -> bool:
-        """Leaves a copy at each call that will be a wanted one if it uses data."""
+        """Leaves a copy at each call that will be a wanted one if it uses data. The job of a queue takes the
+        place of the call that has queued it."""
         if self.is_in_request or not (place := place_of_call(frame, self._calls.test)):
             return False
         id = RequestId(self.test, self._phase, place, self._calls.next_number(place))
-        if id not in self.rerun.wanted:
+        is_within_other = self._open and self._open.call.facts is None and self._open.id != id
+        if id not in self.rerun.wanted or is_within_other:
             return False
         self._calls.is_paused = True
         try:

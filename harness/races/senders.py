@@ -4,7 +4,8 @@ The books leave out the tests' own set-up, and count everything else. So a doubt
 for set-up.
 
 A call begins at its `top`, the frame right below the test's. That may belong to a library, so that a replay
-includes `@atomic`, `as_view()`, `call_command` and Celery's `delay`.
+includes `@atomic`, `as_view()`, `call_command` and Celery's `delay`. But the other queues hide the exception
+of a job that they run at once, so such a call begins with the job.
 """
 
 from __future__ import annotations
@@ -53,6 +54,10 @@ _HANDOVERS: Final = (
     "AsyncIOBackend.run_sync_in_worker_thread",
 )
 """The functions that give their work to another thread, and wait for it."""
+_JOB_STARTERS: Final = re.compile(
+    r"rq\.job\.Job\._execute|huey\.api\.TaskWrapper\.create_task\.<locals>\.execute"
+    r"|django[._]tasks\.\w+\.Task\.call"
+)
 _STEPWISE: Final = re.compile(r"__a?(enter|exit|next)__")
 _ORMS: Final = ("django.db.", "sqlalchemy.", "sqlmodel.", "flask_sqlalchemy.")
 _SAVING: Final = re.compile(r"a?(save|delete|create|get_or_create|update_or_create|bulk_create)")
@@ -121,14 +126,16 @@ def present_sender(test: RunningTest) -> Sender | Entrance:
         bounds = _bounds(frames, test) or bounds
     if any(_role(frame) == "set-up" for frame in frames):
         return "set-up"
-    return _entrance(frames[bounds[0]], frames[bounds[1] :], test)
+    caller, top = bounds
+    return _entrance(frames[caller], frames[top:], test, is_job=any(map(_starts_job, frames[caller:top])))
 
 
 def place_of_call(frame: FrameType, test: RunningTest) -> str:
     """Takes a frame that has just begun, and returns the `place` if it is the top of a call."""
     if (back := frame.f_back) is None or role_in(frame, test) in ("test", "passing"):
         return ""
-    if role_in(back, test) not in ("test", "passing") and back.f_code.co_qualname != "Handle._run":
+    is_handed_on = back.f_code.co_qualname == "Handle._run" or _starts_job(back)
+    if role_in(back, test) not in ("test", "passing") and not is_handed_on:
         return ""
     own = stack_of(frame)
     frames = logical_stack(test.thread, own)
@@ -146,18 +153,25 @@ def role_in(frame: FrameType, test: RunningTest) -> Role:
 
 def _bounds(frames: Sequence[FrameType], test: RunningTest) -> tuple[int, int] | None:
     """The positions of the test's last frame before the project's first, and of the top."""
-    caller = None
+    caller, top = None, 0
     for at, frame in enumerate(frames):
         if (role := role_in(frame, test)) == "test":
-            caller = at
+            caller, top = at, at + 1
         elif role == "project" and caller is not None:
             break
+        elif _starts_job(frame):
+            top = at + 1
     if caller is None:
         return None
-    top = caller + 1
     while top < len(frames) and _role(frames[top]) == "passing":
         top += 1
     return caller, top
+
+
+def _starts_job(frame: FrameType) -> bool:
+    code = frame.f_code
+    is_candidate = code.co_name in ("_execute", "execute", "call")  # most frames need no closer look
+    return is_candidate and bool(_JOB_STARTERS.fullmatch(_module(frame) + code.co_qualname))
 
 
 def _may_await(below_test: Sequence[FrameType], test: RunningTest) -> bool:
@@ -186,7 +200,9 @@ def _awaiting_frames() -> list[FrameType]:
     return []
 
 
-def _entrance(caller: FrameType, below: Sequence[FrameType], test: RunningTest) -> Sender | Entrance:
+def _entrance(
+    caller: FrameType, below: Sequence[FrameType], test: RunningTest, is_job: bool
+) -> Sender | Entrance:
     roles = [role_in(frame, test) for frame in below]
     of_project = [frame for frame, role in zip(below, roles, strict=True) if role == "project"]
     has_application = bool(of_project) or "package" in roles
@@ -194,7 +210,7 @@ def _entrance(caller: FrameType, below: Sequence[FrameType], test: RunningTest) 
         return "set-up"
     way = below[: roles.index("project")] if of_project else below
     kinds = (kind for frame in way for kind, modules in _KINDS.items() if modules.match(_module(frame)))
-    kind: CallKind = next(kinds, "function")
+    kind: CallKind = "task" if is_job else next(kinds, "function")
     sender: Sender | None = None
     if _is_stepwise(below[0].f_code):
         sender = "generator"

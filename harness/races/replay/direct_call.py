@@ -27,6 +27,12 @@ _BUGS: Final = (AttributeError, TypeError, NameError, LookupError, ArithmeticErr
 _FAILURES: Final = re.compile(
     r"(Database|Interface|SQLAlchemy|Postgres|Redis)Error|MultipleObjectsReturned|Stop(Async)?Iteration"
 )
+_RESULTS: Final = {
+    "celery.result.EagerResult": "_result",
+    "click.testing.Result": "exception",
+    "typer.testing.Result": "exception",
+}
+"""The classes of results that may hold an exception, each with the attribute for it."""
 _LOCKS_UNTIL_COMMIT: Final = re.compile(r"FOR (NO KEY )?UPDATE|FOR SHARE|advisory_xact_lock", re.IGNORECASE)
 
 
@@ -130,11 +136,9 @@ def _is_refusal(error: BaseException) -> bool:
 
 
 def _swallowed(result: Any) -> BaseException | None:
-    """The exception that an eager task of Celery, or the runner of Click, has put into its result."""
-    attribute = {"celery.result.EagerResult": "_result", "click.testing.Result": "exception"}.get(
-        f"{type(result).__module__}.{type(result).__name__}"
-    )
-    error = getattr(result, attribute) if attribute else None
+    """The exception that an eager task of Celery, or the runner of a command, has put into its result."""
+    names = (f"{base.__module__}.{base.__name__}" for base in type(result).__mro__)
+    error = next((getattr(result, _RESULTS[name]) for name in names if name in _RESULTS), None)
     return error if isinstance(error, BaseException) else None
 
 

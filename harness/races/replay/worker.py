@@ -14,7 +14,16 @@ from typing import Final
 
 from stormcellar.checkers.serial.statuses import FAILED
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
-from stormcellar.harness.races.replay import clients, for_django, for_redis, guard, hook, orm_hooks, sessions
+from stormcellar.harness.races.replay import (
+    clients,
+    for_django,
+    for_huey,
+    for_redis,
+    guard,
+    hook,
+    orm_hooks,
+    sessions,
+)
 from stormcellar.harness.races.replay.assignments import Assignments
 from stormcellar.harness.races.replay.background import Background
 from stormcellar.harness.races.replay.calls import Call
@@ -65,6 +74,7 @@ class Worker:
         self._background = Background()
         if for_django.is_in_use():
             for_django.leave_test(site, self._errors.append)
+        for_huey.leave_test(site.folder)
         self._inherited = for_redis.leave_test(self, site.redis)
         clients.watch(clients.Watcher())
         orm_hooks.listen(None)

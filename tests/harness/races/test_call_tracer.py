@@ -30,9 +30,10 @@ async def called_in_steps(fails):
 @pytest.mark.parametrize("call", [called_plainly, lambda fails: asyncio.run(called_in_steps(fails))])
 def test_tracer_reports_one_end(monkeypatch, call, fails):
     monkeypatch.setattr(threading, "_trace_hook", threading.gettrace())
-    errors = []
+    errors, first = [], iter([True])
     tracer = CallTracer(
-        lambda frame: frame.f_code.co_name.startswith("called_"), lambda _, error: errors.append(type(error))
+        lambda frame: frame.f_code.co_name.startswith("called_") and next(first, False),
+        lambda _, error: errors.append(type(error)),
     )
     tracer.start()
     try:
@@ -41,3 +42,21 @@ def test_tracer_reports_one_end(monkeypatch, call, fails):
     finally:
         tracer.stop()
     assert errors == [ValueError if fails else type(None)]
+
+
+def test_job_replaces_its_queue(monkeypatch):
+    def called_by_test():
+        with suppress(ValueError):
+            called_plainly(fails=True)
+
+    monkeypatch.setattr(threading, "_trace_hook", threading.gettrace())
+    errors = []
+    tracer = CallTracer(
+        lambda frame: frame.f_code.co_name.startswith("called_"), lambda _, error: errors.append(type(error))
+    )
+    tracer.start()
+    try:
+        called_by_test()
+    finally:
+        tracer.stop()
+    assert errors == [ValueError]
