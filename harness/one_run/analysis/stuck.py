@@ -178,7 +178,8 @@ def waiting_places(plan: Plan, run: RunDir) -> Iterator[str]:
         with log.open("rb") as lines, suppress(ValueError):
             for line in lines:
                 if line.startswith(PREFIX.encode()):
-                    for kind, frames in json.loads(line.removeprefix(PREFIX.encode())):
+                    for kind, stack in json.loads(line.removeprefix(PREFIX.encode())):
+                        frames = _without_start(stack)
                         if place := _place(frames):
                             places[kind, place] += 1
                         if any(map(_is_of_project, frames)):
@@ -187,6 +188,12 @@ def waiting_places(plan: Plan, run: RunDir) -> Iterator[str]:
         ranked = sorted(places.most_common(), key=lambda counted: counted[0][1] not in of_project)
         for (kind, place), count in ranked[:SHOWN_MAX]:
             yield f"{node}: {count} {kind}{' is' if count == 1 else 's are'} waiting in {place}"
+
+
+def _without_start(frames: list[list[Any]]) -> list[list[Any]]:
+    """The simulator starts each process with `python -c`, whose line would pass for the user's code."""
+    is_ours = len(frames) > 1 and frames[-2][0].endswith("/simulator/inside/start.py")
+    return frames[:-1] if is_ours else frames
 
 
 def _place(frames: list[list[Any]]) -> str:

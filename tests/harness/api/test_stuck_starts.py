@@ -41,3 +41,4 @@ def test_stack_is_shown(when):
     result = run(service, Greeting, cluster="sim", seed=1, faults=[])
     assert result.status == "failed"
     assert "n1: 1 thread is waiting in load_plugins (<string>:5), called from" in result.text
+    assert "(<string>:1)" not in result.text
