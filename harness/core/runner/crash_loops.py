@@ -25,6 +25,8 @@ STABLE_S: Final = 3.0
 """A program runs again if it has not exited for this time, plus as long as it ran before. This includes the
 supervisor's delay of a second."""
 LIFETIME_MAX_S: Final = 10.0
+START_MAX_S: Final = 60.0
+"""An exit within this time may still be a failed start, because a large project takes long to import."""
 POLL_S: Final = 0.25
 WATCHED_BYTES_MAX: Final = 500_000
 """A program that has written this much is at work, and its log is too long to read again and again."""
@@ -51,7 +53,7 @@ class Exit(NamedTuple):
     def error(self) -> str:
         """The exception with which the program has failed soon after its start, if it has."""
         errors = exceptions_in(self.output)
-        return errors[-1] if errors and self.status and self.after_s <= LIFETIME_MAX_S else ""
+        return errors[-1] if errors and self.status and self.after_s <= START_MAX_S else ""
 
     def describe(self, node: str) -> str:
         """The frames of a traceback are left to the log."""

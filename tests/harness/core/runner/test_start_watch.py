@@ -9,11 +9,9 @@ from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.runner.crash_loops import EXITS_MAX, StartWatch
 
 
-def exits(output="ImportError: celery", status=1, times=EXITS_MAX):
-    return (
-        f"{output}\nstormcellar: the program exited with status {status} after 0.2 s, and is restarted\n"
-        * times
-    )
+def exits(output="ImportError: celery", status=1, times=EXITS_MAX, after_s=0.2):
+    line = f"stormcellar: the program exited with status {status} after {after_s} s, and is restarted"
+    return f"{output}\n{line}\n" * times
 
 
 @pytest.mark.parametrize(
@@ -24,6 +22,7 @@ def exits(output="ImportError: celery", status=1, times=EXITS_MAX):
         ("", exits(), [Op(process=NEMESIS, f="kill")], True),
         (exits("KeyError: 1"), exits("KeyError: 1", times=1), [], False),
         (exits(times=2), exits(times=1), [], True),
+        ("", exits(after_s=25), [], True),
         ("", exits(times=2), [], False),
         ("", exits(status=0), [], False),
         ("", exits("took a job"), [], False),
@@ -36,6 +35,7 @@ def exits(output="ImportError: celery", status=1, times=EXITS_MAX):
         "import in a fault",
         "during set-up",
         "import during set-up",
+        "slow start",
         "two exits",
         "job",
         "no error",
