@@ -46,5 +46,6 @@ def is_of_sql(table: str) -> bool:
 
 
 def bare_name(table: str) -> str:
-    """Is equal for the name of a table in a change and in a statement, which has no schema."""
-    return table.rpartition(".")[2].lower()
+    """Is equal for the name of a table in a change and in a statement, which has no schema. The dot
+    in the name of a file follows no schema."""
+    return table if is_of_files(table) else table.rpartition(".")[2].lower()

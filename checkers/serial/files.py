@@ -16,6 +16,13 @@ def is_of_session(difference: Difference) -> bool:
     return difference.table == SESSION_FILES
 
 
+def is_stray_line(difference: Difference, is_answered: bool) -> bool:
+    """Whether a crash explains this difference in a log. No commit includes the line, so it may be lost or
+    written twice. But it must be there if the request `is_answered`, because its job may have been lost."""
+    is_lost = difference.kind == "missing" and not (difference.key or is_answered)
+    return is_of_files(difference.table) and (is_lost or difference.is_extra_new_row)
+
+
 def is_orphan(difference: Difference, got: Sequence[Change], usual: Sequence[Change]) -> bool:
     """Whether it is an extra file that no row names, although rows usually name the files of its table. A
     correct upload is stored before its row, and removed after it, so a failure in between leaves the file.

@@ -131,12 +131,14 @@ class Model:
         ]
 
     def uncompared(self, got: Outcome) -> set[tuple[str, str]]:
-        """The columns of old rows that would fit with a wrong value, too, such as an encrypted one."""
+        """The columns of old rows that would fit with a wrong value, too, such as an encrypted one. If
+        that only holds for a member of their JSON, its keys follow the column, as in `settings.token`."""
         matcher, rows = matcher_of(got, self.samples), {_identity(change): change for change in got.changes}
         found: set[tuple[str, str]] = set()
         for own in self._expected:
             if _identity(own[0]) in self._known and (row := rows.get(_identity(own[0]))):
-                found.update((path[0], path[1]) for path in self._match(matcher, row, own).uncompared)
+                paths = self._match(matcher, row, own).uncompared
+                found.update((table, ".".join(keys)) for table, *keys in paths)
         return found
 
     @cached_property

@@ -20,6 +20,8 @@ from stormcellar.checkers.serial.statuses import status_words
 from stormcellar.checkers.serial.values import Path
 
 TRY_LATER: Final = (429, 503)
+COPY_IN_MEMORY: Final = "so it depends on the time, or the application keeps a copy of it in its memory"
+LOG_FILE_DIFFERS: Final = "a fault loses or repeats a line of a file that is only appended to"
 
 
 class CannotTell(Exception):
@@ -188,6 +190,8 @@ class Rows:
         if _paths(wrong) <= _paths(after_waiting):
             places = sorted({name for difference in wrong for name in difference.names})
             names = " and ".join(places)
+            if all(map(is_of_files, places)):
+                raise CannotTell(f"{names} differs after each restore, {COPY_IN_MEMORY}", places)
             reason = f"waiting changes {names}, even if the {self._facts.plural} come one at a time"
             raise CannotTell(reason, places)
 
@@ -210,6 +214,7 @@ class Rows:
             if stall.is_in_job:
                 left = excuses.beyond_redelivery(wrong, got, self._facts)
                 wrong = keep_only(left, "repeat", "a mail or the attempt of the job is repeated")
+                wrong = keep_only(self._beyond_log_files(wrong), "log", LOG_FILE_DIFFERS)
             wrong = keep_only(excuses.beyond_leases(wrong, stall), "lease", "its lease changes hands")
         left = [difference for difference in wrong if not files.is_of_session(difference)]
         wrong = keep_only(left, "session", "the file of a session differs from that of a serial order")
@@ -225,12 +230,21 @@ class Rows:
         if self._unanswered:
             left = excuses.beyond_request_log(wrong, self._facts)
             wrong = keep_only(left, "log", f"a crash leaves the log of its {self._crashed} incomplete")
+        wrong = keep_only(self._beyond_log_files(wrong), "log", LOG_FILE_DIFFERS)
         if len(reference.candidate.spans) == len(self._facts.spans):
             left = excuses.beyond_expiring_keys(wrong, self._facts)
             wrong = keep_only(left, "expiring", "a crash leaves a key that expires by itself")
         left = excuses.beyond_redelivery(wrong, got, self._facts)
         wrong = keep_only(left, "repeat", "a crash repeats a mail or the attempt of a job")
         return Compared(wrong, lesser, renaming)
+
+    def _beyond_log_files(self, differences: Sequence[Difference]) -> list[Difference]:
+        is_answered = not self._unanswered
+        return [
+            difference
+            for difference in differences
+            if not (self.commits.is_log(difference.table) and files.is_stray_line(difference, is_answered))
+        ]
 
     def _is_orphan(self, difference: Difference, got: Outcome) -> bool:
         if not is_of_files(difference.table):

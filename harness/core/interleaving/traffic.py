@@ -44,6 +44,7 @@ class Traffic:
         """The first statements of the workers since the try began."""
         self._kinds: dict[str, Step] = {}
         """One statement of each shape that the application has sent."""
+        self._files_read: set[str] = set()
         self._is_trying = self._holds_threads = False
         self._request: Step | None = None
         self._waits: dict[str, int] = {}
@@ -162,6 +163,10 @@ class Traffic:
         """The tables to which the application has only appended so far."""
         return logs_among(self._kinds.values())
 
+    def files_read(self) -> tuple[str, ...]:
+        """The tables of the files that the application was seen to read."""
+        return tuple(sorted(self._files_read))
+
     def logs_of_deliveries(self, logs: Sequence[str]) -> tuple[str, ...]:
         return logs_of_deliveries(self._of_jobs, logs)
 
@@ -191,6 +196,8 @@ class Traffic:
 
     def _note_statements(self, steps: Sequence[Step]) -> None:
         for step in steps:
+            if step.uses_files and step.shape.startswith("read "):
+                self._files_read.add(step.shape.removeprefix("read "))
             if step.uses_tables and step.receiver in self._stores:
                 self._kinds.setdefault(step.shape, step)
                 if step.sender in self._workers and len(self._of_jobs) < OF_JOBS_MAX:

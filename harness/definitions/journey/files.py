@@ -4,7 +4,10 @@ of `{data}`, and which session belongs to it."""
 from __future__ import annotations
 
 import os
+import re
+import stat
 from collections.abc import Collection, Iterable, Sequence
+from itertools import product
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 from urllib.parse import unquote
@@ -13,7 +16,7 @@ import msgspec
 
 from stormcellar.checkers.serial.changes import FILES, SESSION_FILES, Change, is_of_files
 from stormcellar.harness.definitions.database.node import Node
-from stormcellar.harness.definitions.journey.messages import RecordedRequest
+from stormcellar.harness.definitions.journey.messages import Headers, RecordedRequest
 from stormcellar.harness.definitions.journey.writes import JourneyWrite
 from stormcellar.harness.statements.datastores.elsewhere import stamps_in
 from stormcellar.harness.statements.datastores.files import names
@@ -21,6 +24,8 @@ from stormcellar.harness.statements.datastores.files.state import DataFiles, Fil
 
 COPIES: Final = "outside"
 """The folder in which a simulated node has its private copies."""
+_TOKEN: Final = re.compile(r"[\w-]{16,}")
+_OF_SESSIONS: Final = re.compile(r"(?<![a-z])sess", re.IGNORECASE)
 
 Fate = Literal["new", "rewritten", "session", "uncompared", "left alone", "elsewhere"]
 """The first three are compared, but we have seen no call that wrote them. A `new` one has a generated name.
@@ -50,7 +55,7 @@ class JourneyFiles:
         self.state = DataFiles([node.data for node in nodes], ignored, settings.outside)
         self._copies = [Path(node.home, COPIES) for node in nodes if node.is_simulated]
         self._watched = [*map(Path, self.state.folders), *self._copies, *settings.shared]
-        self._projects = settings.projects
+        self._projects = set(settings.projects)
         self._changed: dict[tuple[int, str], None] = {}
         """The number of each request with each path that it has changed."""
         self._stamps: set[tuple[str, int, int]] = set()
@@ -58,10 +63,16 @@ class JourneyFiles:
 
     def before_request(self, request: RecordedRequest, contents: Files) -> None:
         """The user's script waits until `after_request`, so whatever changes is the application's doing."""
-        cookies = unquote(" ".join(value for name, value in request.headers if name.lower() == "cookie"))
-        own = {place: file for place, file in contents.items() if _is_session_of(place, cookies)}
-        self._sessions.setdefault(request, own)
+        if tokens := _tokens_in(request.headers, "cookie"):
+            self._learn_sessions(tokens, contents)
+            self._sessions.setdefault(request, self._session_among(contents, tokens))
+        links = [place.path for place, file in contents.items() if stat.S_ISLNK(file.mode)]
+        self._projects.update(Path(link).resolve() for link in links if os.path.isdir(link))
         self._stamps = stamps_in(self._watched, self._projects)
+
+    def after_response(self, headers: Headers) -> None:
+        if tokens := _tokens_in(headers, "set-cookie"):
+            self._learn_sessions(tokens, self.state.read())
 
     def after_request(self, number: int) -> None:
         for path, *_ in sorted(self._stamps ^ stamps_in(self._watched, self._projects)):
@@ -85,9 +96,24 @@ class JourneyFiles:
         found += filter(None, [self._uncompared(number, path) for number, path in self._changed])
         return list(dict.fromkeys(found))
 
+    def _learn_sessions(self, tokens: Collection[str], contents: Files) -> None:
+        """A file such as `sessions/ID.json` may just as well hold a chat, unless a cookie has that id. And a
+        cookie may just as well name a cart. So it takes both to make a difference a lesser one."""
+        for place, token in product(contents, tokens):
+            prefix, found, _ = place.name.partition(token)
+            if found and _OF_SESSIONS.search(prefix):
+                self.state.session_prefixes.add(prefix)
+
+    def _session_among(self, contents: Files, tokens: Collection[str]) -> Files:
+        """The files that a cookie names. Some frameworks hash or encrypt the id, so that any session may be
+        the request's own."""
+        own = [place for place in contents if any(token in place.name for token in tokens)]
+        own = own or [place for place in contents if self.state.table_of(place) == SESSION_FILES]
+        return {place: contents[place] for place in own}
+
     def _uncompared(self, number: int, path: str) -> FileWrite | None:
         for folder in self.state.folders:
-            if path.startswith(f"{folder}/"):
+            if path.startswith(f"{folder}/") and not _leads_out(path, folder):
                 place = Place(folder, FILES + path.removeprefix(folder))
                 if self.state.is_compared(place):
                     return None
@@ -100,14 +126,26 @@ class JourneyFiles:
         return FileWrite(number, name, "left alone" if is_left_alone else "elsewhere")
 
 
+def logs_among_files(changes: Sequence[Change], read: Collection[str]) -> list[str]:
+    """The tables of files that have only gained lines, and that the application was not seen to `read`."""
+    of_files = [change for change in changes if is_of_files(change.table)]
+    rewritten = {change.table for change in of_files if "line" not in change.values}
+    return sorted({change.table for change in of_files}.difference(rewritten, read))
+
+
 def without_sessions(changes: Iterable[Change]) -> list[Change]:
     """A session also changes if its request only reads, or is refused."""
     return [change for change in changes if change.table != SESSION_FILES]
 
 
-def _is_session_of(place: Place, cookies: str) -> bool:
-    found = names.SESSION.search(place.name) if cookies else None
-    return bool(found and found["id"] and found["id"] in cookies)
+def _tokens_in(headers: Headers, wanted: str) -> list[str]:
+    """The words of these headers that are long enough for the id of a session."""
+    return _TOKEN.findall(unquote(" ".join(value for name, value in headers if name.lower() == wanted)))
+
+
+def _leads_out(path: str, folder: str) -> bool:
+    """Whether a symbolic link makes it a file outside of the folder, which may be that link itself."""
+    return os.path.islink(folder) or not Path(path).resolve().is_relative_to(Path(folder).resolve())
 
 
 def _fate_of(change: Change) -> Fate:

@@ -94,6 +94,8 @@ class Recorder:
         self._label(Period(len(self.stops), "jobs"))
         with stage.jobs_deferred():
             response = stage.transport.send(request)
+        if stage.files is not None:
+            stage.files.after_response(response.headers)
         effect = Effect(reply_of(response, began_s), without_sessions(stage.changes(before)))
         stop = Stop(request, response.status, before, frozenset(effect.tables), effect)
         is_left_out = self._skips_idle_reads and is_idle_read(stop, response, self.stops)

@@ -10,12 +10,12 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from stormcellar.checkers.serial.changes import Change
+from stormcellar.checkers.serial.changes import FILES, Change
 from stormcellar.checkers.serial.facts import READS, Habits, Known, Outcome, Reply
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.times import NUMBER
 from stormcellar.harness.core.interleaving.traffic import Traffic
-from stormcellar.harness.definitions.journey.files import FileWrite, without_sessions
+from stormcellar.harness.definitions.journey.files import FileWrite, logs_among_files, without_sessions
 from stormcellar.harness.definitions.journey.losses import Effect, Losses, responds_alike, tables_of
 from stormcellar.harness.definitions.journey.messages import NO_PAGE
 from stormcellar.harness.definitions.journey.recording import Stop
@@ -139,6 +139,8 @@ def surveyed(
     least_s = WATCH_S[bool(stage.workers), stage.is_simulated]
     slowest_s = _drain(stage, max(horizon_s, least_s))
     end, rest_s = stage.read(), stage.steer(Traffic.longest_rest_s) or 0.0
+    if stage.files is not None:
+        stage.files.state.allow_only_tables_of([end[FILES], *(stop.before[FILES] for stop in stops)])
     stage.steer(Traffic.label_noted, Period(len(stops), "jobs"))
     writes = stage.steer(noted_writes, stage.databases, stage.workers, stage.catalogs()) or []
     losses = Losses(time.time(), ignored, tables_of(stage.when_idle))
@@ -154,7 +156,7 @@ def surveyed(
     stage.restore(end)
     refused = [play for play in plays if 400 <= play.reply.status < 500]
     of_refusals = tuple([change for play in refused for change in play.own])
-    habits = Habits(tuple(of_any), of_refusals, tuple(stage.when_idle), stage.steer(Traffic.logs) or ())
+    habits = Habits(tuple(of_any), of_refusals, tuple(stage.when_idle), _logs(stage, plays))
     bookkeeping = sorted(tables_of(of_any))
     losses = dataclasses.replace(losses, bookkeeping=bookkeeping)
     summaries = [
@@ -271,6 +273,12 @@ def _without_pending_jobs(stage: Stage, stop: Stop) -> Stop:
     if not stage.work_among(stage.changes(stop.before)):
         return stop
     return stop._replace(before=stage.read(), tables=frozenset())
+
+
+def _logs(stage: Stage, plays: Sequence[_Alone]) -> tuple[str, ...]:
+    changes = [change for play in plays for change in play.with_jobs]
+    of_files = logs_among_files(changes, stage.steer(Traffic.files_read) or ())
+    return (*(stage.steer(Traffic.logs) or ()), *of_files)
 
 
 def _of_missing_page(stage: Stage, stop: Stop) -> list[Change]:

@@ -266,6 +266,9 @@ class Service(CommandLine):
 
         return found
 
+    def uses_data_folder(self) -> bool:
+        return self._is_used("data")
+
     def runs_own_server(self, name: str) -> bool:
         """Whether the user's command line starts a database on this node."""
         return not SERVER_PROGRAMS.isdisjoint(_programs(self._by_node[name]))

@@ -103,11 +103,12 @@ def defined_workload(plan: Plan, definition: Definition, by_name: Callable[[Plan
 def _parts(journey: Journey, plan: Plan, definition: Definition) -> Parts:
     """Raises ValueError if the journey cannot test the service."""
     service = definition.system
-    if not (isinstance(service, Service) and service.queried):
+    if not (isinstance(service, Service) and (service.queried or _has_only_files(service, plan))):
         raise ValueError(
             "a journey compares the contents of databases, so it needs a Service with a Postgres() or a "
             "Redis(), a MySQL() for MySQL and MariaDB, or a SQLite(). It cannot compare a database that your "
-            "own command line starts or names; use one of those four for this test, or write a Scenario"
+            "own command line starts or names; use one of those four for this test, or write a Scenario. In "
+            "the simulator, it is enough that the application keeps its files in the folder {data}"
         )
     if unknown := [name for name in journey.options.compare if name not in service.servers]:
         raise ValueError(f"compare has {unknown[0]!r}; allowed: {', '.join(service.servers)}")
@@ -122,6 +123,12 @@ def _parts(journey: Journey, plan: Plan, definition: Definition) -> Parts:
         programs=tuple(programs),
         files=_files(service, programs, plan),
     )
+
+
+def _has_only_files(service: Service, plan: Plan) -> bool:
+    """A real process might also use the developer's own database, and we would see none of its calls."""
+    has_database = service.servers or any(map(service.runs_own_server, plan.nodes))
+    return plan.cluster in SIMULATED and service.uses_data_folder() and not (has_database or service.classes)
 
 
 def _files(service: Service, programs: Sequence[str], plan: Plan) -> FileSettings:

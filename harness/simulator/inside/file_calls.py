@@ -2,7 +2,7 @@
 journey can hold a request between reading a file and replacing it.
 
 Only the calling thread waits, as it would for a slow disk. Python's audit events show most calls, however the
-program has imported their functions. Calls of libraries in C are not seen.
+program has imported their functions. Calls of libraries in C are not seen, apart from those of `dbm`.
 """
 
 from __future__ import annotations
@@ -11,17 +11,19 @@ import io
 import os
 import stat
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import count
 from types import FrameType
-from typing import Any
+from typing import Any, Self
 
 from stormcellar.harness.simulator.inside.kernel import kernel
 from stormcellar.harness.simulator.inside.origins import origins
 from stormcellar.harness.simulator.inside.scheduler import Strand, scheduler
 from stormcellar.harness.simulator.protocol import actions, events
 from stormcellar.harness.simulator.protocol.order import Order
+from stormcellar.harness.statements.drivers.imports import after_import
 from stormcellar.trace_context import traceparent
 
 AUDITED = {
@@ -35,12 +37,14 @@ AUDITED = {
 """The call for each audit event, and how many of its arguments are paths."""
 ALONE = {"rename": ("remove", "write"), "link": ("read", "create")}
 """What such a call is to each of its two files, if the other one lies elsewhere."""
+DBM_METHODS = {"get": "read", "keys": "read", "firstkey": "read", "setdefault": "write", "clear": "write"}
 
 _real_stat = os.stat
 
 
 class FileCalls:
-    """`folders` has the ways to write the path of `{data}`, or is empty if nothing is reported."""
+    """`folders` has the ways to write the path of `{data}`, of which the last one has no links. It is empty
+    if nothing is reported."""
 
     def __init__(self) -> None:
         self.folders: tuple[str, ...] = ()
@@ -57,8 +61,16 @@ class FileCalls:
             path = os.path.abspath(path)
             for folder in self.folders:
                 if path == folder or path.startswith(f"{folder}/"):
-                    return path.removeprefix(folder) or "/"
+                    return self._name_behind_links(path)
         return ""
+
+    def _name_behind_links(self, path: str) -> str:
+        """A link among its directories may lead elsewhere. The file itself may be a link that is replaced."""
+        directory, name = os.path.split(path)
+        path, folder = os.path.join(os.path.realpath(directory), name), self.folders[-1]
+        if path == folder:
+            return "/"
+        return path.removeprefix(folder) if path.startswith(f"{folder}/") else ""
 
     def report(self, call: str, *names: str) -> None:
         if not all(names):
@@ -79,17 +91,20 @@ class FileCalls:
 file_calls = FileCalls()
 
 
-class _Updated:
+class _Reporting:
     """A file that is open for both reading and writing. It reports each change from one to the other."""
 
     name_in_data = ""
     last_call = ""
-    appends = False
 
     def _before(self, call: str) -> None:
         if call != self.last_call:
             self.last_call = call
             file_calls.report(call, self.name_in_data)
+
+
+class _Updated(_Reporting):
+    appends = False
 
     def read(self, *arguments: Any) -> Any:
         self._before("read")
@@ -119,6 +134,57 @@ class _UpdatedBytes(_Updated, io.BufferedRandom):
 
 class _UpdatedRaw(_Updated, io.FileIO):
     pass
+
+
+class _Dbm(_Reporting):
+    """Wraps a database of `dbm.gnu` or `dbm.ndbm`, in which `shelve` keeps its values."""
+
+    def __init__(self, database: Any, name: str) -> None:
+        self._database, self.name_in_data = database, name
+
+    def __getattr__(self, name: str) -> Any:
+        if name in DBM_METHODS:
+            self._before(DBM_METHODS[name])
+        return getattr(self._database, name)
+
+    def __getitem__(self, key: Any) -> Any:
+        self._before("read")
+        return self._database[key]
+
+    def __contains__(self, key: Any) -> bool:
+        self._before("read")
+        return key in self._database
+
+    def __len__(self) -> int:
+        self._before("read")
+        return len(self._database)
+
+    def __setitem__(self, key: Any, value: Any) -> None:
+        self._before("write")
+        self._database[key] = value
+
+    def __delitem__(self, key: Any) -> None:
+        self._before("write")
+        del self._database[key]
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._database.close()
+
+
+def _adapt_dbm(endings: Sequence[str], module: Any) -> None:
+    """Its library adds one of the `endings` to the path."""
+    real_open = module.open
+
+    def open_dbm(path: Any, *arguments: Any) -> Any:
+        database = real_open(path, *arguments)
+        files = filter(os.path.lexists, [os.fsdecode(path) + ending for ending in endings])
+        name = file_calls.name_of(next(files, path))
+        return _Dbm(database, name) if name else database
+
+    module.open = open_dbm
 
 
 def open_for_update(
@@ -200,9 +266,10 @@ def begin(order: Order) -> None:
     """Sets up the process after its fork."""
     kernel.on(events.Proceed, file_calls.proceed)
     if order.reports_files:
-        data = f"{order.home}/data"
-        file_calls.folders = data, os.path.realpath(data)
+        file_calls.folders = f"{order.home}/data", f"{os.path.realpath(order.home)}/data"
         sys.addaudithook(_audit)
         os.stat = staticmethod(_stat)
         for functions in (os.supports_fd, os.supports_dir_fd, os.supports_follow_symlinks):
             functions.add(os.stat)
+        after_import("dbm.gnu", partial(_adapt_dbm, [""]))
+        after_import("dbm.ndbm", partial(_adapt_dbm, [".db", ".pag"]))

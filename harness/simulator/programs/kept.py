@@ -33,9 +33,9 @@ class KeptCluster(ProgramCluster):
     _traced_run = ""
 
     def keep(self) -> bool:
-        """A service without a database keeps its state in memory or in files, so it needs a fresh start.
-        Stops at random lines depend on the past of each process."""
-        self._is_kept = bool(self.database.queried) and self.is_calm
+        """A service without a database keeps its state in memory or in files, so it needs a fresh start,
+        unless a journey restores these files. Stops at random lines depend on the past of each process."""
+        self._is_kept = bool(self.database.queried or self.with_restored_files) and self.is_calm
         self._files: dict[str, object] = {}
         """For each node that is no database, what its directory held when the state was saved."""
         return self._is_kept

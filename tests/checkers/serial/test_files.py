@@ -1,9 +1,9 @@
-"""Which extra files are only left over."""
+"""Which extra files are only left over, and which lines of a log a crash explains."""
 
 import pytest
 
-from stormcellar.checkers.serial.changes import Change
-from stormcellar.checkers.serial.files import is_orphan
+from stormcellar.checkers.serial.changes import Change, bare_name
+from stormcellar.checkers.serial.files import is_orphan, is_stray_line
 from stormcellar.checkers.serial.model import Difference
 
 TABLE = "{data}/uploads/*"
@@ -29,6 +29,23 @@ def test_extra_new_file(rows, usual_rows, expected):
     """Without rows that name them, the files are the data themselves."""
     extra = Difference(TABLE, "extra", "", upload("5678abcd").values, {})
     assert is_orphan(extra, [upload("5678abcd"), *rows], [upload("1234abcd"), *usual_rows]) == expected
+
+
+@pytest.mark.parametrize(
+    ("kind", "key", "is_answered", "expected"),
+    [
+        ("extra", "", True, True),
+        ("missing", "", False, True),
+        ("missing", "", True, False),
+        ("missing", "audit.txt", False, False),
+    ],
+)
+def test_line_after_a_crash(kind, key, is_answered, expected):
+    assert is_stray_line(Difference("{data}/audit.txt", kind, key, {}, {}), is_answered) == expected
+
+
+def test_ending_is_no_table():
+    assert bare_name("{data}/audit.json") != bare_name("{data}/index.json")
 
 
 @pytest.mark.parametrize("is_row_gone", [True, False])

@@ -1,8 +1,9 @@
-"""Keeps a counter and uploads in the folder `DATA`, with a row for each upload, a log and a cache."""
+"""Keeps a counter and uploads in the folder `DATA`, with a row for each upload, logs and a cache."""
 
 import fcntl
 import json
 import os
+import shelve
 import sqlite3
 import sys
 import tempfile
@@ -13,6 +14,8 @@ from pathlib import Path
 
 
 def query(sql, *values):
+    if "DATABASE" not in os.environ:
+        return []
     with closing(sqlite3.connect(os.environ["DATABASE"], isolation_level=None)) as db:
         return db.execute(sql, values).fetchall()
 
@@ -68,6 +71,12 @@ def update_with_lock():
     update(is_locked=True)
 
 
+def update_shelf():
+    with shelve.open(in_data("counter")) as shelf:
+        shelf["count"] = shelf.get("count", 0) + 1
+        shelf["token"] = uuid.uuid4()
+
+
 def upload():
     """Replaces the one picture of the profile."""
     [[old]], new = query("SELECT file FROM profiles"), f"uploads/{uuid.uuid4().hex}.png"
@@ -79,6 +88,8 @@ def upload():
     in_data("cache.json").write_text(json.dumps(new))
     with in_data("app.log").open("a") as log:
         print("stored", new, file=log)
+    with in_data("history.txt").open("a") as history:
+        print("replaced the picture", file=history)
 
 
 class Handler(BaseHTTPRequestHandler):

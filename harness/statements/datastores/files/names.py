@@ -16,8 +16,8 @@ COMPARED: Final[tuple[Purpose, ...]] = ("data", "session")
 LEFT_ALONE: Final[tuple[Purpose, ...]] = ("log", "database")
 """These are not even restored, because their programs rely on them while they run."""
 
-SESSION: Final = re.compile(r"/(?:sess_|sessionid)(?P<id>[\w,-]{16,})$|/flask_session/")
-"""The files of PHP and of Django, whose names have the value of the cookie, and those of Flask-Session."""
+SESSION: Final = re.compile(r"/(sess_|sessionid)[\w,-]{16,}$|/flask_session/|/sessions?/[^\W_]{26,}$")
+"""The files of PHP, of Django, of Flask-Session and of Laravel."""
 _PURPOSES: Final[dict[Purpose, re.Pattern[str]]] = {
     "session": SESSION,
     "database": re.compile(
@@ -28,9 +28,19 @@ _PURPOSES: Final[dict[Purpose, re.Pattern[str]]] = {
     "temporary": re.compile(r"\.(te?mp|part|swp)(?![a-z])[^/]*$|~$|/\.?te?mp/|/\.?tmp[\w.-]+"),
     "cache": re.compile(r"(?<![a-z])caches?(?![a-z])|\.djcache$"),
 }
-_WORDS: Final = re.compile(r"(?![a-f]+$)\.?[A-Za-z][a-z]{0,11}([-_.][a-z]{1,12})*")
-"""A name that a programmer has chosen. A few hexadecimal digits may be the beginning of a hash."""
+_WORDS: Final = re.compile(r"(?![a-f]+$|[a-f]{6})\.?[A-Za-z][a-z]{0,11}([-_.][a-z]{1,12})*")
+"""A few hexadecimal digits may be the beginning of a hash."""
+_ONSET: Final = r"s?[cpt][lr]?|[bfg][lr]?|dr|s?[cptw]h|s[hklmnw]|qu|[dhjklmnrsvwz]"
+_VOWEL: Final = r"[aeiouy]|e[aeu]|o[aiou]|a[iuy]|i[aeo]|u[aei]|ey|eue"
+_CODA: Final = r"[bcdfgklmnprstwx]|ck|[cfnprsx]t|n[cdgk]|r[dkmn]|l[dflt]|t?[cst]h|ght|m[bp]"
+_PRONOUNCEABLE: Final = re.compile(
+    rf"[a-z]{{0,4}}|({_ONSET})?({_VOWEL})(({_CODA})?({_ONSET})({_VOWEL}))*({_CODA})?s?"
+)
+"""A short word, or one of English syllables. Only about one in sixty words of eight random letters is."""
 _OF_STATE: Final = (".json", ".jsonl", ".ndjson", ".csv", ".yaml", ".yml", ".toml", ".pickle", ".pkl")
+_OF_PROGRAMS: Final = (*_OF_STATE, ".txt", ".xml", ".ini", ".db", ".dat", ".dir", ".bin", "lock", "-wal")
+"""With any other ending, such as `.png`, a file is taken for an upload."""
+_OF_LINES: Final = re.compile(r"\.(jsonl|ndjson)$|(?<![^\W_])\d{4}-\d\d-\d\d\.(txt|csv)$")
 
 
 @lru_cache(65_536)
@@ -47,9 +57,29 @@ def table_of(name: str) -> str:
         return SESSION_FILES
     if purpose == "temporary":
         return f"{FILES}/(temporary files)"
-    if all(map(_WORDS.fullmatch, parts)) and (len(parts) == 1 or name.endswith(_OF_STATE)):
-        return name
-    return f"{FILES}/{parts[0]}/*" if len(parts) > 1 and _WORDS.fullmatch(parts[0]) else f"{FILES}/*"
+    if len(parts) == 1:
+        has_state = name.endswith(_OF_PROGRAMS) or "." not in parts[0][1:]
+    else:
+        has_state = name.endswith(_OF_STATE)
+    return name if has_state and all(map(_is_chosen, parts)) else table_of_folder(name)
+
+
+def table_of_folder(name: str) -> str:
+    folder, slash, _ = name.removeprefix(f"{FILES}/").partition("/")
+    return f"{FILES}/{folder}/*" if slash and _is_chosen(folder) else f"{FILES}/*"
+
+
+@lru_cache(65_536)
+def _is_chosen(part: str) -> bool:
+    """Whether it looks as if a programmer had chosen it. If in doubt, it does not, because a file with a
+    fixed name is also compared as a row of its folder, while a random name would be a new table each time."""
+    stem = part.lstrip(".").partition(".")[0].lower()
+    return bool(_WORDS.fullmatch(part)) and all(map(_PRONOUNCEABLE.fullmatch, re.split(r"[-_]", stem)))
+
+
+def is_of_lines(name: str) -> bool:
+    """Whether lines are probably appended to it, although it shares its table, as a day's log does."""
+    return bool(_OF_LINES.search(name))
 
 
 def is_ignored(name: str, ignored: Iterable[str]) -> bool:

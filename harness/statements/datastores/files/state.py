@@ -8,21 +8,19 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from glob import iglob
-from hashlib import sha256
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.serial.changes import FILES, Change
+from stormcellar.checkers.serial.changes import FILES, SESSION_FILES, Change
 from stormcellar.harness.statements.datastores.elsewhere import SQLITE_HEADER
 from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.harness.statements.datastores.files import names
+from stormcellar.harness.statements.datastores.files.contents import text_of
 
 BYTES_MAX: Final = 64 << 20
 """A larger file is left alone."""
-TEXT_BYTES_MAX: Final = 64 << 10
-"""A larger file is compared by its hash."""
 LINES_MAX: Final = 50
 """If more lines are appended at once, the file is compared as a whole."""
 
@@ -56,6 +54,9 @@ class DataFiles:
         self, folders: Sequence[str], ignored: Collection[str] = (), outside: Collection[object] = ()
     ) -> None:
         self.folders = folders
+        self.session_prefixes: set[str] = set()
+        """How the names of further sessions begin, which no pattern of `names.py` can recognize."""
+        self._tables: set[str] | None = None
         self._ignored, self._outside = ignored, outside
         self._left_alone: set[Place] = set()
         """The files that have turned out to be databases, or too large."""
@@ -76,7 +77,7 @@ class DataFiles:
         for place in sorted(before.keys() | after.keys(), key=lambda place: place.name):
             old, new = before.get(place), after.get(place)
             if old != new and self.is_compared(place):
-                found += _changes(place.name, _data_of(old), _data_of(new))
+                found += _changes(place.name, self.table_of(place), _data_of(old), _data_of(new))
         return found
 
     def restore(self, contents: Files, *, shift_ids: bool | Collection[str] = False) -> None:
@@ -85,8 +86,10 @@ class DataFiles:
         try:
             for place, file in reversed(present.items()):
                 if place not in contents:
+                    _check_is_inside(place)
                     self._remove(place, file)
                 elif not _can_become(file, contents[place]):
+                    _check_is_inside(place)
                     (os.rmdir if stat.S_ISDIR(file.mode) else os.unlink)(place.path)
             for place, file in contents.items():
                 if present.get(place) != file and place not in self._left_alone:
@@ -103,6 +106,21 @@ class DataFiles:
                 self._as_absent[place] = file
                 with suppress(OSError):  # its folder does not exist yet
                     _put(place, file)
+
+    def table_of(self, place: Place) -> str:
+        if place.name.startswith(tuple(self.session_prefixes)):
+            return SESSION_FILES
+        table = names.table_of(place.name)
+        if self._tables is None or table in self._tables:
+            return table
+        table = names.table_of_folder(place.name)
+        return table if table in self._tables else f"{FILES}/*"
+
+    def allow_only_tables_of(self, recorded: Iterable[Files]) -> None:
+        """A random name may look like a fixed one by chance, and would then be a table that only one try has.
+        So any further file belongs to its folder."""
+        places = {place for contents in recorded for place in contents}
+        self._tables = {SESSION_FILES, *(names.table_of(place.name) for place in places)}
 
     def is_restored(self, place: Place) -> bool:
         is_outside = place.name.rpartition("/")[2] in self._outside or place in self._left_alone
@@ -206,13 +224,19 @@ def _can_become(file: File, wanted: File) -> bool:
     return is_same_kind and (file == wanted or not stat.S_ISLNK(file.mode))
 
 
-def _put(place: Place, file: File) -> None:
-    path, parent = place.path, os.path.dirname(place.name.removeprefix(FILES)).rstrip("/")
+def _check_is_inside(place: Place) -> None:
+    """The application keeps running, so it may have made a link of a directory since we have looked."""
+    parent = os.path.dirname(place.name.removeprefix(FILES)).rstrip("/")
     real_folder = os.path.join(
         os.path.realpath(os.path.dirname(place.folder)), os.path.basename(place.folder)
     )
     if os.path.realpath(place.folder + parent) != real_folder + parent:
         raise OSError(f"a symbolic link leads {place.name} to another place")
+
+
+def _put(place: Place, file: File) -> None:
+    _check_is_inside(place)
+    path = place.path
     if stat.S_ISLNK(file.mode):
         os.symlink(file.data, path)
         return
@@ -225,7 +249,8 @@ def _put(place: Place, file: File) -> None:
 
 def _write(path: str, data: bytes) -> None:
     with suppress(FileNotFoundError):
-        if os.lstat(path).st_nlink > 1 or not os.access(path, os.W_OK):
+        status = os.lstat(path)  # a pipe would block us, and a device is nothing of the run's
+        if status.st_nlink > 1 or not (stat.S_ISREG(status.st_mode) and os.access(path, os.W_OK)):
             os.unlink(path)
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600), "wb") as file:
         file.write(data)
@@ -236,13 +261,14 @@ def _data_of(file: File | None) -> bytes | None:
     return None if file is None or stat.S_ISDIR(file.mode) else file.data
 
 
-def _changes(name: str, old: bytes | None, new: bytes | None) -> list[Change]:
+def _changes(name: str, table: str, old: bytes | None, new: bytes | None) -> list[Change]:
     """Each line that is appended counts as a new row, so that the order of the lines does not matter."""
     if old == new:
         return []
-    table, key = names.table_of(name), names.printable(name.removeprefix(f"{FILES}/"))
-    if new and (old is not None or table == name) and (lines := _appended_lines(name, old or b"", new)):
-        return [Change(table, "new", key, {"name": key, "line": _text(line)}) for line in lines]
+    key = names.printable(name.removeprefix(f"{FILES}/"))
+    may_append = old is not None or table == name or names.is_of_lines(name)
+    if new and may_append and (lines := _appended_lines(name, old or b"", new)):
+        return [Change(table, "new", key, {"name": key, "line": text_of(line)}) for line in lines]
     before, after = _row(key, old), _row(key, new)
     if old is None:
         return [Change(table, "new", key, after)]
@@ -258,11 +284,4 @@ def _appended_lines(name: str, old: bytes, new: bytes) -> list[bytes]:
 
 
 def _row(key: str, data: bytes | None) -> dict[str, str | None]:
-    return {} if data is None else {"name": key, "contents": _text(data)}
-
-
-def _text(data: bytes) -> str:
-    if len(data) <= TEXT_BYTES_MAX and b"\0" not in data:
-        with suppress(UnicodeDecodeError):
-            return data.decode()
-    return f"sha256 {sha256(data).hexdigest()}"
+    return {} if data is None else {"name": key, "contents": text_of(data)}

@@ -17,18 +17,17 @@ def _in_own_directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-def searched(*routes, cluster="sim", **options):
+def searched(*routes, cluster="sim", has_database=True, **options):
     def requests(node):
         for route in routes:
             with closing(HTTPConnection(node.host, node.port)) as connection:
                 connection.request("POST", f"/{route}")
                 assert connection.getresponse().status == 204
 
-    service = Service(
-        {"app": [sys.executable, file_cabinet.__file__, "{host}", "{port}"], "db": SQLite()},
-        env={"DATABASE": "{db_path}", "DATA": "{data}"},
-        files={"counter.json": '{"count": 0}'},
-    )
+    programs, env = {"app": [sys.executable, file_cabinet.__file__, "{host}", "{port}"]}, {"DATA": "{data}"}
+    if has_database:
+        programs["db"], env["DATABASE"] = SQLite(), "{db_path}"
+    service = Service(programs, env=env, files={"counter.json": '{"count": 0}'})
     return run(service, journey(requests), cluster=cluster, seed=1, **options)
 
 
@@ -39,6 +38,13 @@ def test_lost_update_of_file(route):
     assert "lost update" in result.text
     assert "file_cabinet.py:" in result.text
     assert "fcntl.flock" in result.text
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 13), reason="a shelf is a database of SQLite")
+def test_shelf_without_any_database():
+    result = searched("update_shelf", has_database=False, skip_faults=["kill"])
+    assert result.status == "invalid", result.text
+    assert "{data}/counter" in result.text
 
 
 @pytest.mark.parametrize("route", ["replace_with_lock", "update_with_lock"])
@@ -56,3 +62,4 @@ def test_upload_with_random_name_passes():
     assert "restored, but not compared: {data}/cache.json" in notes
     assert "neither restored nor compared: {data}/app.log" in notes
     assert "a file is left over" in notes
+    assert "missing row in {data}/history.txt" in notes

@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pytest
 
+from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.harness.statements.datastores.files.names import purpose_of, table_of
 from stormcellar.harness.statements.datastores.files.state import DataFiles
 from stormcellar.harness.statements.datastores.files.store import FILE_STORE, call_text
@@ -71,6 +72,39 @@ def test_folder_that_became_a_link(data, tmp_path):
     data.symlink_to(mine)
     state.restore(empty)
     assert (mine / "one").read_text() == "my own"
+
+
+def test_link_made_during_restore(data, tmp_path, monkeypatch):
+    state, mine = DataFiles([str(data)]), tmp_path / "mine"
+    empty = state.read()
+    for folder in (mine, data / "uploads"):
+        folder.mkdir()
+        (folder / "one").write_text("my own")
+    present = state.read()
+    shutil.rmtree(data / "uploads")
+    (data / "uploads").symlink_to(mine)
+    monkeypatch.setattr(state, "_present", lambda: present)
+    with pytest.raises(NotRestorable, match="symbolic link"):
+        state.restore(empty)
+    assert (mine / "one").exists()
+
+
+def test_pipe_in_place_of_file(data):
+    state = DataFiles([str(data)])
+    (data / "jobs").write_text("none")
+    before = state.read()
+    (data / "jobs").unlink()
+    os.mkfifo(data / "jobs")
+    state.restore(before)
+    assert (data / "jobs").read_text() == "none"
+
+
+def test_no_new_table_after_recording(data):
+    state = DataFiles([str(data)])
+    (data / "index.json").touch()
+    state.allow_only_tables_of([state.read()])
+    (data / "banana.json").touch()
+    assert [change.table for change in state.changes({}, state.read())] == ["{data}/*", "{data}/index.json"]
 
 
 def test_quick_rewrites_are_seen(data):
@@ -138,6 +172,13 @@ def test_ignored_folder_is_only_restored(data):
         ("uploads/photo_AbCdEfG.jpg", "data", "uploads/*"),
         ("uploads/qwertzui.jpg", "data", "uploads/*"),
         ("uploads/2026/01/photo.jpg", "data", "uploads/*"),
+        ("scan-ejvptxha.json", "data", "*"),
+        ("banana.png", "data", "*"),
+        ("fadeda.json", "data", "*"),
+        ("qkzvbn/photo.jpg", "data", "*"),
+        ("thumbnails/queue.json", "data", "thumbnails/queue.json"),
+        ("sessions/chat-17.json", "data", "sessions/*"),
+        (f"sessions/{'a1' * 20}", "session", "(sessions)"),
         ("ab/cd/abcd12.json", "data", "*"),
         ("index.json.tmp.17", "temporary", "(temporary files)"),
         ("tmpabcdefgh", "temporary", "(temporary files)"),
