@@ -322,15 +322,17 @@ class Sources:
         name = _last_name(table.targets[0] if isinstance(table, ast.Assign) else table.target)
         scope = file.parents[table]
         if isinstance(scope, ast.ClassDef) and _is_entry_class(scope):
-            return [own._replace(frame=(*own.frame[:2], scope.name), is_entry=self._writes_unlocked(scope))]
+            is_entry = self._writes_unlocked(scope, table)
+            return [own._replace(frame=(*own.frame[:2], scope.name), is_entry=is_entry)]
         uses = [node for node in file.uses(name) if scope in file.ancestors(node)]
         return [file.reference(node, _takes_from(file.parents[node], node)) for node in uses] or [own]
 
-    def _writes_unlocked(self, view: ast.ClassDef) -> bool:
-        """We do not know the order in which a framework calls the methods, so a lock in any counts."""
+    def _writes_unlocked(self, view: ast.ClassDef, table: ast.AST | None = None) -> bool:
+        """We do not know the order in which a framework calls the methods, so a lock in any counts. But the
+        functions in a `table` only run instead of each other."""
         if any(map(_READING_VIEWS.fullmatch, _names_of(view)[1:])):
             return False
-        code = [node for member in self._members(view) for node in _code_of(member)]
+        code = [node for member in self._members(view) if member is not table for node in _code_of(member)]
         return not self._has_lock(code, set(), with_row_locks=True, with_claims=True)
 
     def _senders_of(self, signal: str) -> list[Reference]:

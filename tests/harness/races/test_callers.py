@@ -37,6 +37,7 @@ def described(folder, source, *reaches):
         "def grind():\n    'Takes no lock.'\n    block = clock()\n    silo.take()",
         "def safe():\n    with lock:\n        silo.take()\ndef grind():\n    silo.take()",
         GRIND + "grind.short_description = 'Grind'\nclass SiloAdmin(ModelAdmin):\n    actions = [grind]",
+        GRIND + "def seal():\n    lock()\nclass SiloAdmin(ModelAdmin):\n    actions = [seal, grind]",
         GRIND + "urlpatterns = [path('grind', login_required(grind))]",
         GRIND + "if __name__ == '__main__':\n    grind()",
         GRIND + "STEPS = {'grind': grind}\n@shared_task\ndef work(name):\n    STEPS[name]()",
