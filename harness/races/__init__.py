@@ -18,6 +18,7 @@ search_process   the other end of the handover
 callers     decides from the stacks and the `sources` whether a function may rely on its caller's lock
 pairs       orders the pairs of requests that can overlap, and divides them into batches
 search      starts the loop for the pairs with tries left (`memory`, `code`), and keeps the ledger
+first_pass  with a time limit, the batches that give each request its first tries before any gets all
 phase       gives the loop its jobs and suspects from a `batch_process` (`results`), and decides when to stop
 kept_database   keeps the migrated database for the next batch and the next command
 books       decides what has become of each write

@@ -22,7 +22,8 @@ from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
-FORMAT: Final = 6
+FORMAT: Final = 7
+READABLE_FORMATS: Final = (6, FORMAT)
 
 
 class _Stored(msgspec.Struct):
@@ -148,6 +149,6 @@ def _read(path: Path) -> _Stored:
     with suppress(OSError, ValueError):
         stored = msgspec.json.decode(path.read_bytes(), type=_Stored)
         numbers = (number for own in stored.code.values() for number in own)
-        if stored.format == FORMAT and all(0 <= number < len(stored.units) for number in numbers):
+        if stored.format in READABLE_FORMATS and all(0 <= number < len(stored.units) for number in numbers):
             return stored
     return _Stored()

@@ -38,6 +38,10 @@ class RaceOptions:
     began_ns: int = field(default_factory=time.time_ns)
     runs_once: bool = False
 
+    @property
+    def is_timed(self) -> bool:
+        return self.seconds < math.inf
+
 
 def options_of(flags: Mapping[str, Any], root: Path, command: Command) -> RaceOptions:
     """Takes the parsed command line. It raises `InvalidInput` for a wrong value, before any test runs."""

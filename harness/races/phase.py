@@ -48,7 +48,7 @@ class SuitePhase(Phase[Message]):
     batch can prove a symptom. It adds each step to `result`.
 
     A batch makes all of its new tries, then repetitions up to a limit that grows with its requests, and none
-    of the postponed tries."""
+    of the postponed tries. In the first pass (`first_pass.py`), it stops earlier."""
 
     def __init__(
         self,
@@ -68,6 +68,7 @@ class SuitePhase(Phase[Message]):
         self._has_more = self._is_capturing = False
         self._repeated_max = self._tries = 0
         self._searched_s = self._observed_s = 0.0
+        self._share_ends_s: float | None = None
 
     def propose(self) -> Job[Message] | None:
         if self._tries and self._searched_s >= self._result.options.seconds:
@@ -80,6 +81,7 @@ class SuitePhase(Phase[Message]):
             self._batch = self._start(assignment)
             requests = sum(pair.kind == "itself" for pair in assignment.pairs)
             self._repeated_max = max(REPEATED_MIN, REPEATED_PER_REQUEST * requests)
+            self._share_ends_s = assignment.share_ends_s
             self._has_more = self._is_capturing = True
         return Job(lambda _: self._ask(CONTINUE))
 
@@ -152,10 +154,16 @@ class SuitePhase(Phase[Message]):
         self._observed_s = now_s
         self._tries += self._result.add(report)
         self._print_findings()
+        self._has_more = self._may_continue(report)
+
+    def _may_continue(self, report: Report) -> bool:
+        if report.following is Novelty.FIRST:
+            return True
+        if self._share_ends_s is not None:
+            return report.following is Novelty.NEW and self._searched_s < self._share_ends_s
         if report.following is Novelty.REPETITION:
-            self._has_more = report.repeated < (REPEATED_IF_FAILING if self._fails else self._repeated_max)
-        else:
-            self._has_more = report.following is Novelty.NEW
+            return report.repeated < (REPEATED_IF_FAILING if self._fails else self._repeated_max)
+        return report.following is Novelty.NEW
 
     def _print_findings(self) -> None:
         """Prints the new findings as soon as they are in the result, because the command may be killed before

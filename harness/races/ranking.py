@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from enum import IntEnum
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.serial.findings import Harm
@@ -39,7 +40,8 @@ class Promise(IntEnum):
 
 class Try(NamedTuple):
     """A planned hold or crash. The request at `position` in its setup is held or killed before the step
-    `seen`. `derived` is the name of that setup, if it is a derived one.
+    `seen`. `derived` is the name of that setup, if it is a derived one. The hold `follows_lock` if its
+    request has taken any lock by then.
 
     The five other texts are digests. `id` identifies the try in a later command. The other four each name a
     group of tries, which `Ranking` uses to tell a new try from a repetition:
@@ -59,6 +61,7 @@ class Try(NamedTuple):
     kind: str
     promise: Promise = Promise.ORDINARY
     derived: str = ""
+    follows_lock: bool = False
 
     @property
     def is_crash(self) -> bool:
@@ -142,7 +145,13 @@ def _try_of(pair: Pair, position: int, own: SoloRun, hold: Hold, other: SoloRun)
         views=digest_of(place, other.operation.route),
         kind=digest_of(route, seen.name, seen.step.origin, meeting),
         promise=promise_of(pair),
+        follows_lock=_follows_lock(seen, own),
     )
+
+
+def _follows_lock(seen: Seen, own: SoloRun) -> bool:
+    earlier = takewhile(lambda step: step is not seen, own.observation.own)
+    return any(access.use == "lock" for step in earlier for access in step.footprint.accesses)
 
 
 def _undoes(seen: Seen, own: SoloRun, other: SoloRun) -> bool:
@@ -177,11 +186,20 @@ class Ranking:
         self._postponed = set(assignment.postponed)
 
     def novelty(self, planned: Try, is_owed: bool) -> Novelty:
-        """Says whether a try is new, a repetition or postponed. A try that `is_owed` is no repetition,
+        """Says whether a try is new, a repetition or postponed. A try that `is_owed` is among the first,
         because the user needs its answer."""
-        if planned.place in self._postponed:
+        if self.is_postponed(planned):
             return Novelty.POSTPONED
-        return Novelty.NEW if is_owed or self.is_new(planned) else Novelty.REPETITION
+        if is_owed:
+            return Novelty.FIRST
+        return Novelty.NEW if self.is_new(planned) else Novelty.REPETITION
+
+    def is_postponed(self, planned: Try) -> bool:
+        return planned.place in self._postponed
+
+    def is_telling(self, planned: Try) -> bool:
+        """Whether it comes between a read and a write without any lock, at lines that have had no try."""
+        return planned.risk <= Risk.STALE_READ and not (planned.follows_lock or self.round(planned))
 
     def is_new(self, planned: Try) -> bool:
         return planned.is_likely and not (self._tried[planned.kind] or self._tried[planned.views])

@@ -38,6 +38,8 @@ PROVE: Final = b"prove\n"
 class Novelty(IntEnum):
     """The first criterion in the order of the tries."""
 
+    FIRST = -1
+    """The try is among the first ones of a distinct request, or the user needs its answer."""
     NEW = 0
     REPETITION = 1
     """The try is like an earlier one, or unlikely to show anything."""
@@ -200,6 +202,8 @@ class PairResult(Struct):
     """Whether it has had a try other than a crash."""
     has_new: bool = False
     """Whether any of them was no repetition when we last looked."""
+    has_first: bool = False
+    """Whether any of them is among the first tries of its request, which may be a look-alike."""
     groups: list[str] = []
     races_at: set[tuple[str, str]] = field(default_factory=set)
     """The place and the origin of each serious symptom."""
@@ -269,6 +273,11 @@ class Assignment(Struct, frozen=True, tag=True):
     may_fall_back: bool = False
     logs: tuple[str, ...] = ()
     """The tables to which the suite's requests only append."""
+    is_timed: bool = False
+    """Whether the command has a time limit."""
+    share_ends_s: float | None = None
+    """A batch of the first pass makes no repetitions, and only first tries once the command has searched for
+    this long."""
 
 
 Message = Watched | Captured | Symptom | Proof | Report

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final
+
+from msgspec.structs import replace
 
 from stormcellar.checkers.serial.facts import Experiment, Habits, Known, Outcome, Reply
 from stormcellar.checkers.serial.findings import Judged, Undecided
@@ -12,7 +15,7 @@ from stormcellar.checkers.serial.references import ROUNDS
 from stormcellar.checkers.serial.statuses import status_words
 from stormcellar.harness.core.interleaving.turns import StepName, Turn
 from stormcellar.harness.definitions.journey.comparison import Comparison
-from stormcellar.harness.definitions.journey.experiments import Experiments, Left
+from stormcellar.harness.definitions.journey.experiments import NEXT_SECOND_S, Experiments, Left
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.definitions.journey.recording import Stop
 from stormcellar.harness.definitions.journey.session import Session, Setting
@@ -128,6 +131,14 @@ class _SteadyExperiments(Experiments):
                 got, usual = status_words(status), status_words(solo.execution.status)
                 raise Unsteady(solo.operation, f"a later replay got {got} instead of {usual}")
         return outcome
+
+    def _spacing_s(self, experiment: Experiment, step: int) -> float:
+        """Waiting takes real time here, so each order only waits once. A proof repeats the order after this
+        play, so the pause between two requests also moves the first of them into another second."""
+        if len(experiment.order) > 1:
+            return NEXT_SECOND_S if step else 0.0
+        plain = self.kept.get(replace(experiment, manner="plain"))
+        return max(0.0, plain.ended_s + NEXT_SECOND_S - time.time()) if plain else NEXT_SECOND_S
 
 
 def _turns_of_hold(step: StepName) -> list[Turn]:

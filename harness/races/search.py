@@ -12,6 +12,8 @@ from functools import partial
 from itertools import islice, pairwise
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Cause
 from stormcellar.errors import Failed, InvalidInput
@@ -21,6 +23,7 @@ from stormcellar.harness.definitions.journey.names import accepted_names, compar
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
 from stormcellar.harness.races.batch_process import BatchProcess, why_no_sandbox
 from stormcellar.harness.races.callers import with_callers
+from stormcellar.harness.races.first_pass import first_pass
 from stormcellar.harness.races.kept_database import KeptDatabase
 from stormcellar.harness.races.memory import SuiteMemory, project_fingerprint
 from stormcellar.harness.races.operations import RequestId, Suite
@@ -176,7 +179,8 @@ def _recency(memory: SuiteMemory, of_findings: Collection[str], pair: Pair) -> i
 
 def _plan(result: SuiteResult, memory: SuiteMemory, recency: Callable[[Pair], int]) -> None:
     """Takes the results that still count, and adds some of the pairs that `pairs_of` has left out. These are
-    scattered over the suite and would need many batches, so in a large suite they wait for the others."""
+    scattered over the suite and would need many batches, so in a large suite they wait for the others. With a
+    time limit, the calls with themselves do not, because that limit bounds the work."""
     suite, (chosen, left_out) = result.suite, result.pairs
     known = {} if result.options.searches_again else memory.results
     most = max(FURTHER_MIN, len(suite.operations))
@@ -190,8 +194,11 @@ def _plan(result: SuiteResult, memory: SuiteMemory, recency: Callable[[Pair], in
 
     begun = [pair for pair in further if pair.digest in known]
     use(begun)
+    untried = [pair for pair in further if pair.digest not in known]
     if len(requests_of(chosen)) <= COPIES_MAX or not result.waiting:
-        use([*begun, *sorted([pair for pair in further if pair.digest not in known], key=recency)[:most]])
+        use([*begun, *sorted(untried, key=recency)[:most]])
+    elif result.options.is_timed:
+        use([*begun, *(pair for pair in untried if pair.kind == "itself")])
     result.remembered, result.change = len(result.results), memory.change
     if known and memory.database:
         result.database = memory.database
@@ -247,11 +254,16 @@ def _assignments(
     copies: Set[RequestId] = frozenset(),
 ) -> Iterator[Assignment]:
     """The batches, the most urgent one first. The first batch gets all pairs for which it already has the
-    `copies`. Once the command fails anyway, it starts no further batch that only has late pairs."""
+    `copies`. Once the command fails anyway, it starts no further batch that only has late pairs, apart from
+    those of the first pass."""
 
     def urgency(pair: Pair) -> tuple[bool, int]:
         return pair.is_late and recency(pair) != OF_EARLIER_FINDING, recency(pair)
 
+    if result.options.is_timed and len(requests_of(result.waiting)) > COPIES_MAX:
+        for part, share_ends_s in first_pass(result, recency, copies):
+            yield replace(_assignment(part, result, recency, has_sandbox), share_ends_s=share_ends_s)
+        copies = frozenset()
     ready = [pair for pair in result.waiting if {pair.first.id, pair.second.id} <= copies]
     others = [pair for pair in result.waiting if not {pair.first.id, pair.second.id} <= copies]
     later = sorted(filter(None, batches(others, result.suite)), key=lambda part: min(map(urgency, part)))
@@ -259,13 +271,14 @@ def _assignments(
         is_late, _ = min(map(urgency, part))
         if number and is_late and result.fails:
             return
-        yield _assignment(part, result, {pair.digest: recency(pair) for pair in part}, has_sandbox)
+        yield _assignment(part, result, recency, has_sandbox)
 
 
 def _assignment(
-    pairs: list[Pair], result: SuiteResult, recency: dict[str, int], has_sandbox: bool
+    pairs: list[Pair], result: SuiteResult, recency_of: Callable[[Pair], int], has_sandbox: bool
 ) -> Assignment:
     suite, options = result.suite, result.options
+    recency = {pair.digest: recency_of(pair) for pair in pairs}
     files = {suite.tests.get(id.test) for id in requests_of(pairs)}
     return Assignment(
         options.command,
@@ -288,6 +301,7 @@ def _assignment(
         basis=result.database.basis,
         may_fall_back=result.database.basis == "assumed" and suite.vendors == {"sqlite"} and not result.tries,
         logs=suite.logs,
+        is_timed=options.is_timed,
     )
 
 

@@ -10,6 +10,7 @@ from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.harness.races.causes import Played
 from stormcellar.harness.races.code import is_own_file, unit_of
 from stormcellar.harness.races.derived import derived_setups
+from stormcellar.harness.races.first_pass import has_first_tries
 from stormcellar.harness.races.pairs import Pair, key_of
 from stormcellar.harness.races.proofs import NotJudged, Prover
 from stormcellar.harness.races.ranking import Promise, Ranking, Try, derived_tries, promise_of, tries_of
@@ -33,6 +34,10 @@ from stormcellar.harness.statements.datastores.errors import NotRestorable
 DERIVATION: Final = "derivation"
 """Stands for the derived tries of a pair: among those that are left until they are planned, and among those
 that are done once all of them are."""
+FIRST_TRIES_MAX: Final = 8
+"""A request with more writes than this gets its other holds later, so that a loop cannot delay the others."""
+LOOK_ALIKE_ROUND: Final = 2
+"""With a time limit, the look-alikes get their first tries after this round of the new tries."""
 
 
 class BatchSearch:
@@ -90,7 +95,7 @@ class PairSearch:
         self.is_resuming = pair.digest in assignment.begun
         self._recency = assignment.recency.get(pair.digest, 0)
         self._accepted, self._ignored = assignment.accepted, (SESSIONS, *assignment.ignored)
-        self._logs = assignment.logs
+        self._logs, self._is_timed = assignment.logs, assignment.is_timed
         self._setups, self._ranking, self._prover = setups, ranking, prover
         self._tries: list[Try] | None = None
         self._runners: dict[str, ScheduleRunner] = {}
@@ -98,19 +103,24 @@ class PairSearch:
         self._derives_from: PairSetup | None = None
         self._must_derive = False
         self._may_have_new = not pair.is_late and (self.result.has_new or not self.is_resuming)
+        self._may_have_first = has_first_tries(pair, assignment.begun.get(pair.digest))
         self._works_at_home = True
 
     # The order ---------------------------------------------------------------------------------------
 
     def priority(self) -> Priority:
-        """The priority of its best try, or of its first step. Among the new tries, all source lines get one
-        before any get a second. Among the repetitions, all pairs do. Of equal pairs, the one that is nearest
-        to its try comes first."""
+        """The priority of its best try, or of its first step. After the first tries of all requests, all
+        source lines get a new try before any get a second. Among the repetitions, all pairs do. Of equal
+        pairs, the one that is nearest to its try comes first."""
         if self._is_derivation_due():
             return self._priority_of_derivation()
         if self._tries is not None:
             return *min(map(self._priority_of, self._tries)), 0 if self._runners else 1
-        if self._may_have_new or self.result.again or self._owes_all:
+        if self.result.again or self._owes_all:
+            return Novelty.FIRST, self._recency, 0, promise_of(self.pair), Risk.STALE_READ, 2
+        if self._may_have_first and self._gets_first_tries:
+            return *self._as_first(is_urgent=True), 2
+        if self._may_have_new:
             return Novelty.NEW, self._recency, 0, promise_of(self.pair), Risk.STALE_READ, 2
         return *self._as_repetition(Novelty.REPETITION, Risk.STALE_READ), 2
 
@@ -121,8 +131,10 @@ class PairSearch:
         """Ranks one of its tries. A late pair may have new tries, but these only lead the repetitions, so
         that the limit applies."""
         is_owed = self._owes_all or planned.id in self.result.again
+        if not is_owed and self._gets_first_tries and self._is_first(planned):
+            return self._as_first(is_urgent=bool(self.result.tries) or self._ranking.is_telling(planned))
         novelty = self._ranking.novelty(planned, is_owed)
-        if novelty is not Novelty.NEW:
+        if novelty > Novelty.NEW:
             risk = planned.risk if planned.is_likely else max(planned.risk, Risk.UNLIKELY)
             return self._as_repetition(novelty, risk)
         turn = sys.maxsize if planned.is_crash else self._ranking.round(planned)
@@ -130,12 +142,35 @@ class PairSearch:
             return novelty, self._recency, turn, planned.promise, planned.risk
         return Novelty.REPETITION, self._recency, 0, self.pair.kind == "other", turn > 0, planned.risk
 
+    def _is_first(self, planned: Try) -> bool:
+        """The first tries of a request with itself are the holds before its writes. A success gets one with
+        its own refusal."""
+        if planned.derived or self._ranking.is_postponed(planned):
+            return False
+        if self.pair.kind == "itself":
+            return bool(planned.held_tables) and self.result.tries < FIRST_TRIES_MAX
+        return self.pair.has_refusal and not self.result.done and self._ranking.is_new(planned)
+
+    @property
+    def _gets_first_tries(self) -> bool:
+        """Without a time limit, a look-alike can wait among the repetitions. With one, the command might
+        never get there."""
+        return not self.pair.is_late or (self._is_timed and self.pair.kind == "itself")
+
+    def _as_first(self, is_urgent: bool) -> Priority:
+        """A request that has begun its first tries stays urgent, because the others cost little while its
+        workers are warm."""
+        if self.pair.is_late:
+            return Novelty.NEW, self._recency, LOOK_ALIKE_ROUND, Promise.ORDINARY, Risk.UNLIKELY
+        return Novelty.FIRST, self._recency, 0 if is_urgent else 1, promise_of(self.pair), Risk.STALE_READ
+
     def _priority_of_derivation(self) -> Priority:
         """It waits for the request's first try, because a race that needs no derivation is easier to
         understand without one. That of a late pair waits until all look-alikes have had theirs."""
         if self._may_have_new or self._owes_all:
+            novelty = Novelty.FIRST if self._owes_all else Novelty.NEW
             turn = 0 if self.result.tries else sys.maxsize
-            return Novelty.NEW, self._recency, turn, Promise.LIMIT, Risk.STALE_READ
+            return novelty, self._recency, turn, Promise.LIMIT, Risk.STALE_READ
         return Novelty.REPETITION, self._recency, 0, True, False, Risk.UNLIKELY
 
     def _is_derivation_due(self) -> bool:
@@ -177,6 +212,7 @@ class PairSearch:
         result.left = [planned.place for planned in tries]
         result.unheld = {table for planned in tries if not planned.derived for table in planned.held_tables}
         result.has_new = any(map(self._ranking.is_new, tries))
+        result.has_first = any(map(self._is_first, tries))
         result.again &= {planned.id for planned in tries}
         if self._must_derive:
             result.left.append(DERIVATION)
@@ -195,7 +231,7 @@ class PairSearch:
                     return self._observe()
                 if self._is_derivation_due():
                     return self._derive()
-                best = min(self._tries, key=self._priority_of)
+                best = min(self._tries, key=lambda each: (self._priority_of(each), each.risk))
                 return self._make(best, self._runners[best.derived]) if self._runners else self._set_up(best)
             except Unsteady as error:
                 if not self._setups.use_fresh_workers(error.operation):

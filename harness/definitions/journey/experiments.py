@@ -89,9 +89,15 @@ class Experiments:
         reads = self.send_reads() if experiment.has_reads else {}
         return Outcome(tuple(replies), tuple(changes), began_s, ended_s, reads)
 
+    def _spacing_s(self, experiment: Experiment, step: int) -> float:
+        """The time that passes before a request of a spaced order."""
+        return NEXT_SECOND_S
+
     def _send(self, experiment: Experiment, step: int) -> Reply:
         stage = self._stage
-        if experiment.manner == "spaced" or (experiment.manner == "grafted" and experiment.round == 2):
+        if experiment.manner == "spaced":
+            stage.pass_time(self._spacing_s(experiment, step))
+        elif experiment.manner == "grafted" and experiment.round == 2:
             stage.pass_time(NEXT_SECOND_S)
         elif experiment.manner == "delayed":
             stage.steer(Traffic.repeat_waits, True)

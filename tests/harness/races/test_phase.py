@@ -35,12 +35,13 @@ class Command:
     """Its one batch takes an hour to start, and then a second and ten replays for each of its `tries`. Each
     is its novelty, or the symptom of a new try."""
 
-    def __init__(self, monkeypatch, root, tries, seconds=1e9):
+    def __init__(self, monkeypatch, root, tries, seconds=1e9, share_ends_s=None):
         self.result = SuiteResult(RaceOptions(root, COMMAND, {}, seconds), SUITE, pairs_of(SUITE))
         self.now_s, self.proved, self.printed = 0, [], []
         self._messages = self._batch(tries)
         monkeypatch.setattr(phases, "BatchProcess", lambda *_: self)
-        self.phase = phases.SuitePhase(iter([ASSIGNMENT]), self.result, lambda: self.now_s)
+        assignment = replace(ASSIGNMENT, share_ends_s=share_ends_s)
+        self.phase = phases.SuitePhase(iter([assignment]), self.result, lambda: self.now_s)
 
     def run(self):
         with showing(Progress(self.printed.append, False)):
@@ -81,6 +82,12 @@ def test_time_begins_after_the_setup(monkeypatch, tmp_path, seconds, tries):
 def test_only_repetitions_are_limited(monkeypatch, tmp_path, first, replays):
     tries = [first, *[Novelty.NEW] * 99, *[Novelty.REPETITION] * 100]
     assert Command(monkeypatch, tmp_path, tries).run().result.tries == 100 + replays // 10
+
+
+@pytest.mark.parametrize(("share_ends_s", "tries"), [(1, 3), (5, 5), (99, 7)])
+def test_share_only_limits_later_tries(monkeypatch, tmp_path, share_ends_s, tries):
+    script = [*[Novelty.FIRST] * 3, *[Novelty.NEW] * 4, Novelty.REPETITION]
+    assert Command(monkeypatch, tmp_path, script, share_ends_s=share_ends_s).run().result.tries == tries
 
 
 def test_postponed_tries_wait(monkeypatch, tmp_path):

@@ -1,0 +1,80 @@
+"""The order of a batch's tries, with requests that are never sent."""
+
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from stormcellar.harness.races import tries
+from stormcellar.harness.races.pairs import Pair
+from stormcellar.harness.races.ranking import Try
+from stormcellar.harness.search.aim.cycles import Risk
+from stormcellar.harness.statements.accesses import Access
+from tests.harness.races.test_batch import ASSIGNMENT
+from tests.harness.races.test_planning import operation
+
+
+def hold(name, risk=Risk.STALE_READ, use="update", lines="", follows_lock=False):
+    seen = SimpleNamespace(
+        changes=use != "read",
+        footprint=SimpleNamespace(accesses=[Access(use, "a")]),
+        step=SimpleNamespace(uses_keys=False),
+    )
+    return Try(0, seen, risk, name, lines or name, name, name, name, follows_lock=follows_lock)
+
+
+def pair(route, kind="itself", is_late=False):
+    request = operation(route, route, "UPDATE a SET n = 1")
+    return Pair(kind, request, request, is_late)
+
+
+def order_of(monkeypatch, planned, is_timed=False):
+    """Takes the tries of each pair, and returns their names in the order in which they are made."""
+    made = []
+
+    def observe(search):
+        search._tries, search._runners = planned[search.pair], {"": None}
+
+    def make(search, chosen, runner):
+        made.append(chosen.id)
+        search._ranking.note(chosen, "", [], search.result)
+        search.result.tries += 1
+        search.result.done.add(chosen.id)
+        search._tries = [each for each in search._tries if each is not chosen]
+
+    monkeypatch.setattr(tries.PairSearch, "_observe", observe)
+    monkeypatch.setattr(tries.PairSearch, "_make", make)
+    setups = SimpleNamespace(replays=SimpleNamespace(count=0, refusals={}), code={})
+    assignment = replace(ASSIGNMENT, pairs=list(planned), is_timed=is_timed)
+    list(tries.BatchSearch(setups, assignment, lambda message: False).steps())
+    return made
+
+
+def test_every_write_comes_before_the_rest(monkeypatch):
+    planned = {
+        pair("both", "other"): [hold("two views")],
+        pair("buy"): [hold("buy"), hold("read back", Risk.READ_BACK, "read"), hold("log", Risk.UNLIKELY)],
+        pair("pay"): [hold("pay", lines="buy")],
+    }
+    assert order_of(monkeypatch, planned) == ["buy", "log", "pay", "two views", "read back"]
+
+
+def test_unlocked_read_comes_first(monkeypatch):
+    planned = {
+        pair("locked"): [hold("locked", follows_lock=True)],
+        pair("blind"): [hold("blind", Risk.OTHER)],
+        pair("unlocked"): [hold("unlocked")],
+    }
+    assert order_of(monkeypatch, planned) == ["unlocked", "locked", "blind"]
+
+
+def test_loop_does_not_delay_others(monkeypatch):
+    planned = {pair("import"): [hold(f"row {at}") for at in range(20)], pair("buy"): [hold("buy")]}
+    assert order_of(monkeypatch, planned).index("buy") == tries.FIRST_TRIES_MAX
+
+
+@pytest.mark.parametrize(("is_timed", "place"), [(True, tries.LOOK_ALIKE_ROUND + 1), (False, 5)])
+def test_time_limit_advances_look_alikes(monkeypatch, is_timed, place):
+    planned = {pair(f"view {at}", "other"): [hold(f"view {at}", lines="save")] for at in range(5)}
+    planned[pair("alike", is_late=True)] = [hold("alike")]
+    assert order_of(monkeypatch, planned, is_timed).index("alike") == place
