@@ -505,7 +505,7 @@ def test_limits_appear_in_summary() -> None:
     copy("counters")
     Path("runs").touch()
     output = run("python -m pytest checks.py --races-time 1ms --races-ignore counter", 0, BUG="")
-    assert "10 pairs not searched completely" in output.splitlines()[-1]
+    assert "6 pairs not searched, 4 pairs not searched completely" in output.splitlines()[-1]
     assert "The search made 1 try " in output
     assert "no table or column counter." in output
     assert "The results could not be kept" in output
