@@ -71,7 +71,7 @@ def select(
         for reach in traced.reached
         if reach.guard == guard.name
     ]
-    tests = _most_varied(own, most_tests, seed, guard)
+    tests = _most_varied(list(filter(_changes_its_table, own)) or own, most_tests, seed, guard)
 
     guarded = {reach for _, reach in own}
     others = [
@@ -84,6 +84,12 @@ def select(
 
     in_order = [traced.test for traced in passing if traced.test in (*tests, *partners)]
     return Selection(tests, partners, in_order, any(reach.is_request for reach in guarded))
+
+
+def _changes_its_table(candidate: _Candidate) -> bool:
+    """A test may pass a lock that finds no row, as an order without a voucher does."""
+    traced, reach = candidate
+    return any(change.table == reach.table and not change.is_set_up for change in traced.changes)
 
 
 def _is_partner(change: Change, guard: Guard, guarded: Set[Change]) -> bool:

@@ -79,6 +79,11 @@ def test_chosen_tests_are_varied(seed):
     assert selection.partners == ["partner"]
 
 
+def test_idle_guard_is_passed_over():
+    busy = Traced("busy", True, reaching("").reached, changing("", "seats", "view").changes, 9)
+    assert select(GUARD, [reaching("idle"), busy], most_tests=3, most_partners=2, seed=1).all == ["busy"]
+
+
 def test_one_long_test_is_enough():
     suite = [reaching(f"long {statements}", statements=statements) for statements in (900, 700, 800)]
     assert select(GUARD, suite, most_tests=3, most_partners=2, seed=1).all == ["long 700"]

@@ -73,7 +73,7 @@ def derive(player: Player, original: Play, usage: Usage, past: Past | None = Non
         return []
     deriver = _Deriver(player, original, usage)
     distinct: dict[object, Derived] = {}
-    for derived in chain(deriver.mirror_images(), deriver.limits(), deriver.actors()):
+    for derived in chain(deriver.mirror_images(), deriver.limits(), deriver.second_times(), deriver.actors()):
         distinct.setdefault((id(derived.contents), derived.first, derived.second), derived)
     found = list(distinct.values())
     return [*found, *deriver.with_newcomers(past, found)] if past else found
@@ -89,15 +89,31 @@ class _Deriver:
     # Up to the limit ---------------------------------------------------------------------------------
 
     def limits(self) -> Iterator[Derived]:
-        """If even the first repetition is refused, it may be a duplicate, so the request is varied."""
+        yield from filter(None, map(self._limit_of, self._repetitions()))
+
+    def second_times(self) -> Iterator[Derived]:
+        """The first use of a counter may insert its row, so that only later ones run the update."""
         original = self._original
-        if not original.checked_tables:
-            return
+        only_inserted = original.tables - original.updated_tables
+        for series in self._repetitions() if only_inserted else ():
+            if (first := next(series.requests, None)) is None:
+                continue
+            second, play = next(series.requests, first), self._play(first, original.after)
+            tables = only_inserted & play.updated_tables & play.checked_tables
+            if tables and self._play(second, original.after).works_like(original):
+                noun = self._player.noun
+                account = f"the {noun} first ran once, so that its row of {min(tables)} exists"
+                account += f"; each repetition has {series.words}" if series.words else ""
+                yield Derived("actor", "second time", original.after, first, second, account)
+                return
+
+    def _repetitions(self) -> list[Series]:
+        """If even the first repetition is refused, it may be a duplicate, so the request is varied."""
+        if not self._original.checked_tables:
+            return []
         if self._is_repeatable():
-            all_series = [Series("repetitions", "", repeat(original.request))]
-        else:
-            all_series = [*variants.new_keys(self._usage), *variants.other_rows(self._usage)]
-        yield from filter(None, map(self._limit_of, all_series))
+            return [Series("repetitions", "", repeat(self._original.request))]
+        return [*variants.new_keys(self._usage), *variants.other_rows(self._usage)]
 
     def _is_repeatable(self) -> bool:
         return self._play(self._original.request, self._original.after).works_like(self._original)

@@ -40,6 +40,10 @@ class Play(NamedTuple):
         return {change.table for change in self.work}
 
     @property
+    def updated_tables(self) -> set[str]:
+        return {change.table for change in self.work if change.kind == "changed"}
+
+    @property
     def checked_tables(self) -> set[str]:
         """Those of its `tables` that it also reads."""
         reads = [access for access in self.accesses if _may_read(access)]

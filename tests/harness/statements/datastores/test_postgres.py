@@ -15,8 +15,9 @@ from stormcellar import Postgres
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.harness.statements.datastores.base import Saved
 from stormcellar.harness.statements.datastores.errors import NotRestorable
-from stormcellar.harness.statements.datastores.postgres.client import Login
+from stormcellar.harness.statements.datastores.postgres.client import Login, quoted
 from stormcellar.harness.statements.datastores.postgres.reader import Reader
+from stormcellar.harness.statements.datastores.postgres.rows import record_of
 from stormcellar.harness.statements.datastores.postgres.state import PostgresState
 from stormcellar.harness.statements.footprints import footprint
 from tests.support.servers import running
@@ -314,6 +315,22 @@ def test_catalog_completes_footprints(state, db):
     for text, implied in expected.items():
         accesses = footprint(step(text, catalog=catalog)).accesses
         assert {f"{access.use} {access.name}" for access in accesses if access.is_implied} == implied, text
+
+
+def test_catalog_names_the_keys(db, state):
+    db.execute(SMALL + TENANT + 'CREATE UNIQUE INDEX ON "a b".date (t, lower(name))')
+    facts = state.catalog().databases
+    assert [key.column for own in facts for key in own.references] == ["t"]
+    assert ("date", ["t", "name"]) in [key for own in facts for key in own.unique]
+
+
+def test_record_is_the_servers_own(db, state):
+    fields = ["", "plain", 'a "b", (c) \\ d', "two\nlines", "é"]
+    db.execute(
+        f"CREATE TABLE t (a text, b int); INSERT INTO t (a) VALUES ({'), ('.join(map(quoted, fields))})"
+    )
+    [table] = [own for database in state.read().values() for own in database.tables.values() if own.rows]
+    assert table.rows == tuple(record_of([field, None]) for field in fields)
 
 
 def test_named_partition_stays_apart(state, db):

@@ -93,6 +93,18 @@ def test_unread_change_is_not_repeated(player):
     assert player.plays == 2
 
 
+def test_second_time_updates_the_row(player):
+    def count(db, user, body):
+        for (sales,) in db.execute("SELECT sales FROM tills WHERE id = 2").fetchall():
+            db.execute("UPDATE tills SET sales = ? WHERE id = 2", [sales + 1])
+        db.execute("INSERT OR IGNORE INTO tills (id, sales) VALUES (2, 1)")
+        return 200
+
+    player.views["/count"] = count
+    [derived] = player.derive(post("/count")).values()
+    assert player.column(derived, "tills", "sales") == ["0", "1"]
+
+
 def test_duplicate_gets_new_keys(player):
     derived = player.derive(post("/add_key", label="ci"))["limit: new label"]
     assert player.column(derived, "keys", "label") == ["ci", "cia"]
