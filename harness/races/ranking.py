@@ -27,6 +27,9 @@ UNDOES: Final = -1
 """The risk of a hold before an update that would undo a change of the other request."""
 CRASH: Final = Risk.UNLIKELY + 1
 """A crash comes after the holds, because it usually cannot fail the command."""
+ROUNDS_IF_FAILING: Final = 5
+"""Once a command fails anyway, further tries at the same source lines are repetitions, unless it has a time
+limit."""
 
 
 class Promise(IntEnum):
@@ -182,6 +185,8 @@ class Ranking:
     def __init__(self, assignment: Assignment) -> None:
         self.failing = set(assignment.failing)
         """The origins of the findings that fail the command."""
+        self.fails = bool(assignment.failing)
+        self._is_timed = assignment.is_timed
         self._tried = Counter(assignment.tried)
         self._postponed = set(assignment.postponed)
 
@@ -192,6 +197,8 @@ class Ranking:
             return Novelty.POSTPONED
         if is_owed:
             return Novelty.FIRST
+        if self.fails and not self._is_timed and self.round(planned) >= ROUNDS_IF_FAILING:
+            return Novelty.REPETITION
         return Novelty.NEW if self.is_new(planned) else Novelty.REPETITION
 
     def is_postponed(self, planned: Try) -> bool:

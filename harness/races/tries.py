@@ -315,6 +315,7 @@ class PairSearch:
             is_new = self._accepted is not None and not symptom.is_accepted(self._accepted)
             if is_new and symptom.kind != "helper":
                 self._ranking.failing.add(symptom.origin)
+                self._ranking.fails |= symptom.kind == "race"
 
     def _note_code(self, played: Played) -> None:
         """Adds the functions that have sent the statements of a try to the code of its requests. Some

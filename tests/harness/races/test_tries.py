@@ -7,7 +7,8 @@ from msgspec.structs import replace
 
 from stormcellar.harness.races import tries
 from stormcellar.harness.races.pairs import Pair
-from stormcellar.harness.races.ranking import Try
+from stormcellar.harness.races.ranking import ROUNDS_IF_FAILING, Ranking, Try
+from stormcellar.harness.races.results import Novelty
 from stormcellar.harness.search.aim.cycles import Risk
 from stormcellar.harness.statements.accesses import Access
 from tests.harness.races.test_batch import ASSIGNMENT
@@ -78,3 +79,14 @@ def test_time_limit_advances_look_alikes(monkeypatch, is_timed, place):
     planned = {pair(f"view {at}", "other"): [hold(f"view {at}", lines="save")] for at in range(5)}
     planned[pair("alike", is_late=True)] = [hold("alike")]
     assert order_of(monkeypatch, planned, is_timed).index("alike") == place
+
+
+@pytest.mark.parametrize(
+    ("failing", "is_timed", "novelty"),
+    [({"a race"}, False, Novelty.REPETITION), ({"a race"}, True, Novelty.NEW), (set(), False, Novelty.NEW)],
+)
+def test_failing_command_limits_rounds(failing, is_timed, novelty):
+    tried = {"often": ROUNDS_IF_FAILING, "seldom": ROUNDS_IF_FAILING - 1}
+    ranking = Ranking(replace(ASSIGNMENT, failing=failing, is_timed=is_timed, tried=tried))
+    assert ranking.novelty(hold("new", lines="often"), is_owed=False) is novelty
+    assert ranking.novelty(hold("new", lines="seldom"), is_owed=False) is Novelty.NEW
