@@ -46,12 +46,12 @@ class FaultPlanner:
         self._leftovers = Leftovers(planner, reach)
         self._second_faults = SecondFaults(planner)
         self._changing: dict[str, Observation] = {}
-        """For each operation, the first observation in which it changed something."""
+        """For each operation, the first observation in which it or its job changed something."""
 
     def learn(self, seen: Observation, is_retried: bool = False) -> list[Attempt]:
         """Plans the faults of one operation and its jobs. It returns the failures of single steps instead,
         because their places among the holds depend on the kind of test."""
-        if seen.label not in self._changing and any(step.changes for step in seen.own):
+        if seen.label not in self._changing and any(step.changes for step in (*seen.own, *seen.of_jobs)):
             self._changing[seen.label] = seen
             if self._reach.is_simulated:  # the restart of a real worker only ends once it has sent something
                 self._starts.watch_workers(seen)

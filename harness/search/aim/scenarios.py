@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import pairwise, permutations
 from random import Random
@@ -27,6 +28,7 @@ from stormcellar.harness.search.aim.observations import (
     Kind,
     Observation,
     Pace,
+    for_any_worker,
     observations_of,
     one_by_one,
 )
@@ -67,6 +69,7 @@ class ScenarioPlanner(Planner):
         self._first_id = self.new_id()
         self._thread_stops = ThreadStops([], 0, [])
         self._idle_ns = 0
+        self._workers: list[str] = []
         self._seen: dict[str, list[Observation]] = {}
         self._pairs: set[tuple[str, str]] = set()
         self._single_use: set[str] = set()
@@ -99,7 +102,8 @@ class ScenarioPlanner(Planner):
                 break
         if (tried.trial.is_failure and tried.before) or _changes(passes[0]) != _changes(passes[-1]):
             tries.restores = False
-        jobs = [{step.kind for seen in each for step in seen.of_jobs} for each in passes]
+        self._workers = _rival_workers(self.background.kinds, passes, tried)
+        jobs = [_kinds_of_jobs(for_any_worker(each, self._workers)) for each in passes]
         self.background.add_beats(jobs[0] ^ jobs[-1])
         self.pace = _pace_of(passes[0], passes[-1], jobs[0] & jobs[-1])
         self.is_ready = any(seen.outcome == "ok" for seen in passes[0])
@@ -128,7 +132,7 @@ class ScenarioPlanner(Planner):
             self.add(self.look([*self.operations[:1], name]))
 
     def learn(self, look: Look, seen: Sequence[Observation]) -> None:
-        own = seen[look.needed :]
+        own = for_any_worker(seen, self._workers)[look.needed :]
         for each in own:
             self._seen.setdefault(each.op.f, []).append(each)
             if (declared := self.declared[each.op.f]).kind == "operation":
@@ -197,7 +201,7 @@ class ScenarioPlanner(Planner):
     def _programs(self) -> list[str]:
         """The nodes that were seen to send something."""
         steps = [step for observed in self._seen.values() for seen in observed for step in seen.steps]
-        senders = {sender for sender, _, _ in (*self.background.kinds, *(step.kind for step in steps))}
+        senders = {sender for sender, _, _ in self.background.kinds} | {step.step.sender for step in steps}
         return sorted(senders - {CLIENTS})
 
     def _new_thread_stops(self) -> ThreadStops:
@@ -251,6 +255,23 @@ class ScenarioPlanner(Planner):
     def _rounds(self) -> Iterator[str]:
         for _ in range(max(2, TWIN_ROUNDS // len(self.operations))):
             yield from self.operations
+
+
+def _rival_workers(
+    polls: Collection[Kind], passes: Sequence[Sequence[Observation]], tried: Tried
+) -> list[str]:
+    """The nodes that serve nothing, and that share a poll or a step of a job with another such node."""
+    kinds = set(polls).union(*map(_kinds_of_jobs, passes))
+    serving = {CLIENTS, *(step.receiver for step in tried.recording.steps)}
+    of_workers = [(sender, (receiver, shape)) for sender, receiver, shape in kinds if sender not in serving]
+    counts = Counter(statement for _, statement in of_workers)
+    return sorted({sender for sender, statement in of_workers if counts[statement] > 1})
+
+
+def _kinds_of_jobs(observations: Sequence[Observation]) -> set[Kind]:
+    """A step that any of several workers may send has a kind for each of them."""
+    names = [step.name for seen in observations for step in seen.of_jobs]
+    return {(sender, name.receiver, name.shape) for name in names for sender in name.senders}
 
 
 def _pace_of(cold: Sequence[Observation], warm: Sequence[Observation], jobs: Collection[Kind]) -> Pace:

@@ -6,14 +6,15 @@ from stormcellar import Scenario, operation
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.definitions.scenario.declarations import marked_methods
 from stormcellar.harness.one_run.report.search_notes import Unfinished
-from stormcellar.harness.search.aim.attempts import PARTS
+from stormcellar.harness.search.aim.attempts import PARTS, FaultKind
 from stormcellar.harness.search.aim.planner import Allowed
 from stormcellar.harness.search.aim.scenarios import ScenarioPlanner
 from stormcellar.harness.search.aim.search import AimedTries
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
 from stormcellar.harness.search.player import Player
-from tests.support.scripted_tries import ScriptedExaminer, ScriptedTries, trial
+from tests.support.scripted_tries import SECOND, ScriptedExaminer, ScriptedTries, trial
+from tests.support.steps import step
 
 STATEMENTS = {
     "buy": ["SELECT stock FROM items", "UPDATE items SET stock = 1"],
@@ -111,3 +112,41 @@ def test_first_failure_hides_no_other():
         return trial("invalid", broken[0]) if broken else trial()
 
     assert searched(judge, ["twins"])[2] == ["a", "b"]
+
+
+class TwoWorkers(ScriptedTries):
+    """Both workers poll, and from try to try they take turns at the job that follows each operation."""
+
+    def play(self, case):
+        tried = super().play(case)
+        sent = [(worker, "SELECT id FROM jobs", SECOND) for worker in ("worker1", "worker2")]
+        worker = f"worker{1 + len(self.cases) % 2}"
+        for op in tried.history:
+            if op.type == "ok":
+                sent.append((worker, "INSERT INTO parcels VALUES (1)", op.time + 1000))
+        for sender, text, at in sent:
+            own = step(text, sender=sender, operation=None, sent_ns=at, answered_ns=at)
+            tried.recording.steps.append(own)
+            tried.names.request(own)
+        return tried
+
+
+def faults_with_two_workers(statements):
+    planner = ScenarioPlanner(
+        marked_methods(Shop), Allowed(["steps"], ("reset", "kill", "restart"), 2), seed=1
+    )
+    aimed = AimedTries(Plan(), planner, Budget())
+    Search([aimed], Player(TwoWorkers(statements=statements)), ScriptedExaminer()).run()
+    return list(planner.attempts.values())
+
+
+@pytest.mark.parametrize("fault", [FaultKind.CRASH, FaultKind.SHUTDOWN])
+def test_job_of_either_worker_fails(fault):
+    drafts = [attempt.draft for attempt in faults_with_two_workers(statements) if attempt.fault is fault]
+    senders = {turn.step.sender for draft in drafts for turn in draft.turns if turn.step}
+    assert "worker1 or worker2" in senders
+
+
+def test_starts_need_no_own_change():
+    subjects = {attempt.subject for attempt in faults_with_two_workers(lambda case, op: ())}
+    assert {subject[1] for subject in subjects if subject[:1] == ("start",)} == {"worker1", "worker2"}
