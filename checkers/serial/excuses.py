@@ -12,19 +12,17 @@ from functools import partial
 from typing import Final
 
 from stormcellar.checkers.serial.changes import Change, bare_name
-from stormcellar.checkers.serial.facts import Crash, Facts, Outcome, Reply, Stall
+from stormcellar.checkers.serial.facts import Crash, Facts, Outcome, Reply
 from stormcellar.checkers.serial.model import Difference, Row, has_written
 from stormcellar.checkers.serial.times import NUMBER, TIME
 from stormcellar.checkers.serial.values import Mismatch
 
 SESSIONS: Final = "django_session"
 """Django saves a session after the view's transaction, so even an atomic view can lose a flash message."""
-_ID: Final = re.compile(r"(^|_)p?id$|[a-z]Id$")
+ID: Final = re.compile(r"(^|_)p?id$|[a-z]Id$")
 _ATTEMPTS: Final = re.compile(
     r"attempt|retr[yi]|(?<![a-z])tr(y|ies)|deliver(y_?count|ies)|receive_?count|read_ct"
 )
-_FENCE: Final = re.compile(r"fenc|token(?!s)|epoch|generation|(?<![a-z])lease")
-_HOLDER: Final = re.compile(r"owner|holder|worker|(locked|claimed|leased|taken)_?by")
 
 
 def beyond_failures(
@@ -48,7 +46,7 @@ def beyond_failures(
                 excused[table] += 1
                 continue
         traces = [*habits.of_any_request, *habits.of_refusals]
-        left += _without(difference, partial(_is_counted_refusal, difference, traces, len(failed)))
+        left += without(difference, partial(_is_counted_refusal, difference, traces, len(failed)))
     return left
 
 
@@ -84,8 +82,8 @@ def _is_counted_refusal(
         if not has_written(trace, column):
             continue
         after = trace.values[column] or ""
-        step, growth = _growth(trace.before[column] or "", after), _growth(mismatch.expected, mismatch.got)
-        if step and growth in [step * times for times in range(1, count + 1)]:
+        step, total = growth(trace.before[column] or "", after), growth(mismatch.expected, mismatch.got)
+        if step and total in [step * times for times in range(1, count + 1)]:
             return True
         if not step and (mismatch.got == after or TIME.fullmatch(mismatch.got)):
             return True
@@ -139,23 +137,6 @@ def beyond_expired_keys(differences: Sequence[Difference]) -> list[Difference]:
     return [difference for difference in differences if not has_expired(difference)]
 
 
-def beyond_leases(differences: Sequence[Difference], stall: Stall) -> list[Difference]:
-    """A lease that has changed hands has another holder, and has been taken more often. That shows in what
-    the first holder wrote before it stalled, and in the copies of a fencing token, which only their names
-    tell from other numbers. A change that was not the lease's is judged by the try that stalls before it."""
-
-    def is_of_lease(difference: Difference, mismatch: Mismatch) -> bool:
-        column = mismatch.path[1]
-        name = " ".join(mismatch.path if ":" in difference.table else mismatch.path[1:]).lower()
-        has_grown = (_growth(mismatch.expected, mismatch.got) or 0) > 0
-        own = [change for change in stall.so_far if change.place == (difference.table, difference.key)]
-        if any(column in change.values and has_written(change, column) for change in own):
-            return has_grown or bool(_HOLDER.search(name))
-        return has_grown and bool(_FENCE.search(name))
-
-    return [left for each in differences for left in _without(each, partial(is_of_lease, each))]
-
-
 def beyond_redelivery(differences: Sequence[Difference], got: Outcome, facts: Facts) -> list[Difference]:
     """Delivery at least once is correct, so after a crash or a stall, a mail may come twice, and a job may
     have needed more attempts and have logged each of them."""
@@ -163,7 +144,7 @@ def beyond_redelivery(differences: Sequence[Difference], got: Outcome, facts: Fa
     for difference in differences:
         is_mail = difference.table in facts.mails and _is_repeated_mail(difference, got)
         if not (is_mail or _logs_delivery(difference, got, facts)):
-            left += _without(difference, _counts_attempts)
+            left += without(difference, _counts_attempts)
     return left
 
 
@@ -176,7 +157,7 @@ def _logs_delivery(difference: Difference, got: Outcome, facts: Facts) -> bool:
         return False
     entries = [change.values for change in got.changes if change.place == (difference.table, "")]
     for column, value in difference.got.items():
-        is_amount = NUMBER.fullmatch(value or "") and float(value or 0) and not _ID.search(column)
+        is_amount = NUMBER.fullmatch(value or "") and float(value or 0) and not ID.search(column)
         if is_amount and sum(entry.get(column) == value for entry in entries) > 1:
             return False
     return True
@@ -192,14 +173,14 @@ def _is_repeated_mail(difference: Difference, got: Outcome) -> bool:
 
 def _counts_attempts(mismatch: Mismatch) -> bool:
     """Only the name tells such a counter from one that a repeated job has raised twice by mistake."""
-    return bool(_ATTEMPTS.search(mismatch.path[-1].lower()) and _growth(mismatch.expected, mismatch.got))
+    return bool(_ATTEMPTS.search(mismatch.path[-1].lower()) and growth(mismatch.expected, mismatch.got))
 
 
-def _growth(before: str, after: str) -> float | None:
+def growth(before: str, after: str) -> float | None:
     return float(after) - float(before) if NUMBER.fullmatch(before) and NUMBER.fullmatch(after) else None
 
 
-def _without(difference: Difference, is_excused: Callable[[Mismatch], bool]) -> list[Difference]:
+def without(difference: Difference, is_excused: Callable[[Mismatch], bool]) -> list[Difference]:
     """What remains of the difference, if anything."""
     left = [mismatch for mismatch in difference.mismatches if not is_excused(mismatch)]
     return [difference._replace(mismatches=left)] if left or difference.kind != "other" else []

@@ -10,6 +10,7 @@ from stormcellar.checkers.serial.changes import Change, bare_name, is_of_sql
 from stormcellar.checkers.serial.statuses import noun_of, plural_of
 
 NO_RESPONSE: Final = 0
+ANY_TOKEN: Final = "*"
 READS: Final = ("GET", "HEAD", "OPTIONS")
 
 Order = tuple[int, ...]
@@ -43,13 +44,17 @@ class Reply(Struct, frozen=True, omit_defaults=True):
 
 class Outcome(Struct, frozen=True, omit_defaults=True):
     """The `replies` to some requests, and what these requests and their jobs have changed. The times are
-    seconds since 1970. `reads` has the replies to the journey's reads afterwards, by their positions."""
+    seconds since 1970. `reads` has the replies to the journey's reads afterwards, by their positions.
+
+    After a crash or a stall, `tokens` has the numbers that the application's writes have used like fencing
+    tokens so far, each with its column. A column that gives out the tokens has `ANY_TOKEN`."""
 
     replies: tuple[Reply, ...]
     changes: tuple[Change, ...]
     began_s: float
     ended_s: float
     reads: dict[int, Reply] = {}
+    tokens: tuple[tuple[str, str], ...] = ()
 
     @property
     def statuses(self) -> tuple[int, ...]:
@@ -157,7 +162,8 @@ class Crash(Struct, frozen=True, omit_defaults=True):
     those of the journey's earlier requests. If the workers had not finished by the horizon, they got
     `waited_s`. They write to `logs_of_deliveries` whenever they get a job, even if its work is done.
 
-    After a `failed start`, the program `keeps_failing` if the request got an error again and again."""
+    After a `failed start`, the program `keeps_failing` if the request got an error again and again.
+    `long_lease_s` is a lease in a row that the request has named, and that is too long to wait for."""
 
     when_answered: tuple[Change, ...] = ()
     acknowledged: tuple[Change, ...] = ()
@@ -165,6 +171,7 @@ class Crash(Struct, frozen=True, omit_defaults=True):
     logs_of_deliveries: tuple[str, ...] = ()
     cause: Interruption = "kill"
     keeps_failing: bool = False
+    long_lease_s: float = 0.0
 
 
 class Stall(Struct, frozen=True, omit_defaults=True):

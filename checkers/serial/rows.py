@@ -8,13 +8,13 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.serial import excuses, files
+from stormcellar.checkers.serial import excuses, files, leases
 from stormcellar.checkers.serial.changes import SESSION_FILES, Change, is_of_files
 from stormcellar.checkers.serial.commits import Commits
 from stormcellar.checkers.serial.facts import Experiment, Facts, Outcome, Reply, Span
 from stormcellar.checkers.serial.findings import LINES_MAX, Harm, SerialAnomaly, Undecided, about_rows, listed
 from stormcellar.checkers.serial.model import Difference, Sample, has_written
-from stormcellar.checkers.serial.references import ROUNDS, Reference, References
+from stormcellar.checkers.serial.references import ROUNDS, Candidate, Reference, References
 from stormcellar.checkers.serial.renaming import Renaming
 from stormcellar.checkers.serial.statuses import status_words
 from stormcellar.checkers.serial.values import Path
@@ -119,6 +119,8 @@ class Rows:
         if not after_retry.wrong:
             claim, wrong = "a crash leaves a half-done change that a retry repairs", self.compare(whole).wrong
             return [_anomaly("crash", claim, whole, wrong, Harm.LESSER), *after_retry.lesser]
+        if lease := self._unreleased_lease(whole) or self._long_lease():
+            return [lease]
         if any(each.is_extra_new_row and each.table in self._facts.calls for each in after_retry.wrong):
             claim = "a retry after the crash calls an outside service again, without the same Idempotency-Key"
             self.check_repeatable(once, after_retry.wrong)
@@ -215,7 +217,8 @@ class Rows:
                 left = excuses.beyond_redelivery(wrong, got, self._facts)
                 wrong = keep_only(left, "repeat", "a mail or the attempt of the job is repeated")
                 wrong = keep_only(self._beyond_log_files(wrong), "log", LOG_FILE_DIFFERS)
-            wrong = keep_only(excuses.beyond_leases(wrong, stall), "lease", "its lease changes hands")
+            left = leases.beyond_stalled_lease(wrong, stall, got)
+            wrong = keep_only(left, "lease", "its lease changes hands")
         left = [difference for difference in wrong if not files.is_of_session(difference)]
         wrong = keep_only(left, "session", "the file of a session differs from that of a serial order")
         left = [difference for difference in wrong if not self._is_orphan(difference, got)]
@@ -236,6 +239,7 @@ class Rows:
             wrong = keep_only(left, "expiring", "a crash leaves a key that expires by itself")
         left = excuses.beyond_redelivery(wrong, got, self._facts)
         wrong = keep_only(left, "repeat", "a crash repeats a mail or the attempt of a job")
+        wrong = keep_only(leases.beyond_tokens(wrong, got), "lease", "a crash uses up a fencing token")
         return Compared(wrong, lesser, renaming)
 
     def _beyond_log_files(self, differences: Sequence[Difference]) -> list[Difference]:
@@ -318,14 +322,47 @@ class Rows:
                 yield self._facts.requests[position].title, reply, usual[position]
 
     def _after_retry(self) -> tuple[Reference, Compared]:
-        """How the data differ from those of a single request, once the client has sent it again. If that
-        fails, the crashed request may still hold a lock, so the client tries again when that has expired."""
+        """How the data differ from those of a single request, once the client has sent it again."""
+        return self._like_once(self._last_retry)
+
+    @cached_property
+    def _last_retry(self) -> Outcome:
+        """If a retry fails, the crashed request may still hold a lock, so the client tries again when that
+        has expired."""
         retry = self._retry()
-        once, compared = self._like_once(retry.outcome)
-        if compared.wrong and any(reply.has_failed for reply in retry.outcome.replies):
+        if self._like_once(retry.outcome)[1].wrong and _has_failure(retry.outcome):
             [retry] = self._references.play(replace(retry.experiment, manner="expired"))
-            return self._like_once(retry.outcome)
-        return once, compared
+        return retry.outcome
+
+    def _unreleased_lease(self, whole: Reference) -> SerialAnomaly | None:
+        """A request that has done all its work may be killed before it releases its lease. Its retry then
+        does just what a second request does, and leaves nothing of that lease."""
+        wrong = self.compare(whole).wrong
+        if _has_failure(self._last_retry) or not leases.only_lack_release(wrong, self._references.got):
+            return None
+        spans = (*whole.candidate.spans, *self._unanswered)
+        twice = Candidate(spans, Experiment(self._facts.base, tuple([span.position for span in spans])))
+        compare = partial(self._compare, self._last_retry, ())
+        if compare(self._references.nearest(lambda: [twice], lambda own: (compare(own).size,))).wrong:
+            return None
+        claim = "a crash after all the work leaves values that the next request clears, as those of a lease"
+        return _anomaly("lease", claim, whole, wrong, Harm.LESSER)
+
+    def _long_lease(self) -> SerialAnomaly | None:
+        """The request must have happened once or not at all, apart from the lease that blocks its retry."""
+        crash, references = self._facts.crash, self._references
+        if crash is None or not crash.long_lease_s or not _has_failure(self._last_retry):
+            return None
+
+        def beyond_lease(reference: Reference) -> list[Difference]:
+            wrong = self.compare(reference).wrong
+            return leases.beyond_standing_lease(wrong, references.got, references.usual_changes)
+
+        nearest = self.nearest(lambda reference: (len(beyond_lease(reference)),))
+        if beyond_lease(nearest):
+            return None
+        claim = f"a crash leaves a lease of {crash.long_lease_s:,g} s, and we did not wait to see it expire"
+        return _anomaly("lease", claim, nearest, self.compare(nearest).wrong, Harm.LESSER)
 
     def _retry(self) -> Sample:
         order = tuple([span.position for span in self._unanswered])
@@ -372,6 +409,10 @@ class Rows:
         partly_ignored = {name.rpartition(".")[0] for name in self._facts.ignored}
         tables = set(self._facts.requests[position].tables) - partly_ignored - set(self._facts.ignored)
         return tables - tables.intersection(*({table for table, _ in play.sizes} for play in plays))
+
+
+def _has_failure(outcome: Outcome) -> bool:
+    return any(reply.has_failed for reply in outcome.replies)
 
 
 def _keeps_state(routes: str, how: str) -> CannotTell:

@@ -27,6 +27,8 @@ class Tables:
         self.choice = self._random.choice
         self.written = []
         """The table of each write that has changed a row."""
+        self.tokens = set()
+        """What the writes have used as fencing tokens."""
         self.restore(self.old)
 
     def restore(self, data, is_shifted=lambda table: False):
@@ -105,19 +107,21 @@ class ModelService:
         spans = Span(0, 0, 3, False, first), Span(1, 1, ended, False, second)
         return self.facts(spans, replies, began_s, stall=stall)
 
-    def crash(self, steps, at_start=lambda db: None, acknowledged=(), logs_of_deliveries=()):
+    def crash(self, steps, at_start=lambda db: None, acknowledged=(), logs_of_deliveries=(), long_lease_s=0):
         self.db.restore(self.db.old)
         began_s, request = self.db.now(), self._begin(0)
         for _ in range(steps):
             request.step()
-        crash = Crash(self.db.changes(), acknowledged, 0.0, logs_of_deliveries)
+        crash = Crash(self.db.changes(), acknowledged, 0.0, logs_of_deliveries, long_lease_s=long_lease_s)
         at_start(self.db)
         return self.facts((Span(0, 0, 1),), [request.reply or Reply(0)], began_s, crash)
 
     def facts(self, spans, replies, began_s, crash=None, stall=None):
         """Those of a try that has left the present tables."""
         left = dict(self.db.data)
-        got = Outcome(tuple(replies), self.db.changes(), began_s, self.db.now(), self._reads())
+        got = Outcome(
+            tuple(replies), self.db.changes(), began_s, self.db.now(), self._reads(), self._tokens()
+        )
         facts = Facts(self._known, 0, spans, got, crash=crash, stall=stall, **self._more)
         return self.completed(facts, partial(self._play, left, began_s))
 
@@ -130,7 +134,7 @@ class ModelService:
         db.restore(
             left if continues else db.old, lambda own: manner == "shifted" and experiment.table in ("", own)
         )
-        db.clock_s += 65 if manner == "rested" else 0
+        db.clock_s += 65 if manner in ("rested", "expired") else 0
         began_s, replies = try_began_s if continues else db.now(), []
         for position in experiment.order:
             db.clock_s += 1.05 if manner == "spaced" else 0
@@ -139,9 +143,11 @@ class ModelService:
         changes = db.changes()
         if manner == "grafted":
             db.data = dict(left)
-        return Outcome(
-            tuple(replies), changes, began_s, db.now(), self._reads() if experiment.has_reads else {}
-        )
+        ended_s, reads = db.now(), self._reads() if experiment.has_reads else {}
+        return Outcome(tuple(replies), changes, began_s, ended_s, reads, self._tokens())
+
+    def _tokens(self):
+        return tuple(sorted(self.db.tokens))
 
     def _reads(self):
         return {at: self._begin(at).finish() for at, known in enumerate(self._known) if known.is_read}

@@ -13,6 +13,7 @@ from typing import Any, Final
 from stormcellar.harness.core.interleaving.gate import Clock
 from stormcellar.harness.statements.commits import committed_tables, logs_among, logs_of_deliveries
 from stormcellar.harness.statements.deadlines import delays_s, leases_s
+from stormcellar.harness.statements.fences import tokens_in
 from stormcellar.harness.statements.step import Step
 from stormcellar.harness.statements.traces.recorder import CLIENTS
 
@@ -45,6 +46,7 @@ class Traffic:
         self._kinds: dict[str, Step] = {}
         """One statement of each shape that the application has sent."""
         self._files_read: set[str] = set()
+        self._tokens: set[tuple[str, str]] = set()
         self._is_trying = self._holds_threads = False
         self._request: Step | None = None
         self._waits: dict[str, int] = {}
@@ -167,6 +169,10 @@ class Traffic:
         """The tables of the files that the application was seen to read."""
         return tuple(sorted(self._files_read))
 
+    def tokens(self, columns: Collection[str]) -> tuple[tuple[str, str], ...]:
+        """The fencing tokens that writes have checked so far in these columns, which are in lower case."""
+        return tuple(sorted(token for token in self._tokens if token[0] in columns))
+
     def logs_of_deliveries(self, logs: Sequence[str]) -> tuple[str, ...]:
         return logs_of_deliveries(self._of_jobs, logs)
 
@@ -200,6 +206,7 @@ class Traffic:
                 self._files_read.add(step.shape.removeprefix("read "))
             if step.uses_tables and step.receiver in self._stores:
                 self._kinds.setdefault(step.shape, step)
+                self._tokens.update(tokens_in(step))
                 if step.sender in self._workers and len(self._of_jobs) < OF_JOBS_MAX:
                     self._of_jobs.append(step)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.serial.facts import Experiment, Outcome, Reply
@@ -33,6 +34,7 @@ class Experiments:
         self.kept: dict[Experiment, Outcome] = {}
         self._stage = stage
         self._recording = recording
+        self._lease_max_s = LEASE_MAX_S[stage.is_simulated]
         stops, summaries = recording.stops, recording.survey.requests
         reads = {
             stop.request: position
@@ -60,6 +62,13 @@ class Experiments:
             self._stage.settle()
         return replies
 
+    def long_lease_s(self) -> float:
+        """The shortest lease of the try's requests for whose end no retry waits, or 0."""
+        return min([lease_s for lease_s in self._leases_s() if lease_s > self._lease_max_s], default=0.0)
+
+    def _leases_s(self) -> Collection[float]:
+        return self._stage.steer(Traffic.leases_in_rows_s, time.time()) or ()
+
     def _played(self, experiment: Experiment, left: Left) -> Outcome:
         stage, manner, base = self._stage, experiment.manner, self._recording.before(experiment.base)
         if manner == "rested" and stage.is_simulated:
@@ -69,8 +78,7 @@ class Experiments:
             stage.restore(left.contents)
         elif manner == "expired":
             stage.restore(stage.expired(base, left.contents))
-            leases_s = stage.steer(Traffic.leases_in_rows_s, time.time()) or ()
-            if short_s := [lease_s for lease_s in leases_s if lease_s <= LEASE_MAX_S[stage.is_simulated]]:
+            if short_s := [lease_s for lease_s in self._leases_s() if lease_s <= self._lease_max_s]:
                 stage.pass_time(max(short_s) + NEXT_SECOND_S)
         else:
             stage.restore(base, [experiment.table] if experiment.table else manner == "shifted")
@@ -87,7 +95,8 @@ class Experiments:
         if manner == "grafted":
             stage.restore({name: left.contents[name] for name in stage.compared})
         reads = self.send_reads() if experiment.has_reads else {}
-        return Outcome(tuple(replies), tuple(changes), began_s, ended_s, reads)
+        tokens = stage.tokens_among(changes) if manner in ("continued", "expired") else ()
+        return Outcome(tuple(replies), tuple(changes), began_s, ended_s, reads, tokens)
 
     def _spacing_s(self, experiment: Experiment, step: int) -> float:
         """The time that passes before a request of a spaced order."""

@@ -136,7 +136,10 @@ class Session:
             self._known = tuple([replace(known, has_job=not known.is_read) for known in self._known])
         if has_crashed:
             acknowledged = self._stage.changes(self._setting.recording.before(0), self._before)
-            self._crash = Crash(tuple(self._when_broken), tuple(acknowledged), cause=cause)
+            lease_s = self._setting.experiments.long_lease_s()
+            self._crash = Crash(
+                tuple(self._when_broken), tuple(acknowledged), cause=cause, long_lease_s=lease_s
+            )
         self._stage.release_jobs()
         self._stage.settle()
         if has_crashed:
@@ -232,6 +235,8 @@ class Session:
         spans = sorted(self._replies, key=lambda span: span.began)
         replies = tuple([self._replies[span] for span in spans])
         got = Outcome(replies, tuple(self._stage.changes(self._before, contents)), self._began_s, time.time())
+        if crash or stall:
+            got = replace(got, tokens=self._stage.tokens_among(got.changes))
         return Facts(
             self._known,
             self._base,

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from stormcellar.checkers.serial.changes import FILES, Change
 from stormcellar.checkers.serial.facts import NO_RESPONSE, Reply
+from stormcellar.checkers.serial.model import has_written
 from stormcellar.harness.core.interfaces.workload import Steer, steer_nothing
 from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.core.runner.patience import sleep_patiently
@@ -80,6 +81,11 @@ class Stage:
             for name in self.compared:
                 found += self.states[name].changes(before[name], after[name])
         return found
+
+    def tokens_among(self, changes: Sequence[Change]) -> tuple[tuple[str, str], ...]:
+        """The `tokens` of an outcome with these changes."""
+        columns = {name.lower() for change in changes for name in change.values if has_written(change, name)}
+        return self.steer(Traffic.tokens, columns) or ()
 
     def expired(self, before: Contents, after: Contents) -> Contents:
         return {name: state.expired(before[name], after[name]) for name, state in self.states.items()}

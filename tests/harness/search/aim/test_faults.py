@@ -48,6 +48,11 @@ def test_short_stall_fails():
     assert "stall: cards.spent too low in POST /pay" in result.text
 
 
+def test_fencing_token_passes():
+    result = search(pay, "none", skip_faults=["reset"])
+    assert result.valid, result.text
+
+
 @pytest.mark.parametrize(
     ("bug", "workers", "skipped", "name"),
     [
