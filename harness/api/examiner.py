@@ -66,7 +66,9 @@ class RecordingExaminer:
     def shrink(self, suspect: FailedRun, tries: Tries) -> None:
         """Also tests the explanation, which is cheap while the cluster is running."""
         self._shrink(suspect, tries)
-        if suspect.tried is not None and suspect.tried.case.turns and has_patterns(suspect.tried):
+        if self.limit.is_start_due:
+            self._tested[suspect] = []
+        elif suspect.tried is not None and suspect.tried.case.turns and has_patterns(suspect.tried):
             case = suspect.smallest or suspect.tried.case
             self._tested[suspect] = tested_patterns(case, suspect.cause, tries)
 
@@ -155,7 +157,7 @@ class RecordingExaminer:
         return None
 
     def _repeat_case(self, suspect: FailedRun, case: Case, shared: Tries | None = None) -> Result | None:
-        self.limit.allow_repetition(needs_start=shared is None or not shared.is_running)
+        self.limit.allow_repetition(shared is None or not shared.is_running, suspect.took_s)
         reason = Reason.of(suspect.trial)._replace(family=suspect.family)
         summary = record_case(case, reason, self._how, self._tested.pop(suspect, None), shared)
         abandonment.check()
@@ -168,6 +170,8 @@ class RecordingExaminer:
         if case is suspect.smallest:
             return replace(result, smallest=replace(result, _is_smallest=True))
         spare_s = self.limit.spare_s
+        if self.limit.is_start_due:
+            return result
         return shrunk(result, min(self.shrink_s, spare_s) if self.shrink_s and spare_s > 0 else None)
 
     @property

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Generic, Protocol, TypeVar, cast
 
 from stormcellar.harness.core.interfaces import progress
-from stormcellar.harness.core.runner.signals import StopRequest, abandonment
+from stormcellar.harness.core.runner.signals import Overdue, StopRequest, abandonment
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.phase import Job, Phase
 from stormcellar.harness.search.player import Played, Player
@@ -81,7 +81,7 @@ class Search(Generic[S, R]):
         self._most = most
         self._clock = clock
         self._began_s = clock()
-        self._has_passed = False
+        self._has_passed = self._has_dropped = False
         self._announced: list[S] = []
 
     def run(self) -> None:
@@ -120,8 +120,13 @@ class Search(Generic[S, R]):
     def _play_phase(self, phase: Phase[Any]) -> Iterator[Any]:
         """A suspect that is refuted gives its phase more to do."""
         while True:
-            with self._player:
-                yield from self._play_jobs(phase)
+            try:
+                with self._player:
+                    yield from self._play_jobs(phase)
+            except Overdue:
+                self._player.stop_cluster()
+                self._has_dropped = True
+                phase.take_back()
             if phase.hands_over:
                 return
             waiting = self.worst_suspects()[: self._most - len(self.findings)]
@@ -142,12 +147,21 @@ class Search(Generic[S, R]):
                 yield self._observe(phase, *begun.popleft())
             elif has_idle_worker and self._has_room(phase) and (job := phase.propose()):
                 progress.show(phase.progress())
-                begun.append((job, self._player.submit(job)))
+                begun.append((job, self._submit(phase, job)))
             elif begun:
+                if phase.takes_jobs_back and self._limit.is_start_due:
+                    raise Overdue
                 wait(running, POLL_S, FIRST_COMPLETED)
                 progress.tick()
             else:
                 return
+
+    def _submit(self, phase: Phase[Any], job: Job[Any]) -> Future[Played[Any]]:
+        """Raises `Overdue`."""
+        if job.workers or not phase.takes_jobs_back:
+            return self._player.submit(job)
+        with abandonment.when(self._limit.alarm()):
+            return self._player.submit(job)
 
     def _has_room(self, phase: Phase[Any]) -> bool:
         budget = phase.budget
@@ -155,7 +169,8 @@ class Search(Generic[S, R]):
             return False
         if self._clock() - self._began_s >= budget.seconds:
             return False
-        has_time = phase.spent.processor_s < budget.processor_s and self._limit.spare_s > 0
+        has_spare_time = self._limit.spare_s > 0 and not self._has_dropped
+        has_time = phase.spent.processor_s < budget.processor_s and has_spare_time
         return has_time or phase.owes_runs()
 
     def _observe(self, phase: Phase[Any], job: Job[Any], future: Future[Played[Any]]) -> Any:
@@ -173,10 +188,11 @@ class Search(Generic[S, R]):
             spent.seconds += played.seconds
             spent.processor_s += played.processor_s
         if (suspect := phase.observe(played.result)) is not None:
+            suspect.took_s = 0.0 if played.starts else played.seconds
             self._add(cast("S", suspect))
         elif played.result is not None:
             self._has_passed = True
-        self._limit.suspects = len(self.worst_suspects())
+        self._limit.suspects_s = [suspect.took_s for suspect in self.worst_suspects()]
         return played.result
 
     def _add(self, suspect: S) -> None:

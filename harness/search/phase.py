@@ -60,6 +60,8 @@ class Phase(ABC, Generic[T]):
 
     hands_over = False
     """Whether the next phase inherits the running cluster and the waiting suspects."""
+    takes_jobs_back = False
+    """Whether a job may be dropped halfway, to keep the search's `TimeLimit`."""
 
     def __init__(self, budget: Budget = Budget()) -> None:
         self.budget = budget
@@ -78,6 +80,9 @@ class Phase(ABC, Generic[T]):
     @abstractmethod
     def progress(self) -> str:
         """What a waiting user is told."""
+
+    def take_back(self) -> None:
+        """The jobs that are under way have been dropped, and the phase gets no more."""
 
     def runs(self) -> float:
         """What it has used of the budget's runs."""

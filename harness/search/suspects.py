@@ -24,6 +24,8 @@ class Suspect:
     origin: Hashable = None
     rank: tuple[int, ...] = ()
     can_wait: bool = False
+    took_s: float = 0.0
+    """How long its try has taken on a running cluster, which the loop notes."""
     on_refuted: Callable[[], None] = field(default=lambda: None)
     """Called if it cannot be confirmed."""
     on_accepted: Callable[[], None] = field(default=lambda: None)

@@ -296,6 +296,7 @@ ATTRIBUTES = {
         "OTHER_SEEDS": "harness.search.reuse",
         "append_lines": "harness.search.accepted_names:append_names",
     },
+    "harness.definitions.journey.session": {"RECLAIM_MAX_S": "harness.definitions.journey.experiments"},
     "harness.definitions.journey.declaration": {
         "Options": "harness.definitions.journey.declaration:JourneyOptions",
         "HOLDS_S": "harness.definitions.journey.session",

@@ -235,11 +235,13 @@ def execute(
 def _carry_out(run: _Run, cluster: Cluster) -> None:
     if isinstance(cluster, VirtualCluster):
         run.simulated(cluster)
-    elif isinstance(cluster, HasLoop):
+        abandonment.check()
+        return
+    if isinstance(cluster, HasLoop):
         cluster.complete(run.real)
     else:
         trio.run(run.real)
-    abandonment.check()
+    abandonment.check_time()
 
 
 def _traces(plan: Plan, cluster: Cluster, run_dir: RunDir) -> TraceRecorder:
@@ -275,10 +277,14 @@ class _Run:
         world, own_clients = cluster.world, None
         was_up = False
 
+        def during_set_up() -> None:
+            abandonment.check_time()
+            self._check_starts()
+
         def on_progress(now: int) -> None:
             if self.traces is not None:
                 self.traces.begin(SIMULATED_EPOCH_NS, world.now - now)
-            abandonment.check()
+            abandonment.check_time()
             progress.tick()
             self.starts.check()
             self.recorder.tick()
@@ -290,7 +296,7 @@ class _Run:
             was_up = True
             if isinstance(cluster, HasClients):
                 with self._noting_other_data():
-                    own_clients = world.complete(cluster.performer(self.pieces.workload), self._check_starts)
+                    own_clients = world.complete(cluster.performer(self.pieces.workload), during_set_up)
         except ClusterError as error:
             if was_up:  # a node that has exited may be why the set-up failed
                 world.complete(self._show_stacks_after(error))
@@ -554,7 +560,7 @@ class _Run:
 
 
 async def _until_abandoned(scope: trio.CancelScope) -> None:
-    while not abandonment.is_requested:
+    while not (abandonment.is_requested or abandonment.is_overdue()):
         progress.tick()
         await trio.sleep(STOP_POLL_S)
     scope.cancel()

@@ -11,12 +11,17 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Final
 
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+
+class Overdue(KeyboardInterrupt):
+    """A run was dropped because its search has no time left for it. Whatever cleans up after Ctrl-C does so
+    after this, too."""
 
 
 class Abandonment:
@@ -24,11 +29,15 @@ class Abandonment:
     for that when it is stopped, because its nodes are its own, and half a run is of no use to it.
 
     The run then raises KeyboardInterrupt, but only where it can still clean up: in `check`, and anywhere
-    within `with abandonment:`, which goes around the main thread's long waits."""
+    within `with abandonment:`, which goes around the main thread's long waits.
+
+    A run that is overdue raises `Overdue` instead, and only in `check_time`, because this process must still
+    be able to make further runs."""
 
     def __init__(self) -> None:
         self.is_requested = False
         self._is_waiting = False
+        self.is_overdue: Callable[[], bool] = lambda: False
 
     def request(self) -> None:
         """Called by signal handlers."""
@@ -40,6 +49,20 @@ class Abandonment:
     def check(self) -> None:
         if self.is_requested:
             raise KeyboardInterrupt
+
+    def check_time(self) -> None:
+        self.check()
+        if self.is_overdue():
+            raise Overdue
+
+    @contextmanager
+    def when(self, is_overdue: Callable[[], bool]) -> Iterator[None]:
+        """Drops the run within the block as soon as it `is_overdue`, which must then remain true."""
+        before, self.is_overdue = self.is_overdue, is_overdue
+        try:
+            yield
+        finally:
+            self.is_overdue = before
 
     def __enter__(self) -> None:
         self.check()

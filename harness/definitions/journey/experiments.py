@@ -13,8 +13,10 @@ from stormcellar.harness.definitions.journey.survey import RecordedJourney
 
 NEXT_SECOND_S: Final = 1.05
 REST_S: Final = 65.0
-LEASE_MAX_S: Final = {True: 930.0, False: 12.0}
-"""The longest lease for whose end a retry waits, in the simulator and on real processes."""
+RECLAIM_MAX_S: Final = 930.0
+"""A queue may take this long to give a crashed worker's job out again."""
+LEASE_MAX_S: Final = {True: RECLAIM_MAX_S, False: 12.0}
+"""The longest lease for whose end a retry or a job is awaited, in the simulator and on real processes."""
 KEPT_MAX: Final = 2_000
 
 

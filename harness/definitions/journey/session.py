@@ -23,19 +23,20 @@ from stormcellar.checkers.serial.facts import (
 from stormcellar.checkers.serial.judge import has_serial_data
 from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.definitions.journey.comparison import Comparison
-from stormcellar.harness.definitions.journey.experiments import Experiments, Left
+from stormcellar.harness.definitions.journey.experiments import LEASE_MAX_S, Experiments, Left
 from stormcellar.harness.definitions.journey.messages import Response
 from stormcellar.harness.definitions.journey.stage import Contents, Stage, reply_of
 from stormcellar.harness.definitions.journey.survey import RecordedJourney
 from stormcellar.harness.definitions.journey.transports import Transport
 from stormcellar.harness.statements.step import traced_operation
+from stormcellar.old_names import keep_attributes
 from stormcellar.trace_context import traceparent
+
+keep_attributes(__name__)
 
 HOLDS_S: Final = 2.0
 """After a crash, the result must still be right this much later, because a restarted worker may repeat a
 job."""
-RECLAIM_MAX_S: Final = 930.0
-"""In the simulator, a queue may take this long to give a crashed worker's job out again."""
 RETRIES_S: Final = (1.0, 4.0, 15.0, 40.0)
 """After a failed start, a request that gets an error is sent again after each of these pauses."""
 JITTER_S: Final = {True: 0.04, False: 0.4}
@@ -198,9 +199,10 @@ class Session:
         holds_s = HOLDS_S + stage.pause_s if stage.workers else 0.0
         if self._wait_until_explained(horizon_s, holds_s) or not stage.workers:
             return
-        if stage.is_simulated and not any(reply.is_error for reply in self._replies.values()):
-            named_s = stage.steer(Traffic.named_delays_s, time.time())
-            lease_s = max([delay_s for delay_s in named_s if delay_s <= RECLAIM_MAX_S], default=0.0)
+        if not any(reply.is_error for reply in self._replies.values()):
+            named_s = stage.steer(Traffic.named_delays_s, time.time()) or ()
+            longest_s = LEASE_MAX_S[stage.is_simulated]
+            lease_s = max([delay_s for delay_s in named_s if delay_s <= longest_s], default=0.0)
             self._wait_until_explained(horizon_s + lease_s, holds_s)
         assert self._crash is not None
         self._crash = replace(self._crash, waited_s=self._waited_s)

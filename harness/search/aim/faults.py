@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
+from stormcellar.checkers.history import NEMESIS
 from stormcellar.checkers.notes import NodeExited, first_of
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.one_run.tries import Tried
@@ -47,6 +48,7 @@ class FaultPlanner:
         self._second_faults = SecondFaults(planner)
         self._changing: dict[str, Observation] = {}
         """For each operation, the first observation in which it or its job changed something."""
+        self._has_killed_worker = False
 
     def learn(self, seen: Observation, is_retried: bool = False) -> list[Attempt]:
         """Plans the faults of one operation and its jobs. It returns the failures of single steps instead,
@@ -84,6 +86,7 @@ class FaultPlanner:
             self._second_faults.note(task, tried)
         if isinstance(task, Look):
             return
+        self._has_killed_worker |= task.fault is FaultKind.SHUTDOWN and _has_outlived_sigterm(tried)
         planned = len(self._planner.attempts)
         self._starts.follow_up(task, tried)
         self._stalls.follow_up(task, tried)
@@ -107,6 +110,14 @@ class FaultPlanner:
     # What was not tried ------------------------------------------------------------------------------
 
     def notes(self) -> list[str]:
+        notes = []
+        if untried := self._untried():
+            notes.append(f"no aimed try had these faults: {'; '.join(untried)}")
+        if self._has_killed_worker:
+            notes.append("a worker did not exit in time after SIGTERM, so it was killed, as in a deployment")
+        return notes
+
+    def _untried(self) -> list[str]:
         by_reason: dict[str, list[str]] = {}
         for kind in NEEDS:
             if why := self._why_untried(kind):
@@ -120,7 +131,7 @@ class FaultPlanner:
             untried.append(f"failures of {steps} of a start (too many, or sent to SQLite)")
         if (more := len(self._leftovers.states) - STATES_MAX) > 0:
             untried.append(f"second crashes after {counted(more, 'further leftover')} (too many)")
-        return [f"no aimed try had these faults: {'; '.join(untried)}"] if untried else []
+        return untried
 
     def _why_untried(self, kind: FaultKind) -> str:
         planner = self._planner
@@ -144,6 +155,11 @@ class FaultPlanner:
     def _is_allowed(self, kind: FaultKind) -> bool:
         part, faults = NEEDS[kind]
         return part in self._planner.allowed.parts and faults <= {*self._planner.allowed.faults}
+
+
+def _has_outlived_sigterm(tried: Tried) -> bool:
+    stops = [op.value for op in tried.history if op.process == NEMESIS and op.f == "stop" and op.value]
+    return not tried.missed and any(stop.get("bit") is False for stop in stops)
 
 
 def _listed(words: Sequence[str]) -> str:

@@ -203,6 +203,10 @@ class Planner(ABC):
             self._tried_lines[waiting.task.lines] += 1
         return waiting.task
 
+    def put_back(self, task: Look | Attempt) -> None:
+        """Takes a task from `next` that was not played to its end."""
+        self._queue.add(_Waiting(task, 0))
+
     def waiting(self) -> list[Look | Attempt]:
         """The tries that are left, without second faults."""
         return [task for task, _ in self._queue if task.rank < Rank.VARIATION]

@@ -59,6 +59,8 @@ class AimedTries(Phase[Tried | None]):
     """`plan` has the test's own settings, and `done` the digests of the attempts that earlier commands have
     covered. With `is_only_near`, it tries nothing but what `search_near` asks for."""
 
+    takes_jobs_back = True
+
     def __init__(
         self,
         plan: Plan,
@@ -125,6 +127,14 @@ class AimedTries(Phase[Tried | None]):
         case = self._case_of(chosen.task)
         case = case._replace(plan=replace(case.plan, accept=(*case.plan.accept, *chosen.accepts)))
         return Job(partial(_play, case, is_fresh, self._restores), self._workers)
+
+    def take_back(self) -> None:
+        while self._begun:
+            self.count -= 1
+            if (dropped := self._begun.pop()) == Try(dropped.task):
+                self.planner.put_back(dropped.task)
+            else:
+                self._again.appendleft(dropped)
 
     def _continue_watch(self, tries: Tries) -> Tried | None:
         """Returns None once the planner has watched enough."""

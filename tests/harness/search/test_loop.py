@@ -206,6 +206,47 @@ def test_limit_includes_confirmations(seconds):
     assert search.findings
 
 
+class Endless(Listed):
+    """Its job takes a second at a time until it is dropped."""
+
+    takes_jobs_back = True
+
+    def __init__(self):
+        super().__init__()
+        self.now_s = self.taken_back = 0
+
+    def propose(self):
+        return Job(self._play)
+
+    def _play(self, tries):
+        while self.now_s < 1_000:
+            self.now_s += 1
+            abandonment.check_time()
+
+    def take_back(self):
+        self.taken_back += 1
+
+
+@pytest.mark.parametrize(("start_s", "dropped_s"), [(0, 40), (10, 90)])
+def test_overdue_job_is_dropped(start_s, dropped_s):
+    phase = Endless()
+    limit = TimeLimit(100, lambda: phase.now_s)
+    limit.note_job(start_s, has_started=True)
+    search = Search([phase], Player(ScriptedTries()), limit=limit)
+    search.run()
+    assert (phase.now_s, phase.taken_back) == (dropped_s, 1)
+    abandonment.check_time()
+
+
+def test_long_try_is_not_repeated_late():
+    limit = TimeLimit(20, lambda: 0)
+    limit.note_job(3, has_started=True)
+    limit.suspects_s = [30]
+    assert limit.spare_s < 0
+    with pytest.raises(OutOfTime):
+        limit.allow_repetition(needs_start=True, try_s=30)
+
+
 def test_only_one_start_may_be_late():
     limit = TimeLimit(1, lambda: 0)
     limit.note_job(3, has_started=True)

@@ -80,7 +80,7 @@ def work(db):
                 is_ours = db.execute(finish, [id, attempts]).rowcount or BUG == "job"
                 if is_ours and not (stopping and BUG == "shutdown"):
                     db.execute("INSERT INTO washed VALUES (%s)", [id])
-        time.sleep(1)
+        time.sleep(float(os.environ.get("POLL_S", 1)))
 
 
 if __name__ == "__main__":

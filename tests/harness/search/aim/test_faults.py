@@ -29,12 +29,12 @@ def wash(node):
     httpx.post(f"{node.url}/wash").raise_for_status()
 
 
-def search(walk, bug, workers=0, **options):
+def search(walk, bug, workers=0, cluster="sim", **options):
     nodes = {"app": [*PROGRAM, "serve", "{host}", "{port}"], "db": Postgres()}
     nodes |= {f"worker{number}": [*PROGRAM, "work"] for number in range(workers)}
-    env = {"DB": "{db_url}", "BUG": bug}
+    env = {"DB": "{db_url}", "BUG": bug, "POLL_S": "1" if cluster == "sim" else "0.05"}
     service = Service(nodes, env=env, prepare={"app": [*PROGRAM, "migrate"]})
-    return run(service, walk, cluster="sim", seed=1, shrink=False, **options)
+    return run(service, walk, cluster=cluster, seed=1, shrink=False, **options)
 
 
 def names(result):
@@ -65,6 +65,13 @@ def test_fencing_token_passes():
 def test_fault_of_a_worker(bug, workers, skipped, name):
     result = search(wash, bug, workers, skip_faults=skipped, skip_aims=["twins"])
     assert names(result) == [name], result.text
+
+
+def test_sigterm_of_a_real_worker():
+    quick = journey(settle=1)(wash.function)
+    skipped = {"skip_faults": ["kill", "slow"], "skip_aims": ["twins", "holds"]}
+    result = search(quick, "shutdown", workers=1, cluster="local", **skipped)
+    assert names(result) == ["shutdown: missing row in washed"], result.text
 
 
 @pytest.mark.repeat
