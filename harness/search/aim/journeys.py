@@ -7,7 +7,6 @@ only move a try to the end of the list, and never remove it.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import combinations
@@ -15,44 +14,34 @@ from typing import Final, Self
 
 import msgspec
 
-from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.checkers.operations import counted
-from stormcellar.checkers.serial.changes import FILES, is_of_files
-from stormcellar.checkers.serial.findings import SerialAnomaly
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.serial.changes import FILES
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces.workload import Workload
-from stormcellar.harness.core.interleaving.turns import StepName
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
 from stormcellar.harness.definitions.journey.accepted import Addition, additions, advice_on
 from stormcellar.harness.definitions.journey.checker import (
     NAME,
-    LikeOneAtATime,
-    findings_in,
-    routes_in,
     survey_in,
 )
 from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey
 from stormcellar.harness.definitions.journey.workload import (
     DEFERS,
-    STALL,
     SURVEY,
     JourneyWorkload,
     derivation_of,
     number_of,
 )
-from stormcellar.harness.definitions.journey.writes import why_unreadable
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.draft import Draft
-from stormcellar.harness.one_run.report.books import Books, Entry
-from stormcellar.harness.one_run.report.explanation.causes import race_cause
+from stormcellar.harness.one_run.report.books import Books
 from stormcellar.harness.one_run.tries import Tried, Tries
-from stormcellar.harness.search.aim import holds, journey_files
-from stormcellar.harness.search.aim import journey_books as entries
+from stormcellar.harness.search.aim import holds, journey_failures, journey_files
 from stormcellar.harness.search.aim.attempts import Attempt, FaultKind, Rank
 from stormcellar.harness.search.aim.cycles import Risk, holds_of
 from stormcellar.harness.search.aim.derived_pairs import DerivedTries, is_derived
 from stormcellar.harness.search.aim.faults import FaultPlanner
-from stormcellar.harness.search.aim.journey_books import Bookkeeper, Statement, as_gap
+from stormcellar.harness.search.aim.journey_coverage import JourneyCoverage
 from stormcellar.harness.search.aim.observations import (
     SLACK_NS,
     Observation,
@@ -64,7 +53,7 @@ from stormcellar.harness.search.aim.overlap import Overlap
 from stormcellar.harness.search.aim.planner import Allowed, Look, Planner
 from stormcellar.harness.search.aim.reach import Reach
 from stormcellar.harness.search.aim.request_stops import RequestStops
-from stormcellar.harness.search.aim.routes import means_to_write, only_refused
+from stormcellar.harness.search.aim.routes import may_write
 from stormcellar.harness.search.aim.routine import Routine
 
 LEAD_NS: Final = {True: 2_500_000_000, False: 1_200_000_000}
@@ -98,17 +87,12 @@ class JourneyPlanner(Planner):
         self._derived = DerivedTries(self)
         self._faults = FaultPlanner(self, Reach(False, CRASHES_MAX, is_simulated, workload.steps_end_ns))
         self._overlap = Overlap()
+        self._coverage = JourneyCoverage(self, workload, self._survey, self._alone, self._overlap)
         self._routine: Routine | None = None
         self._stops: RequestStops | None = None
         self._near: list[Sequence[Op]] = []
         self._paths: set[Hashable] = set()
         """What has been planned, by its statements alone."""
-        self._working: set[str] = set()
-        """The nodes that were seen to run a job."""
-        self._unobserved: list[Look] = []
-        self._has_all_pairs = False
-        self._unreadable: dict[str, str] = {}
-        """For each database, why some of the traffic to it could not be read."""
 
     @classmethod
     def of(cls, workload: Workload, plan: Plan, allowed: Allowed) -> Self | None:
@@ -132,7 +116,7 @@ class JourneyPlanner(Planner):
 
     def use(self, survey: Survey) -> None:
         self._survey, self.is_ready = survey, True
-        self._unreadable = {write.receiver: write.unreadable for write in survey.writes if write.unreadable}
+        self._coverage = JourneyCoverage(self, self._workload, survey, self._alone, self._overlap)
         self.pace = Pace(
             round(survey.pause_s * 1e9) + SLACK_NS // 6, COLD_NS, rest_ns=round(survey.rest_s * 1e9)
         )
@@ -151,7 +135,7 @@ class JourneyPlanner(Planner):
 
     def add(self, task: Task, place: int = 0) -> None:
         if isinstance(task, Look):
-            self._unobserved.append(task)
+            self._coverage.expect(task)
         super().add(task, place)
 
     def begin_near(self, operations: Sequence[Op]) -> None:
@@ -162,8 +146,7 @@ class JourneyPlanner(Planner):
     def learn(self, look: Look, seen: Sequence[Observation]) -> None:
         if len(seen) < len(look.operations):
             return
-        self._unobserved = [other for other in self._unobserved if other is not look]
-        self._working.update(step.name.sender for each in seen for step in each.of_jobs if step.changes)
+        self._coverage.learn(look, seen)
         seen = for_any_worker(seen, self._workload.parts.workers)
         if is_derived(look.operations):
             self._derived.learn(seen[-1])
@@ -177,9 +160,7 @@ class JourneyPlanner(Planner):
             self._add_holds(look, *own)
 
     def follow_up(self, task: Task, tried: Tried) -> None:
-        for step in tried.recording.steps:
-            if step.receiver in self._workload.parts.servers and (why := why_unreadable(step)):
-                self._unreadable.setdefault(step.receiver, why)
+        self._coverage.follow_up(tried)
         self._faults.follow_up(task, tried)
         if isinstance(task, Attempt) and (probe := self._overlap.learn(task, tried)):
             self.add(probe)
@@ -189,7 +170,7 @@ class JourneyPlanner(Planner):
 
     def add_last_attempts(self) -> None:
         """Plans each pair that conflicts, the neighbors first, and a restart after the whole journey."""
-        self._has_all_pairs = True
+        self._coverage.has_all_pairs = True
         pairs = combinations(sorted(self._alone), 2) if "holds" in self.allowed.parts else ()
         for first, second in sorted(pairs, key=lambda pair: pair[1] - pair[0]):
             one, other = self._alone[first], self._alone[second]
@@ -199,8 +180,8 @@ class JourneyPlanner(Planner):
                 continue
             shares_file = journey_files.share_unseen_file(self._survey, first, second)
             if shares_file or any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
-                may_write = all(request.works or request.may_be_refused for request in requests)
-                is_early = self._is_new((one.signature, other.signature)) and may_write
+                both_may_write = all(request.works or request.may_be_refused for request in requests)
+                is_early = self._is_new((one.signature, other.signature)) and both_may_write
                 early = Rank.LIKELY if _is_refusal(*requests) else Rank.SECOND_LOOK
                 self._add_pair(first, [], first, second, early if is_early else Rank.LONG_HOLD)
             elif holds_of(one, other) or holds_of(other, one):
@@ -305,8 +286,8 @@ class JourneyPlanner(Planner):
             if 0 < len(between) <= BETWEEN_MAX:
                 self._add_pair(early, between, early, late, look.rank)
             return
-        may_write = self._request(late).works or self._request(late).may_be_refused
-        if may_write and any(self._request(number).works for number in range(early, late)):
+        late_may_write = self._request(late).works or self._request(late).may_be_refused
+        if late_may_write and any(self._request(number).works for number in range(early, late)):
             self._add_pair(late, [], early, late, Rank.UNLIKELY)
 
     def _add_each(self, look: Look, attempts: Iterable[Attempt]) -> None:
@@ -331,12 +312,7 @@ class JourneyPlanner(Planner):
         return Rank.OTHER_STEP if crash.is_likely else Rank.LONG_HOLD
 
     def _may_write(self, number: int) -> bool:
-        """A request that deletes rows and inserts them again changes nothing by itself, but its twin may."""
-        compared = self._compared
-        return self._request(number).writes or any(
-            write.request == number and write.is_own and write.receiver in compared and not write.is_empty
-            for write in self._survey.writes
-        )
+        return may_write(self._survey, number, self._compared)
 
     def _request(self, number: int) -> RequestSummary:
         return self._survey.requests[number - 1]
@@ -347,159 +323,19 @@ class JourneyPlanner(Planner):
         return [f"{request.title} ({request.status})" for request in self._survey.requests]
 
     def counted(self) -> Collection[str]:
-        if self._unreadable:
-            return ()
-        untested = {number for number, request in enumerate(self._survey.requests, 1) if request.lost}
-        untested.update(write.request for write in self._survey.writes if write.is_own and write.routine)
-        return {
-            digest
-            for digest, attempt in self.attempts.items()
-            if digest in self.covered and untested.isdisjoint(_numbers(attempt))
-        }
+        return self._coverage.counted()
 
     def gaps(self) -> list[str]:
-        requests, gaps = self._survey.requests, list(map(as_gap, dict.fromkeys(self._obstacles())))
-        writing, refused = list(filter(means_to_write, requests)), only_refused(requests, self._alone)
-        is_observed = all(number in self._alone for number, own in enumerate(requests, 1) if own.repeats)
-        if requests and not any(request.works for request in requests) and not refused:
-            tables = ", ".join(self._survey.bookkeeping)
-            gaps.append(
-                f"the journey changed nothing but {tables}, as even a request for a missing page does"
-            )
-        elif is_observed and 2 * len(refused) > len(writing):
-            gaps.append(
-                f"{len(refused)} of {counted(len(writing), 'writing request')} went to routes that never "
-                f"worked, as after a failed login: {_with_statuses(refused)}"
-            )
-        if untried := self._untried():
-            gaps.append(f"{_routes(untried)} worked, but had no try that could be judged")
-        return [*gaps, *self._overlap.gaps()]
-
-    def _obstacles(self) -> Iterator[Entry]:
-        """What has kept the search from the journey's work, however long it runs."""
-        survey = self._survey
-        for database, why in self._unreadable.items():
-            yield entries.unreadable(database, why)
-        fakes = {*self._workload.parts.mails, *self._workload.parts.calls}
-        changed = {table for request in survey.requests for table in request.tables} - fakes
-        if changed and not survey.writes:
-            yield journey_files.UNHELD if all(map(is_of_files, changed)) else entries.UNSEEN
-        for request in survey.requests:
-            if request.works and not request.repeats:
-                yield entries.unrepeated(request.route)
-            elif request.repeats and request.lost:
-                yield entries.lost(request.route, request.lost)
-        steps = [step for seen in self._alone.values() for step in seen.of_jobs]
-        observed = {access.name for step in steps for access in step.footprint.writes if access.changes}
-        if lost := sorted({*survey.lost_by_jobs} - observed):  # the others were only late in the survey
-            yield entries.lost("a job", lost)
-        if survey.writes and all(write.routine and not write.is_in_transaction for write in survey.writes):
-            yield from (entries.unholdable(write.routine) for write in survey.writes)
-
-    def _untried(self) -> list[RequestSummary]:
-        """The working requests without a covered try, unless the user has skipped all their tries. If the
-        user's limit has ended the search before a request's turn, one of the same route is enough to pass,
-        but the books show its writes as not searched."""
-        uncovered, tried = set[int](), set[int]()
-        for digest, attempt in self.attempts.items():
-            if not attempt.only_observes:
-                (tried if digest in self.covered else uncovered).update(_numbers(attempt))
-        done = tried | (self._alone.keys() - uncovered)
-        routes = {self._request(number).route for number in done}
-        waiting = {number for task in self.waiting() for number in _numbers(task)}
-        return [
-            request
-            for number, request in enumerate(self._survey.requests, 1)
-            if request.works and request.repeats and number not in done
-            if not (number in waiting and request.route in routes)
-        ]
+        return self._coverage.gaps()
 
     def books(self) -> Books | None:
-        if not self.is_ready:
-            return None
-        of_requests = defaultdict[int, list[Task]](list)
-        of_steps = defaultdict[Statement, list[Task]](list)
-        for task in self._tasks_for_writes():
-            for number in _numbers(task):
-                of_requests[number].append(task)
-            if step := _held_step(task):
-                of_steps[step.receiver, step.shape].append(task)
-        waiting = set(map(id, self.waiting()))
-        numbers = range(1, len(self._survey.requests) + 1)
-        return Bookkeeper(
-            self._survey,
-            self._alone,
-            {number: self._entry_of(number, of_requests[number], waiting) for number in numbers},
-            self._routine.changes if self._routine else (),
-            {statement: self._progress(own, waiting) for statement, own in of_steps.items()},
-            self._compared,
-            self._workload.journey.options.ignore,
-        ).books()
-
-    def _tasks_for_writes(self) -> Iterator[Task]:
-        """The looks that are still missing, and all attempts but the stops of threads, which are about
-        variables."""
-        yield from self._unobserved
-        for attempt in self.attempts.values():
-            if attempt.rank != Rank.THREADS and not attempt.only_observes:
-                yield attempt
-
-    def _entry_of(self, number: int, tasks: Sequence[Task], waiting: Collection[int]) -> Entry:
-        """The state of a request's writes, given its `tasks`."""
-        request = self._request(number)
-        if not request.repeats:
-            return entries.unrepeated(request.route)
-        if request.lost:
-            return entries.lost(request.route, request.lost)
-        if number not in self._alone and not tasks:  # the search only tries earlier findings
-            return entries.LEFT
-        progress = self._progress(tasks, waiting)
-        if progress != entries.SEARCHED or any(map(_held_step, tasks)):
-            return progress
-        return entries.NO_HOLD if self._may_write(number) else entries.NO_CHANGE
-
-    def _progress(self, tasks: Sequence[Task], waiting: Collection[int]) -> Entry:
-        """`waiting` has the identities of the tasks that were never played."""
-        if not {"twins", "holds"} <= {*self.allowed.parts}:
-            return entries.SKIPPED
-        if self._overlap.gaps():
-            return entries.ONE_AT_A_TIME
-        left = [task for task in tasks if isinstance(task, Look) or task.digest not in self.covered]
-        if any(id(task) not in waiting for task in left):
-            return entries.UNREACHED
-        return entries.LEFT if left or not self._has_all_pairs else entries.SEARCHED
+        return self._coverage.books(self._routine.changes if self._routine else ()) if self.is_ready else None
 
     def notes(self) -> list[str]:
-        requests, notes = self._survey.requests, self._overlap.notes()
-        notes += journey_files.notes_on_files(self._survey)
-        if unrepeated := [request for request in requests if not (request.repeats or request.works)]:
-            notes.append(
-                f"{counted(len(unrepeated), 'request')} got another status when sent again, and so had no "
-                f"tries: {_routes(unrepeated)}"
-            )
-        if refused := only_refused(requests, self._alone):
-            notes.append(f"only refused, so their work was not tested: {_with_statuses(refused)}")
-        has_limit = any(pair.kind == "limit" for pair in self._survey.derived)
-        if requests and not (has_limit or any(request.may_be_refused for request in requests)):
-            note = "no request of the journey was seen to be refused, so it may reach no limit"
-            falling = ", ".join(self._survey.falling[:3])
-            notes.append(f"{note} ({falling})" if falling else note)
-        if failing := [request for request in requests if request.status >= 500]:
-            notes.append(f"a server error came even one at a time for {_routes(failing)}")
-        return [*notes, *self._notes_on_workers(), *self._faults.notes()] if self._alone else notes
-
-    def _notes_on_workers(self) -> Iterator[str]:
-        workers = self._workload.parts.workers
-        serving = {step.name.receiver for seen in self._alone.values() for step in seen.own}
-        if idle := [name for name in workers if name not in self._working | serving]:
-            note = f"{' and '.join(idle)} did nothing in the whole journey"
-            yield note if self._working else f"{note}, so no job was tested"
-        if workers and not self._is_simulated:
-            horizon_s = self._workload.horizon_s(is_simulated=False)
-            yield (
-                f"real processes do not show whether a job is still to come, so one that is more than "
-                f"{horizon_s:g} s late was not seen; @journey(settle=) sets that time"
-            )
+        notes = self._coverage.notes()
+        if self._alone:
+            notes += [*self._coverage.notes_on_workers(self._is_simulated), *self._faults.notes()]
+        return notes
 
     # The failures ------------------------------------------------------------------------------------
 
@@ -507,46 +343,19 @@ class JourneyPlanner(Planner):
         return self._faults.excuse(task, tried)
 
     def is_minimal(self, case: Case) -> bool:
-        """Whether shrinking could take nothing away. A try can only be shrunk if it sends other requests
-        before those that overlap. Before the stop of a thread, these set its variables."""
-        has_stop = any(turn.turn == "stop" for turn in case.turns)
-        return has_stop or sum(op.f == "request" for op in case.operations) <= 2
+        return journey_failures.is_minimal(case)
 
     def causes(self, failed: Tried) -> list[Cause]:
-        checker = LikeOneAtATime(self._workload.journey.options.strict)
-        violations = checker.violations(list(failed.history))
-        return [Cause(NAME, violation.kinds) for violation in violations]
+        return journey_failures.causes(failed, self._workload.journey.options.strict)
 
     def rank(self, failed: Tried) -> tuple[int, ...]:
-        """Among findings of equal harm, one that spoils more tables comes first. Next is one of two routes,
-        which shows more than a double click does, and then a shorter try, and a shorter stall."""
-        if (found := _finding_of(failed)) is None:
-            return 0, 0, 0, 0, 0
-        operations = failed.case.operations
-        stall_ms = sum(round(1000 * op.value[STALL]["lease_s"]) for op in operations if op.f == STALL)
-        return found.harm, -len(found.tables), -len(routes_in(failed.history)), len(operations), stall_ms
+        return journey_failures.rank(failed)
 
     def origin(self, failed: Tried) -> Hashable:
-        """Is equal for findings of one kind that come from a hold at the same statement, in requests of the
-        same shapes. One missing lock can spoil different tables, depending on the values. One missing
-        transaction shows at each of a request's own steps, so those crashes are one finding."""
-        found = _finding_of(failed)
-        turn = next((turn for turn in failed.case.turns if turn.step), None)
-        if found is None or turn is None:
-            return super().origin(failed)
-        has_faults = any(op.process == NEMESIS for op in failed.case.operations)
-        if not has_faults and (
-            cause := race_cause(failed.recording.steps, found.tables, found.is_bookkeeping)
-        ):
-            return cause
-        held = None if found.family == "crash" and turn.operation is not None else turn.step
-        return found.family, held, routes_in(failed.history)
+        return journey_failures.origin(failed)
 
     def family(self, failed: Tried) -> str:
-        """The beginning that the names of its repetitions share. The name lists columns, and a random choice
-        of the application may spoil one more or one less."""
-        found = _finding_of(failed)
-        return found.family if found else ""
+        return journey_failures.family(failed)
 
     def name_of(self, cause: Cause) -> str | None:
         return cause.kinds[0] if cause.checker == NAME else None
@@ -558,12 +367,6 @@ class JourneyPlanner(Planner):
 
     def advice(self, lacking: Sequence[Addition]) -> list[str]:
         return advice_on(self._workload.journey, lacking)
-
-
-def _finding_of(failed: Tried) -> SerialAnomaly | None:
-    """The one that has failed the try. A worse one may be accepted."""
-    kinds = failed.trial.reason.kinds if failed.trial.reason else ()
-    return next((found for found in findings_in(failed.history) if kinds == (found.name,)), None)
 
 
 def _idle(pause_ns: int) -> Draft:
@@ -583,29 +386,6 @@ def _look(base: int, between: Sequence[int], numbers: Sequence[int]) -> Look:
     return Look([_restore(base), *(Op(process=0, f="request", key=key) for key in keys)], 1 + len(between))
 
 
-def _numbers(task: Task) -> set[int]:
-    """The requests that a task is about. Any earlier ones only prepare them. A derived pair counts for its
-    original."""
-    operations = task.operations if isinstance(task, Look) else task.draft.operations
-    if is_derived(operations):
-        return {number_of(operations[0])}
-    return {number_of(op) for op in [op for op in operations if op.f == "request"][-2:]}
-
-
 def _is_refusal(earlier: RequestSummary, later: RequestSummary) -> bool:
     """Whether they are a success and its own refusal, which is the likeliest pair to race."""
     return earlier.works and later.may_be_refused and earlier.route == later.route
-
-
-def _held_step(task: Task) -> StepName | None:
-    if isinstance(task, Look) or task.part == "steps":
-        return None
-    return next((turn.step for turn in task.draft.turns if turn.step), None)
-
-
-def _routes(requests: Iterable[RequestSummary]) -> str:
-    return ", ".join(dict.fromkeys(request.route for request in requests))
-
-
-def _with_statuses(requests: Iterable[RequestSummary]) -> str:
-    return ", ".join(dict.fromkeys(f"{request.route} ({request.status})" for request in requests))

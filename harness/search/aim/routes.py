@@ -6,10 +6,10 @@ its ids, certainly share a route. But `/buy/ann` and `/buy/bob` do, too, which o
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from stormcellar.harness.definitions.journey.survey import RequestSummary
+from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey
 from stormcellar.harness.search.aim.observations import Observation
 
 NOT_LOGGED_IN: Final = 401
@@ -51,3 +51,11 @@ def _begin_alike(refused: Observation | None, working: Observation | None) -> bo
         return False
     checks = [step for step in refused.own if step.footprint.accesses and not step.changes] or refused.own[:1]
     return {step.kind for step in checks} <= {step.kind for step in working.own}
+
+
+def may_write(survey: Survey, number: int, compared: Collection[str]) -> bool:
+    """A request that deletes rows and inserts them again changes nothing by itself, but its twin may."""
+    return survey.requests[number - 1].writes or any(
+        write.request == number and write.is_own and write.receiver in compared and not write.is_empty
+        for write in survey.writes
+    )
