@@ -144,8 +144,10 @@ class FaultPlanner:
             return "the test skips them"
         if kind in ONLY_SIMULATED and not self._reach.is_simulated:
             return "they need the simulator"
-        if planned or any(task.rank <= Rank.BACKGROUND for task in planner.waiting()):
+        if any(task.rank <= Rank.BACKGROUND for task in planner.waiting()):
             return "the search did not get to them"
+        if planned:
+            return "none of their tries went as planned"
         if kind is FaultKind.STALL and self._stalls.too_long_s:
             return ""
         if kind is FaultKind.FAILED_START and self._starts.left_out:
