@@ -83,11 +83,13 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True, rename="kebab"):
         for name in self.db:
             programs[DATABASES[name].node] = getattr(stormcellar, DATABASES[name].server)()
         prepare = [_words("--prepare", command, env) for command in self.prepare]
+        may_be_php = php_sessions.may_be_php([self.start, *self.prepare, *self.worker], cwd)
+        of_sessions = php_sessions.variables(self.start) if may_be_php else {}
         return Service(
             programs,
             clients=[APP],
-            env={"PHP_CLI_SERVER_WORKERS": PHP_WORKERS, **php_sessions.variables(self.start), **env},
-            files=php_sessions.FILES,
+            env={"PHP_CLI_SERVER_WORKERS": PHP_WORKERS, **of_sessions, **env},
+            files=php_sessions.FILES if of_sessions else {},
             prepare={APP: prepare} if prepare else (),
             cwd=cwd,
             ready=self.ready,

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Iterable
+from pathlib import Path
 from typing import Final
 
 SCANNED: Final = "PHP_INI_SCAN_DIR"
 CHANGES_USER: Final = re.compile(r"fpm|apache|httpd")
 """The workers of these servers may run as another user, who cannot enter the run's directory."""
+OF_PROJECTS: Final = ("*.php", "*/*.php", "*/*/*.php")
 
 _SETTINGS: Final = """\
 session.save_path = "{data}/php"
@@ -48,6 +51,12 @@ if ($stormcellarPrepended) {
 """
 FILES: Final = {"php/stormcellar.ini": _SETTINGS, "php/sessions.php": _HANDLER}
 """By their paths below `{data}`."""
+
+
+def may_be_php(commands: Iterable[str], project: Path) -> bool:
+    """Any other application would only stumble over our files, if it lists its folder."""
+    is_named = any("php" in command.lower() for command in commands)
+    return is_named or any(any(project.glob(pattern)) for pattern in OF_PROJECTS)
 
 
 def variables(start: str) -> dict[str, str]:
