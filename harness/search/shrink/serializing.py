@@ -45,10 +45,19 @@ PINNED_EVENTS_MAX: Final = 200
 def tested_patterns(case: Case, cause: Cause | None, tries: Tries) -> list[PatternTested] | None:
     """Returns None if the case does not fail for this cause in `tries`."""
     progress.show("testing the explanation of a failure")
+    is_fresh = not tries.is_running
     failed = tries.play(case)
     if failed.trial.reason != cause or tries.last_run is None:
         return None
-    return list(try_suspects(failed, explanation_of(tries.last_run, failed.recording).suspects, tries.play))
+
+    def play(other: Case) -> Tried:
+        """A worker's steps are named by their count, and a job that it had in hand at the restore would
+        shift that. The failure would then be gone without any help from the new order."""
+        if is_fresh and any(turn.step is not None and turn.operation is None for turn in other.turns):
+            tries.close()
+        return tries.play(other)
+
+    return list(try_suspects(failed, explanation_of(tries.last_run, failed.recording).suspects, play))
 
 
 def has_patterns(tried: Tried) -> bool:
@@ -112,11 +121,12 @@ def try_suspects(
 
 
 def _order_against(suspect: Suspect, tried: Tried) -> Order | None:
-    """The order that would prevent the pattern, if the try has it."""
-    scene = Scene(tried.recording.steps, ())
-    patterns = find_patterns(
-        scene, jobs_in(scene.steps), suspect.table, [suspect.table], _stale_on_trail(tried)
-    )
+    """The order that would prevent the pattern, if the try has it. Only a journey's finding spoils a table.
+    After a failed rule, we would otherwise test any stale read of that table instead of the one on the trail,
+    even one by an earlier check."""
+    scene, on_trail = Scene(tried.recording.steps, ()), _stale_on_trail(tried)
+    spoiled = [] if on_trail and not findings_in(tried.history) else [suspect.table]
+    patterns = find_patterns(scene, jobs_in(scene.steps), suspect.table, spoiled, on_trail)
     return next((pattern.order for pattern in patterns if pattern.suspect == suspect), None)
 
 

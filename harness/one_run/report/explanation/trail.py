@@ -64,10 +64,17 @@ def _last_writes(scene: Scene, values: Collection[str]) -> list[Touch]:
             for write in _changes_of(scene, read)
             if write.step.operation not in checks and not scene.misses(read.step, write.step)
         ]
+        seen.sort(key=lambda write: _committed_ns(scene, write))
         for write in _preferred(seen, values)[-1:]:
             found[write.step] = write
     writes = _preferred(list(found.values()), values)
     return sorted(writes, key=lambda write: write.step.sent_ns, reverse=True)[:WRITES_MAX]
+
+
+def _committed_ns(scene: Scene, write: Touch) -> int:
+    """A write that has waited for a lock takes effect after some that were sent later."""
+    commit = scene.commit(write.step)
+    return (commit and commit.answered_ns) or 0
 
 
 def _changes_of(scene: Scene, read: Touch) -> list[Touch]:

@@ -44,6 +44,18 @@ def test_race_is_named_once_tested():
     assert explained(ABANDONED, {suspect: False}).diagnosis is None
 
 
+def test_write_that_waited_is_last():
+    script = """
+        W UPDATE tasks SET state = 'failed' WHERE id = 1 => 1 row @ 3
+        A UPDATE tasks SET state = 'done' WHERE id = 1 => 1 row
+        B SELECT 1 => (1)
+        C SELECT state FROM tasks WHERE id = 1 => ('failed')
+    """
+    check = RequestAttempt(2, "check", 0, 99 * MS, "failed", is_check=True)
+    [write] = trail_of(Scene(play(script), [check]), ()).writes
+    assert write.step.sender == "worker"
+
+
 def test_later_request_is_no_race():
     script = """
         A SELECT n FROM limits WHERE id = 1 => (3)
