@@ -48,7 +48,7 @@ def first_pass(
 
     waiting, leaders = result.waiting, _leaders(result.suite)
     ready = [pair for pair in waiting if _is_among(pair, copies)]
-    distinct, look_alikes = [], []
+    distinct, look_alikes = list[Pair](), list[Pair]()
     for pair in waiting:
         is_due = is_owed(pair) or has_first_tries(pair, result.results.get(pair.digest))
         if is_due and not _is_among(pair, copies):
