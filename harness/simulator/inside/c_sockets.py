@@ -9,8 +9,11 @@ import fcntl
 import os
 import socket
 import struct
+import sys
 from collections.abc import Callable
 from functools import partial
+from traceback import walk_stack
+from types import FrameType
 from typing import Any, Final
 
 from stormcellar.harness.simulator.inside.boundary import refuse
@@ -149,7 +152,7 @@ CALLS: Final[tuple[Callable[[int, int, int, int], int | None], ...]] = (
 def _enter(call: int, *values: int) -> int:
     """Returns the result, or the negative number of an error.
 
-    An exception of a signal handler cannot pass through C, so it is raised when the thread next waits in
+    An exception of a signal handler cannot pass through C, so it is raised once the library has returned to
     Python."""
     raised: list[BaseException] = []
     try:
@@ -164,6 +167,15 @@ def _enter(call: int, *values: int) -> int:
                 raised.append(failure)
     finally:
         scheduler.interruptions += [partial(_raise, failure) for failure in raised]
+        if raised and sys.getprofile() is None:
+            sys.setprofile(_interrupt_after_c)
+
+
+def _interrupt_after_c(frame: FrameType, event: str, argument: object) -> None:
+    """A profile function. The next wait would be too late, because a job may only ever wait in its driver."""
+    if all(caller.f_code is not _enter.__code__ for caller, _ in walk_stack(frame)):
+        sys.setprofile(None)
+        scheduler.interrupt()
 
 
 def _raise(failure: BaseException) -> None:

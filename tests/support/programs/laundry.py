@@ -4,6 +4,7 @@
 card      a payment trusts its lease, instead of checking its fencing token
 job       so does a job
 shutdown  the worker deletes its job when it gets SIGTERM
+abrupt    the worker exits in the middle of its job when it gets SIGTERM
 deaf      the worker takes an error at its start for a closed laundry
 priceless the application takes such an error for an empty price list
 rescue    the lock around the search for abandoned jobs never expires
@@ -68,6 +69,15 @@ def rescue(db):
         db.execute("DELETE FROM locks")
 
 
+def work_abruptly(db):
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    while True:
+        for [id] in db.execute("SELECT id FROM jobs").fetchall():
+            db.execute("DELETE FROM jobs WHERE id = %s", [id])
+            db.execute("INSERT INTO washed VALUES (%s)", [id])
+        time.sleep(1)
+
+
 def work(db):
     stopping = []
     signal.signal(signal.SIGTERM, lambda *_: stopping.append(True))
@@ -90,6 +100,6 @@ if __name__ == "__main__":
         prices = read_prices()
         ThreadingHTTPServer((sys.argv[2], int(sys.argv[3])), Handler).serve_forever()
     elif read_prices():
-        work(connect())
+        (work_abruptly if BUG == "abrupt" else work)(connect())
     else:
         time.sleep(86_400)

@@ -58,6 +58,7 @@ def test_fencing_token_passes():
     [
         ("job", 2, ["kill", "restart"], "stall: extra row in washed"),
         ("shutdown", 1, ["kill", "slow"], "shutdown: missing row in washed"),
+        ("abrupt", 1, ["kill", "slow"], "shutdown: missing row in washed"),
         ("deaf", 1, ["restart", "slow"], "failed start: missing row in washed"),
         ("rescue", 1, ["reset", "restart", "slow"], "crash: missing row in washed"),
     ],
