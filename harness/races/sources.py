@@ -158,6 +158,10 @@ class _File:
             if isinstance(node, _Function)
         ]
 
+    @cached_property
+    def classes(self) -> list[ast.ClassDef]:
+        return [node for node in self.parents if isinstance(node, ast.ClassDef)]
+
     def around(self, line: int) -> Definition | None:
         return next((each for each in reversed(self.definitions) if line in each.lines), None)
 
@@ -272,8 +276,7 @@ class Sources:
         ]
 
     def _classes(self, name: str) -> list[ast.ClassDef]:
-        nodes = (node for file in self._defining.get(name, ()) for node in file.parents)
-        return [node for node in nodes if isinstance(node, ast.ClassDef) and node.name == name]
+        return [each for file in self._defining.get(name, ()) for each in file.classes if each.name == name]
 
     def _members(self, owner: ast.ClassDef) -> list[ast.AST]:
         """The decorators, the bases and the body of a class, and of its ancestors in the project."""
@@ -293,7 +296,7 @@ class Sources:
             elif isinstance(node, ast.Attribute) and node.attr == function.name:
                 is_certain = self._means(node, file, function)
             elif isinstance(node, ast.Constant) and node.value == function.name:
-                is_certain = False if file in self._mentioning["getattr"] else None
+                is_certain = self._spells(node, file, function)
             else:
                 continue
             if is_certain is not None:
@@ -380,6 +383,13 @@ class Sources:
         if named and function not in named:
             return None
         return (named or homes) == [function]
+
+    def _spells(self, text: ast.Constant, file: _File, function: Definition) -> bool | None:
+        """Whether a text certainly names the function, as in an admin's `actions`. Is None if it does not."""
+        is_in_class = function.owner in file.ancestors(text) and file.around(text.lineno) is None
+        if is_in_class and _is_entry_class(function.owner):
+            return True
+        return False if file in self._mentioning["getattr"] else None
 
     def _means(self, node: ast.Attribute, file: _File, function: Definition) -> bool | None:
         """Whether an attribute certainly is the function. Is None if it is something else."""

@@ -38,6 +38,7 @@ def described(folder, source, *reaches):
         "def safe():\n    with lock:\n        silo.take()\ndef grind():\n    silo.take()",
         GRIND + "grind.short_description = 'Grind'\nclass SiloAdmin(ModelAdmin):\n    actions = [grind]",
         GRIND + "def seal():\n    lock()\nclass SiloAdmin(ModelAdmin):\n    actions = [seal, grind]",
+        "getattr\nclass SiloAdmin(Base):\n    actions = ['grind']\n    def grind(self):\n        silo.take()",
         GRIND + "urlpatterns = [path('grind', login_required(grind))]",
         GRIND + "if __name__ == '__main__':\n    grind()",
         GRIND + "STEPS = {'grind': grind}\n@shared_task\ndef work(name):\n    STEPS[name]()",
