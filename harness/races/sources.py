@@ -386,8 +386,8 @@ class Sources:
 
     def _spells(self, text: ast.Constant, file: _File, function: Definition) -> bool | None:
         """Whether a text certainly names the function, as in an admin's `actions`. Is None if it does not."""
-        is_in_class = function.owner in file.ancestors(text) and file.around(text.lineno) is None
-        if is_in_class and _is_entry_class(function.owner):
+        is_in_class = any(outer is function.owner for outer in file.ancestors(text))
+        if is_in_class and file.around(text.lineno) is None and _is_entry_class(function.owner):
             return True
         return False if file in self._mentioning["getattr"] else None
 
