@@ -54,6 +54,12 @@ def parser() -> argparse.ArgumentParser:
         metavar="N",
         help="the most other tests that change its table (2)",
     )
+    command.add_argument(
+        "--search-time",
+        default="",
+        metavar="TIME",
+        help="the --races-time of each search (default: no limit)",
+    )
     command.add_argument("command", nargs="+", help="after --, the command that starts pytest, without tests")
 
     command = commands.add_parser("table", help="print the results of projects and versions side by side")
@@ -86,7 +92,8 @@ def list_guards(options: argparse.Namespace) -> None:
 
 
 def run(options: argparse.Namespace) -> None:
-    project, guards = Project(options.folder, options.command), guards_in(options.folder)
+    project = Project(options.folder, options.command, options.search_time)
+    guards = guards_in(options.folder)
     if options.results.resolve().is_relative_to(options.folder.resolve()):
         raise Problem(f"--results must lie outside {options.folder}, because the project is never changed")
     settings = Settings(

@@ -43,10 +43,11 @@ class Search(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True)
 class Project:
-    """`command` starts pytest in the `folder`, and names no tests."""
+    """`command` starts pytest in the `folder`, and names no tests. A `search_time` limits each search."""
 
     folder: Path
     command: Sequence[str]
+    search_time: str = ""
 
     def trace(self, guards: Sequence[Guard], tests: Sequence[str]) -> list[Traced]:
         """Runs the tests once, to see which of them reach each guard."""
@@ -76,6 +77,8 @@ class Project:
             options = ["--races-accept", "--exitfirst", f"--junitxml={report}"]
             if is_strict:
                 options.append("--races-strict")
+            if self.search_time:
+                options.append(f"--races-time={self.search_time}")
             done = self._run(copy, [*options, *tests])
             failed_tests, is_whole = _read_report(report)
             output = done.stdout.splitlines()[-OUTPUT_LINES:]

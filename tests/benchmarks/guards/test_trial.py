@@ -141,7 +141,7 @@ def test_removed_lock_is_found(tmp_path, monkeypatch, capsys):
     for name, text in files.items():
         (folder / name).write_text(text)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    options = ["run", str(folder), f"--results={path}", "--label=now"]
+    options = ["run", str(folder), f"--results={path}", "--label=now", "--search-time=10m"]
     command = ["--", sys.executable, "-m", "pytest", "-p", "stormcellar.harness.pytest_plugin"]
 
     assert main([*options, *command]) == 0
