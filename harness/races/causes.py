@@ -34,6 +34,7 @@ from stormcellar.harness.races.functions import deciding_function, short_stack, 
 from stormcellar.harness.races.replay.replays import Execution
 from stormcellar.harness.races.results import Finding, Kind, Party, Symptom
 from stormcellar.harness.races.setups import SoloRun
+from stormcellar.harness.statements.accesses import Access, common_rows
 from stormcellar.harness.statements.footprints import footprint
 from stormcellar.harness.statements.helpers import knows_statement
 from stormcellar.harness.statements.recording import Recording
@@ -128,11 +129,11 @@ class Blamed:
     def _act(self) -> Step | None:
         """The write by which the request that is to blame has acted on its stale read. It does not depend on
         where the request was held, so that one race always gets the same name."""
-        if self._stale and self._stale.own:
-            return self._stale.own.step
         steps = self._played.executions[self._at].steps
         if self._stale:
             steps = steps[steps.index(self._stale.read.step) :]
+        if self._stale and self._stale.own:
+            return write_of_same_row(steps, self._stale.change.access) or self._stale.own.step
         writes = [step for step in steps if _changed_tables(step) - {SESSIONS}]
         telling = min(self._finding.tables, key=self._rank_of, default="")
         wrong = [step for step in writes if telling in _changed_tables(step)]
@@ -210,6 +211,16 @@ class Blamed:
             return ""
         what = contradiction(stale.read.step, stale.change.step, stale.own.step)
         return f"{stale.own.describe(stale.change)}: {what}" if what else ""
+
+
+def write_of_same_row(steps: Sequence[Step], change: Access) -> Step | None:
+    """The first step that updates or deletes the row of the other request's update. An earlier write to
+    another row of that table must not lend its name to the race, or it would hide its own races."""
+    for step in steps if change.use == "update" else ():
+        for access in footprint(step).accesses:
+            if access.use in ("update", "delete") and common_rows(access, change):
+                return step
+    return None
 
 
 def _changed_tables(step: Step) -> set[str]:
