@@ -81,6 +81,9 @@ nav:
           - reference/api.md
           - reference/options.md
           - reference/search.md
+          - reference/comparison.md
+          - reference/shrinking.md
+          - reference/data-stores.md
           - reference/simulation.md
           - reference/faults/README.md
           - reference/workloads.md

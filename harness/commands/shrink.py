@@ -18,7 +18,7 @@ from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.search.shrink.smallest import PAGE_FILE, TEST_FILE, Shrinking, shrink, size_of
 
 EPILOG: Final = """The exit code is 0 if a small run was found. Its directory contains a report,
-the schedule and a regression test for pytest. See docs/how-to/fuzzing.md.
+the schedule and a regression test for pytest. See docs/reference/shrinking.md.
 """
 
 
