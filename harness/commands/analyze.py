@@ -21,6 +21,7 @@ from stormcellar.harness.core.records.run_dir import ROOT, RunDir, find_run_dir,
 from stormcellar.harness.core.runner.processors import Shortage
 from stormcellar.harness.core.runner.run import RecordedRun
 from stormcellar.harness.core.runner.stalls import Stall
+from stormcellar.harness.definitions.journey.checker import with_recorded_finding
 from stormcellar.harness.one_run.analysis import performance
 from stormcellar.harness.one_run.analysis.analyze import analyze
 from stormcellar.harness.one_run.assembly import catalog
@@ -64,7 +65,7 @@ def _analyze(args: argparse.Namespace, run_dir: RunDir, plan: plans.Plan, defini
     recorded = run_dir.read_results(RecordedRun)
     if recorded is None:
         recorded = RecordedRun(interrupted_s=span_s if span_s < plan.time_limit_s else None)
-    recorded.history = history
+    recorded.history = with_recorded_finding(history, run_dir.read_verdict(), notes)
     recorded.typed_notes = run_dir.read_notes()
     recorded.digest = sha256(run_dir.history.read_bytes()).hexdigest()
     recorded.quiet = list(map(upgraded, read_lines(run_dir.quiet, Op)))

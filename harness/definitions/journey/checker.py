@@ -28,6 +28,9 @@ OWN: Final = ("survey", "restore", "request", "jobs", PROBE, "stall", "settle", 
 OLD_ENDING: Final = " and more"
 OLD_COLUMNS_MAX: Final = 3
 """Release 0.1 named at most this many columns of a finding."""
+LACKS_ORDERS: Final = Undecided(
+    "this release needs serial orders that the run has not played, so replay the run"
+)
 _QUERY: Final = re.compile(r"\?\w+=\S*")
 
 
@@ -139,15 +142,27 @@ def answer_in(history: Sequence[Op]) -> Judged | Undecided:
     result = _result(history, "compare") or {}
     if result.get("finding"):
         return _of_format_3(result["finding"])
+    if result.get("recorded"):
+        return Judged((msgspec.convert(result["recorded"], SerialAnomaly),))
     return _judged(msgspec.json.encode(result["facts"])) if result.get("facts") else Judged()
 
 
 @lru_cache(maxsize=4)
 def _judged(facts: bytes) -> Judged | Undecided:
     answer = judge(msgspec.json.decode(facts, type=Facts))
-    if isinstance(answer, Needs):
-        return Undecided("this release needs serial orders that the run has not played, so replay the run")
-    return answer
+    return LACKS_ORDERS if isinstance(answer, Needs) else answer
+
+
+def with_recorded_finding(history: list[Op], verdict: Verdict | None, notes: list[str]) -> list[Op]:
+    """Lets the finding in a run's `verdict` stand if an earlier release has proved it with other serial
+    orders than the judge asks for today. Otherwise analyzing the run would erase that finding."""
+    parts = verdict.parts if verdict else ()
+    found = next((part.details.get("finding") for part in parts if part.checker == NAME), None)
+    if not found or answer_in(history) != LACKS_ORDERS:
+        return history
+    notes.append(f"the finding is the recorded one, and was not judged again: {LACKS_ORDERS.reason}")
+    value = {"result": _result(history, "compare") | {"recorded": found}}
+    return [replace(op, value=value) if (op.f, op.type) == ("compare", "ok") else op for op in history]
 
 
 def _of_format_3(stored: dict[str, Any]) -> Judged | Undecided:
