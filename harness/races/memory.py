@@ -26,6 +26,12 @@ FORMAT: Final = 7
 READABLE_FORMATS: Final = (6, FORMAT)
 
 
+class _Numbered(msgspec.Struct):
+    """All that we read of a file in another format."""
+
+    format: int
+
+
 class _Stored(msgspec.Struct):
     """The contents of the file. `units` has a digest of each function, and `code` has for each operation the
     positions of those that it has run. `searched_in` has the number of the last command that searched each
@@ -52,6 +58,8 @@ class SuiteMemory:
         self._path, self._fingerprint = path, fingerprint
         old = _read(path)
         self.change = _change(old.fingerprint, fingerprint) if old.results else ""
+        if old.format not in READABLE_FORMATS:
+            self.change = "another release has stored them"
         self.results = {} if self.change else old.results
         self.searched_in, self.database = old.searched_in, old.database
         self._requests = digest_of(sorted(map(key_of, suite.operations)))
@@ -147,8 +155,11 @@ def _change(old: Fingerprint | None, new: Fingerprint | None) -> str:
 def _read(path: Path) -> _Stored:
     """Reads what the last command has kept. A file that cannot be read only makes the search begin again."""
     with suppress(OSError, ValueError):
-        stored = msgspec.json.decode(path.read_bytes(), type=_Stored)
+        text = path.read_bytes()
+        if (other := msgspec.json.decode(text, type=_Numbered).format) not in READABLE_FORMATS:
+            return _Stored(other)
+        stored = msgspec.json.decode(text, type=_Stored)
         numbers = (number for own in stored.code.values() for number in own)
-        if stored.format in READABLE_FORMATS and all(0 <= number < len(stored.units) for number in numbers):
+        if all(0 <= number < len(stored.units) for number in numbers):
             return stored
     return _Stored()
