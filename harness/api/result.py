@@ -74,11 +74,11 @@ class Result:
     """None unless the run is invalid, and has recorded the steps of its programs."""
     _untested: RunSummary | None = None
     """The run, while its explanation is still to be tested. That is needless if it gets shrunk."""
-    _books: Books | None = None
-    """What has become of each write of a journey."""
     _is_smallest: bool = False
     _of_call: tuple[str, ...] = ()
     """Those of the notes that concern the whole call of `run`, so that they are shown with the shrunk run."""
+    _books: Books | None = None
+    """What has become of each write of a journey."""
     _asked: set[str] = field(default_factory=set, init=False, compare=False)
     """Those of `TELLING` that have been read, so that a test cannot ignore a failure."""
 

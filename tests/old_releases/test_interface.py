@@ -1,8 +1,9 @@
-"""What bf7aca8a offered to programs is still there.
+"""What 3fc514a3 offered to programs is still there.
 
-Each line of interface.txt names something that this release exported from `stormcellar`, or that its manual,
-examples or benchmarks imported, or a public method of such a class. Its parameters follow, with `=` after
-those that have a default, and `*` before those that can only be given by name.
+Each line of interface.txt names something that this release exported from `stormcellar`, or that its manual
+or its examples used, or a public method of such a class. The file also has what the benchmarks of bf7aca8a
+imported. The parameters follow the name, with `=` after those that have a default, and `*` before those that
+can only be given by name.
 """
 
 import inspect
