@@ -21,11 +21,14 @@ from msgspec import Struct
 
 FILES_MAX: Final = 300_000
 READ_BYTES_MAX: Final = 4_000_000
-"""A larger file is described by its size and its time."""
+LARGE_READ_BYTES_MAX: Final = 200_000_000
+"""The files above `READ_BYTES_MAX` are read up to this total. The others are described by size and time."""
 OUTPUT: Final = (".log", ".out", ".pid", ".pyc", ".coverage", ".lcov", "coverage.json")
 CODE: Final = (".py", ".so", ".sql", ".js")
 _MANIFESTS: Final = (f".dist-info{os.sep}RECORD", f"{os.sep}package.json")
 _REPORT: Final = re.compile(rb"(<\?xml[^>]*>)?\s*<(testsuites?|coverage)\b")
+_OF_ONE_INSTALLATION: Final = re.compile(rb"^.*\.dist-info/uv_cache\.json,.*$", re.MULTILINE)
+"""The line of a manifest for the file in which uv notes the times of the package's sources."""
 _OF_ONE_JOB: Final = re.compile(
     r"(PYTEST|GITHUB|RUNNER|ACTIONS|CI|GITLAB|CIRCLE|BUILDKITE|BUILD|SSH|XDG|TERM|VSCODE|SYSTEMD)_\w+"
     r"|_|OLDPWD|SHLVL|HOSTNAME|COLUMNS|LINES|TMUX\w*|WINDOWID|INVOCATION_ID|JOURNAL_STREAM"
@@ -83,9 +86,10 @@ def take_fingerprint(
     if len(names := list(islice(found, FILES_MAX))) == FILES_MAX:
         return None
     files, written = {}, set()
+    unread = _too_large(set(names) - skipped)
     for file in set(names) - skipped:
         with suppress(OSError):
-            if digest := _digest_of_file(file):
+            if digest := unread.get(file) or _digest_of_file(file):
                 files[file] = digest
                 if os.stat(file).st_ctime_ns >= since_ns:
                     written.add(file)
@@ -93,13 +97,31 @@ def take_fingerprint(
     return Fingerprint(_digest(ascii((settings, variables, sys.version)).encode()), files, frozenset(written))
 
 
+def _too_large(files: Iterable[str]) -> dict[str, str]:
+    """The size and the time of each file that would take too long to read, the largest ones first."""
+    statuses = {}
+    for file in files:
+        with suppress(OSError):
+            if (status := os.stat(file)).st_size > READ_BYTES_MAX:
+                statuses[file] = status
+    total = sum(status.st_size for status in statuses.values())
+    described = {}
+    for file in sorted(statuses, key=lambda file: (-statuses[file].st_size, file)):
+        if total <= LARGE_READ_BYTES_MAX:
+            break
+        status = statuses[file]
+        described[file] = f"{status.st_size} {status.st_mtime_ns}"
+        total -= status.st_size
+    return described
+
+
 def _digest_of_file(file: str) -> str:
     """Is empty for a socket or the like, and for a report of JUnit or of coverage."""
     if not os.path.isfile(file):
         return ""
-    if (status := os.stat(file)).st_size > READ_BYTES_MAX:
-        return f"{status.st_size} {status.st_mtime_ns}"
     contents = Path(file).read_bytes()
+    if file.endswith(_MANIFESTS):
+        contents = _OF_ONE_INSTALLATION.sub(b"", contents)
     return "" if _REPORT.match(contents) else _digest(contents)
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from stormcellar.harness.search import fingerprint
 from stormcellar.harness.search.fingerprint import take_fingerprint
 
 LIBRARY = "venv/lib/site-packages"
@@ -53,6 +54,41 @@ def test_edit_between_commands(file, text, matters):
     old = taken()
     write(file, text)
     assert taken().changed_files(old) == ([os.path.realpath(file)] if matters else [])
+
+
+def test_fresh_checkout_is_unchanged():
+    """In CI, each file has a new time, and uv notes such a time when it installs the project itself."""
+
+    def checked_out(time_ns):
+        write("bundle.js", "x" * 5_000_000)
+        os.utime("bundle.js", ns=(time_ns, time_ns))
+        record = f"shop/__init__.py,sha256=same,0\nshop-1.dist-info/uv_cache.json,sha256={time_ns},137\n"
+        write(f"{LIBRARY}/shop-1.dist-info/RECORD", record)
+        return taken()
+
+    assert not checked_out(5).changed_files(checked_out(6))
+
+
+@pytest.mark.parametrize("read_max", [0, 5_000_000])
+def test_edit_of_large_file(read_max, monkeypatch):
+    """The edit keeps the size, and counts whether the file is read or not."""
+    monkeypatch.setattr(fingerprint, "LARGE_READ_BYTES_MAX", read_max)
+    write("places.db", "x" * 5_000_000)
+    os.utime("places.db", ns=(1, 1))
+    old = taken()
+    write("places.db", "y" * 5_000_000)
+    assert taken().changed_files(old) == [os.path.realpath("places.db")]
+
+
+def test_variables_of_one_job():
+    def settings(**variables):
+        return take_fingerprint((), variables, [], [], 0).settings
+
+    names = "GITHUB_RUN_ID GITHUB_ENV RUNNER_NAME RUNNER_TRACKING_ID INVOCATION_ID SYSTEMD_EXEC_PID".split()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sys, "path", [])
+        assert settings(**dict.fromkeys(names, "1")) == settings(**dict.fromkeys(names, "2"))
+        assert settings(DATABASE_URL="1") != settings(DATABASE_URL="2")
 
 
 def test_outputs_of_tests_differ():
