@@ -78,6 +78,8 @@ nav:
           - how-to/histories.md
           - how-to/maelstrom.md
       - Reference:
+          - reference/races.md
+          - reference/races-sandbox.md
           - reference/api.md
           - reference/options.md
           - reference/search.md
@@ -97,6 +99,7 @@ nav:
           - evidence.md
           - known-bugs.md
           - benchmarks.md
+          - races-cost.md
           - alternatives.md
   - The store and the course:
       - The store:

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from docs.includes import ROOT
+from tests.support.snapshots import assert_snapshot
 
 pytestmark = [
     pytest.mark.real,
@@ -67,15 +68,29 @@ def without_figures(text):
     return re.sub(r"\d[\d,.]*", "N", " ".join(text.split()))
 
 
-@pytest.mark.parametrize(("program", "code"), [("harness races", 1), ("harness run", 0)])
-def test_readme_shows_real_output(program, code, tmp_path):
-    readme = (ROOT / "README.md").read_text()
-    (block,) = re.findall(rf"^```console\n\$ ({program} .*?)^```", readme, re.M | re.S)
-    command, *shown = block.splitlines()
-    done = call(command, copy_of("examples/django_desk", tmp_path))
+def test_readme_shows_real_run(tmp_path):
+    """`make run` calls `harness run`, which chooses a seed."""
+    (block,) = re.findall(
+        r"^```console\n\$ make run.*?\n(.*?)^```", (ROOT / "README.md").read_text(), re.M | re.S
+    )
+    (seed,) = re.findall(r"seed +(\d+)", block)
+    done = call(f"harness run --seed {seed}", tmp_path)
     printed = without_figures(done.stdout)
-    assert [line for line in shown if without_figures(line) not in printed] == [], done.stdout + done.stderr
-    assert done.returncode == code
+    missing = [line for line in block.splitlines() if without_figures(line) not in printed]
+    assert (done.returncode, missing) == (0, []), done.stdout + done.stderr
+
+
+def test_race_is_found_and_accepted(tmp_path):
+    """The README and the guide show these runs. Only the first one searches."""
+    desk = copy_of("examples/django_desk", tmp_path)
+    for snapshot, command, code in (
+        ("failing", "harness races pytest", 1),
+        ("accepting", "harness races pytest --races-accept", 0),
+        ("accepted", "harness races pytest", 0),
+    ):
+        done = call(command, desk)
+        assert done.returncode == code, done.stdout + done.stderr
+        assert_snapshot(snapshot, done.stdout + done.stderr)
 
 
 @pytest.mark.parametrize("guide", SCENARIOS)

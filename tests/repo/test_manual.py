@@ -16,6 +16,7 @@ import stormcellar
 from docs.hooks import OUTSIDE
 from docs.includes import ROOT, pages, with_examples
 from stormcellar.harness.cli import COMMANDS
+from tests.support import snapshots
 
 DOCS = ROOT / "docs"
 
@@ -29,6 +30,19 @@ def test_changed_example_is_replaced() -> None:
     page = "<!-- include: examples/tickets/tickets.py Log -->\n```python\nold\n```\ntext\n"
     start = r"from stormcellar import ILLEGAL, Model\n\n\nclass Log\(Model\):\n"
     assert re.fullmatch(rf"<!--.*-->\n```python\n{start}[^`]*```\ntext\n", with_examples(page))
+
+
+@pytest.mark.parametrize(
+    "page", ["../README.md", "how-to/existing-tests.md", "reference/races.md", "reference/races-sandbox.md"]
+)
+def test_races_output_is_real(page: str) -> None:
+    """Real searches compare their output with these snapshots. The README's block of text is a journey's."""
+    real = {line for file in snapshots.FOLDER.iterdir() for line in file.read_text().splitlines()}
+    start = r"console\n\$ harness races.*?" if "README" in page else "text"
+    blocks = re.findall(rf"^```{start}\n(.*?)^```", (DOCS / page).read_text(), re.MULTILINE | re.DOTALL)
+    shown = snapshots.masked("".join(blocks)).splitlines()
+    assert shown
+    assert [line for line in shown if line not in real] == []
 
 
 def test_reference_has_all_names() -> None:

@@ -21,10 +21,12 @@ import yaml
 from stormcellar.harness.cli import _parser
 from stormcellar.harness.commands import run
 from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.races.options import FOLDER
 
 ROOT = Path(__file__).resolve().parents[2]
 WORKFLOWS = sorted((ROOT / ".github/workflows").glob("*.yml"))
 PARSED: dict[str, dict[Any, Any]] = {file.name: yaml.safe_load(file.read_text()) for file in WORKFLOWS}
+EXAMPLE_FILES = sorted((ROOT / "examples/ci").glob("*.yml"))
 PAGE = (ROOT / "docs/how-to/ci.md").read_text()
 EXAMPLES = [
     yaml.safe_load(text) for text in re.findall(r"^```yaml\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
@@ -124,8 +126,22 @@ def test_workflows_use_same_actions() -> None:
     texts = [(ROOT / "examples/ci/chaos.yml").read_text(), PAGE, *[file.read_text() for file in WORKFLOWS]]
     used = [set(re.findall(r"uses: (.*)", text)) for text in texts]
     assert all(len({action.partition("@")[0] for action in each}) == len(each) for each in used)
-    assert len(set.union(*used)) == len(used[0]) == 3
+    others = set.union(*used) - used[0]
+    assert len(used[0]) == 3
+    assert {action.partition("@")[0] for action in others} == {"actions/cache/restore", "actions/cache/save"}
+    assert len({action.partition("@")[2] for action in others}) == 1
     assert not any("sudo -E" in text for text in texts), "sudo-rs, the sudo of Ubuntu 26.04, lacks it"
+
+
+def test_races_example_keeps_results() -> None:
+    """GitHub never replaces a cache, so each job needs its own key. A job that finds a race saves, too."""
+    job = yaml.safe_load((ROOT / "examples/ci/races.yml").read_text())["jobs"]["races"]
+    restore, search, save, _ = job["steps"][-4:]
+    assert restore["with"] == save["with"] | {"restore-keys": "races-"}
+    assert save["with"]["key"].startswith("races-${{ github.run_id }}")
+    assert (save["with"]["path"], save["if"]) == (FOLDER, "always()")
+    (minutes,) = re.findall(r"^harness races pytest --races-time (\d+)m$", search["run"])
+    assert int(minutes) < job["timeout-minutes"]
 
 
 def test_unknown_flag_is_rejected() -> None:
@@ -136,7 +152,9 @@ def test_unknown_flag_is_rejected() -> None:
 @pytest.mark.real
 @pytest.mark.needs("actionlint")
 def test_actionlint_finds_nothing() -> None:
-    done = subprocess.run(["actionlint", *WORKFLOWS], capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        ["actionlint", *WORKFLOWS, *EXAMPLE_FILES], capture_output=True, text=True, check=False
+    )
     assert done.returncode == 0, done.stdout + done.stderr
 
 

@@ -17,6 +17,7 @@ import pytest
 from stormcellar.harness.races.replay.databases.postgres import PrivatePostgres
 from stormcellar.harness.statements.datastores.postgres.client import PostgresClient
 from tests.support import denying
+from tests.support.snapshots import assert_snapshot
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("postgres", "mounts")]
 
@@ -438,6 +439,7 @@ def test_second_user_is_derived() -> None:
     assert "of 1 pair of 1 writing request" in output
     assert account in Path("junit.xml").read_text()
     assert account in Path("runs/races/report.html").read_text()
+    assert_snapshot("derived", output)
 
     output = run(f"{command} --races-accept", 0)
     assert f"derived: {account}" in output
@@ -519,6 +521,7 @@ def test_runner_passes_correct_project() -> None:
     assert "5 writing requests" in output
     assert "No race was found" in output
     assert "Not searched" not in output
+    assert_snapshot("passing", output)
 
 
 def test_rolled_back_sessions_commit() -> None:
@@ -589,6 +592,7 @@ def test_direct_calls_of_django() -> None:
     assert "A: call store.services.cancel (returned)" in output
     assert re.search(r"call store.models.Bin.take: .*; called by pick", output)
     assert "Not searched" not in output
+    assert_snapshot("direct_calls", output)
 
 
 def test_direct_calls_of_sqlalchemy() -> None:

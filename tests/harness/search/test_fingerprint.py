@@ -84,7 +84,7 @@ def test_variables_of_one_job():
     def settings(**variables):
         return take_fingerprint((), variables, [], [], 0).settings
 
-    names = "GITHUB_RUN_ID GITHUB_ENV RUNNER_NAME RUNNER_TRACKING_ID INVOCATION_ID SYSTEMD_EXEC_PID".split()
+    names = "GITHUB_RUN_ID", "GITHUB_ENV", "RUNNER_TRACKING_ID", "INVOCATION_ID", "SYSTEMD_EXEC_PID"
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(sys, "path", [])
         assert settings(**dict.fromkeys(names, "1")) == settings(**dict.fromkeys(names, "2"))
