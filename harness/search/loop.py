@@ -126,6 +126,7 @@ class Search(Generic[S, R]):
             except Overdue:
                 self._player.stop_cluster()
                 self._has_dropped = True
+            finally:
                 phase.take_back()
             if phase.hands_over:
                 return

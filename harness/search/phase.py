@@ -82,7 +82,8 @@ class Phase(ABC, Generic[T]):
         """What a waiting user is told."""
 
     def take_back(self) -> None:
-        """The jobs that are under way have been dropped, and the phase gets no more."""
+        """Any jobs that are still under way have been dropped, because the search has enough findings, is out
+        of time or was interrupted."""
 
     def runs(self) -> float:
         """What it has used of the budget's runs."""

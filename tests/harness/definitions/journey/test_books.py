@@ -76,7 +76,7 @@ class Application:
         return sqlite3.SQLITE_OK
 
 
-def searched(folder, handlers, targets, set_up=(), runs=None, ignore=()):
+def searched(folder, handlers, targets, set_up=(), runs=None, ignore=(), tries=ScriptedTries):
     """Returns the planner after its search, and the database's log of the journey's writes."""
     path = folder / "db"
     with closing(Application(path, handlers)) as app, closing(SQLiteState(path)) as state:
@@ -103,7 +103,7 @@ def searched(folder, handlers, targets, set_up=(), runs=None, ignore=()):
     planner = JourneyPlanner(workload, Allowed(PARTS, [], 2))
     planner.watch = lambda play, tries: iter(())
     planner.use(survey)
-    Search([AimedTries(Plan(), planner, Budget(runs))], Player(ScriptedTries(statements=statements))).run()
+    list(Search([AimedTries(Plan(), planner, Budget(runs))], Player(tries(statements=statements))).play())
     return planner, log
 
 
@@ -165,6 +165,17 @@ def test_plain_request_passes(statements, state, tmp_path):
     planner, _ = searched(tmp_path, {"/buy": always(*statements)}, ["/buy"])
     assert [write.state for write in planner.books().writes] == [state]
     assert not planner.gaps()
+
+
+def test_dropped_try_is_only_left(tmp_path):
+    class Interrupted(ScriptedTries):
+        def play(self, case):
+            if len(self.cases) == 1:
+                raise KeyboardInterrupt
+            return super().play(case)
+
+    planner, _ = searched(tmp_path, {"/buy": always(CHECK, TAKE)}, ["/buy"], tries=Interrupted)
+    assert reasons(planner) == {shape(TAKE): journey_books.LEFT.reason}
 
 
 def test_short_search_leaves_writes(tmp_path):
