@@ -21,9 +21,9 @@ def skip_helpers(steps: Sequence[Step]) -> None:
     """Makes the origin of each step its innermost line outside of the helpers.
 
     That is the innermost function that names a table or a column of the statement. A `COMMIT` or a cascading
-    deletion has none, so it gets the innermost function that names any table of these steps. The last resort
-    is the outermost function, which is usually the view."""
-    busy = _busy_functions(steps)
+    deletion has none, so it gets the innermost function that names any table of these steps, or that knows
+    another of them. The last resort is the outermost function, which is usually the view."""
+    busy, informed = _busy_functions(steps), _informed_functions(steps)
     nouns = {noun for step in steps if step.uses_tables for noun in nouns_of(step.shape)}
     for step in steps:
         if step.origin is None or not step.callers:
@@ -31,7 +31,9 @@ def skip_helpers(steps: Sequence[Step]) -> None:
         lines = [line for line in stack_of(step) if not _passes_on(line)] or [step.callers[-1]]
         knowing = [line for line in lines if knows_statement(line, step)]
         quiet = [line for line in lines if (line.file, line.function) not in busy]
-        likely = [line for line in quiet if _may_decide(line, step, nouns)]
+        likely = [
+            line for line in quiet if (line.file, line.function) in informed or _may_decide(line, step, nouns)
+        ]
         deciding = (knowing or likely or lines[-1:])[0]
         step.origin, *step.callers = lines[lines.index(deciding) :]
 
@@ -73,6 +75,15 @@ def _passes_on(line: Origin) -> bool:
 def _may_decide(line: Origin, step: Step, nouns: Collection[str]) -> bool:
     source = source_line(line)
     return not step.uses_tables or source is None or source.knows_table(nouns)
+
+
+def _informed_functions(steps: Sequence[Step]) -> set[tuple[str, str]]:
+    """The files and functions that send a statement themselves, and name its table, its model or its text."""
+    return {
+        (step.origin.file, step.origin.function)
+        for step in steps
+        if step.origin and not _passes_on(step.origin) and knows_statement(step.origin, step)
+    }
 
 
 def _busy_functions(steps: Sequence[Step]) -> set[tuple[str, str]]:

@@ -39,6 +39,15 @@ def test_statement_as_argument_shows_a_helper(tmp_path):
     assert telling_origins(steps) == [VIEWS[0], query]
 
 
+def test_commit_stays_with_its_statements(tmp_path):
+    file = tmp_path / "worker.py"
+    file.write_text("def work(db):\n    with db.transaction():\n        db.execute(PAY)\nwork(db)\n")
+    block, pay = (Origin(str(file), line, "work") for line in (2, 3))
+    start = Origin(str(file), 4, "<module>")
+    steps = [sent("INSERT INTO payments SELECT 1", pay, start), sent("COMMIT", block, start)]
+    assert telling_origins(steps) == [pay, block]
+
+
 def test_overridden_save_gives_way(tmp_path):
     file = tmp_path / "models.py"
     file.write_text("def save(self):\n    self.number = Order.objects.count()\n    super().save()\n")
