@@ -45,6 +45,12 @@ def test_races_output_is_real(page: str) -> None:
     assert [line for line in shown if line not in real] == []
 
 
+def test_readme_quotes_the_tutorial() -> None:
+    (block,) = re.findall(r"^```text\n(.*?)^```", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)
+    tutorial = (DOCS / "tutorial/crashes-and-rules.md").read_text().splitlines()
+    assert [line for line in block.splitlines() if line not in tutorial] == []
+
+
 def test_reference_has_all_names() -> None:
     names = re.findall(r"<!-- api: (\w+)", (DOCS / "reference/api.md").read_text())
     assert sorted(names) == sorted(stormcellar.__all__)
