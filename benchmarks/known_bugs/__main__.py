@@ -9,7 +9,7 @@ import hunt
 import table
 import trial
 from entries import RELEASES, Bug
-from gate import Gate, Settings
+from gate import NEW_SEED_LIMIT_S, Gate, Settings
 from releases import HERE, Problem, pytest
 
 SAFETY_NET_S = 900
@@ -78,6 +78,16 @@ def parser():
         help="searches of each bad release; all but one get new seeds (1)",
     )
     with_list("check", make_check, "blind.toml", "install both releases, and run their tests without faults")
+    command = with_list("search", make_search, "blind.toml", "make default searches with random seeds")
+    command.add_argument(
+        "--releases", nargs="+", choices=RELEASES, default=RELEASES, help="the releases to search (both)"
+    )
+    command.add_argument(
+        "--time",
+        type=positive,
+        default=NEW_SEED_LIMIT_S,
+        help=f"CPU seconds after which a search is interrupted ({NEW_SEED_LIMIT_S})",
+    )
     command = with_list("hunt", make_hunt, "hunt.toml", "search the current releases for new bugs")
     command.add_argument(
         "--time",
@@ -132,6 +142,11 @@ def make_trial(options):
 
 def make_check(options):
     return 0 if trial.check(chosen(options, Bug)) else 1
+
+
+def make_search(options):
+    trial.search(chosen(options, Bug), options.releases, options.time)
+    return 0
 
 
 def make_hunt(options):

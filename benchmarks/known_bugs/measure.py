@@ -24,6 +24,7 @@ def pytest_addoption(parser):
     parser.addoption("--replay", type=Path, help="a shrunk run, which is repeated in place of a search")
     parser.addoption("--until", default="", help="words of the finding at which the search ends")
     parser.addoption("--plain", action="store_true", help="one client, and neither faults nor overlaps")
+    parser.addoption("--default", action="store_true", help="the search that a user gets, without shrinking")
 
 
 def processor_time_s():
@@ -66,6 +67,8 @@ def pytest_pyfunc_call(pyfuncitem):
             )
         elif option("--plain"):
             result = smallest = chaos_run(*arguments, **plain(arguments, options))
+        elif option("--default"):
+            result = smallest = chaos_run(*arguments, **options, shrink=False)
         else:
             with patch.object(api_search, "Search", watched):
                 result = smallest = chaos_run(*arguments, **options, shrink=False)

@@ -15,6 +15,7 @@ from stormcellar.harness.one_run.processor_time import processor_time_s
 
 PLAIN_LIMIT_S = 40
 """A plain run only takes this long if something is wrong, such as a worker that crashes at each start."""
+OUTPUT = "output.txt"
 STOPPED = "stopped"
 """The status of a search that was interrupted at its limit of processor time."""
 
@@ -87,13 +88,20 @@ def search(
     return _measured(requirements, test, *options, limit_s=limits.limit_s)
 
 
+def default_search(requirements: list[str], test: str, seed: int, limit_s: float, folder: Path) -> Outcome:
+    """Makes the search that a user gets, but in one process and without shrinking. `folder` gets its
+    runs, and everything that it prints."""
+    options = ["--default", f"--chaos-seed={seed}", "--chaos-jobs=1", f"--keep={folder / 'runs'}"]
+    return _measured(requirements, test, *options, limit_s=limit_s, output=folder / OUTPUT)
+
+
 def plain_run(requirements, test):
     """Runs the test with one client, and without faults or overlaps."""
     return _measured(requirements, test, "--plain", limit_s=PLAIN_LIMIT_S)
 
 
-def _measured(requirements, test, *options, limit_s=math.inf):
-    with TemporaryDirectory() as folder, Path(folder, "log").open("w+") as log:
+def _measured(requirements, test, *options, limit_s=math.inf, output=None):
+    with TemporaryDirectory() as folder, (output or Path(folder, OUTPUT)).open("w+") as log:
         file = Path(folder, "outcome.json")
         arguments = ["-p", "measure", f"--outcome={file}", test, "--chaos-sim", *options]
         with pytest(requirements, arguments, stdout=log, stderr=log) as process:

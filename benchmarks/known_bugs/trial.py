@@ -1,15 +1,17 @@
-"""Repeats a blind trial (docs/evidence.md) with today's code, and with fixed seeds."""
+"""Makes the searches of a blind trial (docs/evidence.md), or repeats them with fixed seeds."""
 
 import json
+import secrets
 import shutil
 from dataclasses import asdict
 
 from entries import RELEASES, Bug
-from gate import Gate
+from gate import SEEDS_MAX, Gate
 from releases import RESULTS
-from searches import STOPPED, Outcome, plain_run
+from searches import OUTPUT, STOPPED, Outcome, default_search, plain_run
 
 FOLDER = RESULTS / "trial"
+SEARCHES = RESULTS / "searches"
 OUTCOME = "outcome.json"
 HEADER = (
     "| project | bug | bad | found | CPU s | fixed | status | findings | CPU s |",
@@ -26,6 +28,20 @@ def check(bugs):
             print(f"{name}, {release} release: {outcome.status} after {outcome.cpu_s} CPU s\n{outcome.text}")
             outcomes.append(outcome)
     return not any(outcome.has_failed or outcome.status == STOPPED for outcome in outcomes)
+
+
+def search(bugs: dict[str, Bug], releases: list[str], limit_s: float) -> None:
+    """Gives each release one default search with a random seed. Nothing is judged, and nothing is replaced,
+    because each search gets a folder of its own."""
+    for name, bug in bugs.items():
+        for release in releases:
+            seed = secrets.randbelow(SEEDS_MAX)
+            folder = SEARCHES / name / f"{release}-seed-{seed}"
+            folder.mkdir(parents=True)
+            outcome = default_search(bug.requirements(release), bug.test, seed, limit_s, folder)
+            (folder / OUTCOME).write_text(json.dumps(asdict(outcome), indent=1))
+            title = f"{name}, {release} release, seed {seed}"
+            print(f"{title}: {outcome.status} after {outcome.cpu_s} CPU s; see {folder / OUTPUT}", flush=True)
 
 
 def measure(bugs: dict[str, Bug], gate: Gate) -> dict[tuple[str, str], Outcome]:

@@ -28,7 +28,13 @@ def test_sums(chaos_run):
     chaos_run(Sums, faults=[], time_limit=0.05)
 """
 BUG = "project='Tiny'\nsummary='sums'\nlink='url'\ntest='{test}'\npackage='tiny'\nbad='1'\nfixed='2'"
-LISTS = ("bugs.toml", "blind.toml", "second_trial/jobs.toml", "second_trial/requests.toml")
+LISTS = (
+    "bugs.toml",
+    "blind.toml",
+    "second_trial/jobs.toml",
+    "second_trial/requests.toml",
+    "third_trial/jobs.toml",
+)
 COMMANDS = pytest.mark.parametrize("name", ["table", "trial"])
 
 
@@ -48,6 +54,7 @@ def in_process(load, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(load("table"), "SAVED", results / "table.json")
     monkeypatch.setattr(load("table"), "NEW_SEEDS", results / "new-seeds")
     monkeypatch.setattr(load("trial"), "FOLDER", results / "trial")
+    monkeypatch.setattr(load("trial"), "SEARCHES", results / "searches")
     monkeypatch.setattr(load("hunt"), "JOURNAL", results / "hunt.jsonl")
 
     def run(name, entry, *options):
@@ -211,6 +218,15 @@ def test_search_ends_at_its_finding(command, tmp_path):
 
 @pytest.mark.real
 @pytest.mark.slow
+def test_default_search_keeps_output(command, tmp_path):
+    assert command("search", BUG, "--releases=bad").returncode == 0
+    (folder,) = (tmp_path / "runs/known-bugs/searches/tiny").iterdir()
+    assert json.loads((folder / "outcome.json").read_text())["status"] == "invalid"
+    assert f"--chaos-seed {folder.name.removeprefix('bad-seed-')}" in (folder / "output.txt").read_text()
+
+
+@pytest.mark.real
+@pytest.mark.slow
 def test_hunt_remembers_its_searches(command):
     entry = "install=['tiny==1']\ntests=['{test}']"
     first, second = (command("hunt", entry, "--shrink-time=0") for _ in range(2))
@@ -233,7 +249,11 @@ def test_listed_tests_exist():
 
 @pytest.mark.parametrize(
     ("trial", "lists"),
-    [("blind", ["blind.toml"]), ("second_trial", ["second_trial/jobs.toml", "second_trial/requests.toml"])],
+    [
+        ("blind", ["blind.toml"]),
+        ("second_trial", ["second_trial/jobs.toml", "second_trial/requests.toml"]),
+        ("third_trial", ["third_trial/jobs.toml"]),
+    ],
 )
 def test_each_blind_test_is_listed(trial, lists):
     bugs = [bug for name in lists for bug in tomllib.loads((FOLDER / name).read_text()).values()]

@@ -1,0 +1,6 @@
+from django.db import models
+
+
+class Order(models.Model):
+    number = models.IntegerField(unique=True)
+    is_shipped = models.BooleanField(default=False)
