@@ -33,7 +33,7 @@ OTHER_FATES: Final[dict[Fate, tuple[str, str]]] = {
         "needs no try, as its statements cannot form a cycle",
         "need no try, as their statements cannot form a cycle",
     ),
-    "apart": ("has no rows on which both work", "have no rows on which both work"),
+    "apart": ("has no rows on which both do all their work", "have no rows on which both do all their work"),
     "begun": ("has tries left", "have tries left"),
     "postponed": (
         "has tries that wait until these races are fixed or accepted",
@@ -152,7 +152,7 @@ class Coverage:
             yield f"Other pairs: {'; '.join(others)}."
 
     def _apart(self, is_whole: bool) -> Iterator[str]:
-        """Names the views that use the same tables, but have never met on the same rows."""
+        """Names the views that use the same tables, but have never done all their work on the same rows."""
         apart, met = set[tuple[str, ...]](), set[tuple[str, ...]]()
         for pair in self._result.pairs.chosen:
             if result := self._result.results.get(pair.digest):
@@ -163,8 +163,8 @@ class Coverage:
                     met.add(routes)
         if names := sorted(" with ".join(routes) for routes in apart - met):
             yield (
-                f"Never overlapped: {some_of(names, len(names) if is_whole else GAPS_MAX)}. We found no rows "
-                "on which both work, so add a test that applies both to one object."
+                f"Not fully overlapped: {some_of(names, len(names) if is_whole else GAPS_MAX)}. We found no "
+                "rows on which both do all their work, so add a test that applies both to one object."
             )
 
     def _unsearched(self) -> Iterator[str]:

@@ -24,15 +24,22 @@ from stormcellar.harness.statements.datastores.errors import NotRestorable
 
 def derived_setups(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tuple[Derived, PairSetup]]:
     """Takes the pair's own setup. Raises as the methods of `Setups` do."""
-    return _of_one_request(setups, pair) if pair.kind == "itself" else _on_side_rows(setups, pair, usual)
+    return _of_one_request(setups, pair) if pair.kind == "itself" else _of_two_requests(setups, pair, usual)
 
 
-def _on_side_rows(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tuple[Derived, PairSetup]]:
+def _of_two_requests(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tuple[Derived, PairSetup]]:
+    if swapped := setups.on_rows_of_guest(usual):
+        account = f"{swapped.guest.operation.route} was sent to the rows of the other one's test"
+        yield _as_derived(swapped, "other rows", account)
     for number, (table, setup) in enumerate(setups.on_side_rows(pair, usual)):
-        first, second = (solo.execution.replay.request for solo in (setup.host, setup.guest))
         account = f"{setup.guest.operation.route} was given another row of {table} that the other one changes"
-        derived = Derived("actor", f"side row {number}", setup.contents, first, second, account)
-        yield derived, setup._replace(derivation=account)
+        yield _as_derived(setup, f"side row {number}", account)
+
+
+def _as_derived(setup: PairSetup, subject: str, account: str) -> tuple[Derived, PairSetup]:
+    first, second = (solo.execution.replay.request for solo in (setup.host, setup.guest))
+    derived = Derived("actor", subject, setup.contents, first, second, account)
+    return derived, setup._replace(derivation=account)
 
 
 def _of_one_request(setups: Setups, pair: Pair) -> Iterator[tuple[Derived, PairSetup]]:

@@ -171,8 +171,8 @@ class PairResult(Struct):
     """What the pair with this `digest` has shown so far.
 
     `gaps` says why a route was not searched completely. A pair `is_apart` if we found no rows on which both
-    of its requests work. `unknown` has the ignored names that its database lacks. The ids, places and groups
-    of tries are those of `ranking.Try`."""
+    of its requests do all their work. `unknown` has the ignored names that its database lacks. The ids,
+    places and groups of tries are those of `ranking.Try`."""
 
     digest: str
     tries: int = 0

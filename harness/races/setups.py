@@ -203,8 +203,20 @@ class Setups:
         )
         return _as_compared(setup) if setup else None
 
-    def has_side_rows(self, pair: Pair) -> bool:
-        return any(self._visits_to_side_rows(pair))
+    def may_have_further(self, pair: Pair, usual: PairSetup) -> bool:
+        """Whether two requests may meet in other ways than in their `usual` setup."""
+        return pair.kind == "other" and (not usual.is_complete or any(self._visits_to_side_rows(pair)))
+
+    def on_rows_of_guest(self, usual: PairSetup) -> PairSetup | None:
+        """Lets the two change places if the guest has left out some of its writes, which it only makes on
+        the rows of its own test."""
+        if usual.is_complete:
+            return None
+        first, second = (self.at_home(solo.operation).host for solo in (usual.guest, usual.host))
+        for host, guest, request in self._visits(first, second):
+            if host is first and (setup := self._visit(host, guest, request)):
+                return _as_compared(setup)
+        return None
 
     def on_side_rows(self, pair: Pair, usual: PairSetup) -> Iterator[tuple[str, PairSetup]]:
         """Further setups, in which the guest gets another of the rows that its host changes, each with the
@@ -220,7 +232,7 @@ class Setups:
                     break
 
     def _visits_to_side_rows(self, pair: Pair) -> Iterator[tuple[SoloRun, SoloRun, str, RecordedRequest]]:
-        if pair.kind != "other" or pair.first.route == pair.second.route:
+        if pair.first.route == pair.second.route:
             return
         first, second = self.at_home(pair.first).host, self.at_home(pair.second).host
         for host, guest in ((first, second), (second, first)):

@@ -84,8 +84,8 @@ class PairSearch:
     """The search of one pair. Its first step observes each request on the rows of its own test, and plans the
     tries. Finding rows for both costs several replays, so that waits until one of these tries is due, and the
     tries are then planned again. Each further step makes one try. A request with itself takes one more step,
-    which derives other setups from it, and adds their tries. So does a pair that can meet on several
-    rows."""
+    which derives other setups from it, and adds their tries. So does a pair that can meet in several
+    ways."""
 
     def __init__(
         self, pair: Pair, assignment: Assignment, setups: Setups, ranking: Ranking, prover: Prover
@@ -263,7 +263,9 @@ class PairSearch:
         self.result.is_apart = not setup.is_complete
         planned = tries_of(self.pair, self._add_runner("", setup).requests)
         self._tries = [each for each in planned if each.id not in self.result.done]
-        if (self.pair.kind == "itself" and setup.host.works) or self._setups.has_side_rows(self.pair):
+        if (self.pair.kind == "itself" and setup.host.works) or self._setups.may_have_further(
+            self.pair, setup
+        ):
             self._derives_from = setup
             self._must_derive = DERIVATION not in self.result.done
             if self.result.again - {each.id for each in planned}:

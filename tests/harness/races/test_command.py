@@ -47,6 +47,38 @@ def test_profile(path):
     apps.flask.test_client().post(path)
     execute("DROP TABLE profiles")
 """
+TWO_PATHS = """
+import apps, pytest
+from sqlalchemy import text
+
+def execute(sql):
+    with apps.engine.begin() as connection:
+        result = connection.execute(text(sql))
+        return result.one() if result.returns_rows else ""
+
+@apps.flask.post("/ping")
+def ping():
+    if execute("UPDATE alarms SET pings = pings + 1 RETURNING state").state == "new":
+        execute("UPDATE greeted SET n = 1")
+    return ""
+
+@apps.flask.post("/retime")
+def retime():
+    state, pings = execute("SELECT state, pings FROM alarms")
+    if state == "late":
+        execute("UPDATE warned SET n = 1")
+        return execute(f"UPDATE alarms SET grace = 5, pings = {pings}")
+    return execute("UPDATE alarms SET grace = 5")
+
+@pytest.mark.parametrize(("path", "state"), [("/ping", "new"), ("/retime", "late")])
+def test_alarm(path, state):
+    execute(f"CREATE TABLE alarms AS SELECT '{state}' AS state, 0 AS pings, 0 AS grace")
+    for table in ("greeted", "warned"):
+        execute(f"CREATE TABLE {table} AS SELECT 0 AS n")
+    apps.flask.test_client().post(path)
+    for table in ("alarms", "greeted", "warned"):
+        execute(f"DROP TABLE {table}")
+"""
 ONE_ROUTE = """
 import apps, flask, pytest
 
@@ -444,6 +476,15 @@ def test_second_user_is_derived() -> None:
     output = run(f"{command} --races-accept", 0)
     assert f"derived: {account}" in output
     assert "Covered: 1 of 1 pair" in output
+
+
+def test_pair_meets_on_rows_of_both() -> None:
+    """Each request skips a write on the other's rows, and only those of the second test show the race."""
+    copy("counters")
+    Path("test_alarm.py").write_text(TWO_PATHS)
+    output = run("python -m pytest --races-once test_alarm.py", 1)
+    assert "derived: POST /ping was sent to the rows of the other one's test" in output
+    assert "pings is 0 instead of 1" in output
 
 
 def test_value_of_process_is_no_race() -> None:
