@@ -25,6 +25,7 @@ from stormcellar.harness.races.call_tracer import CallTracer
 from stormcellar.harness.races.operations import Numbering, Observer, RequestId
 from stormcellar.harness.races.replay import clients, for_django, hook, orm_hooks, pickles, redis_hook
 from stormcellar.harness.races.replay.calls import Call
+from stormcellar.harness.races.replay.clocks import clock_of_test
 from stormcellar.harness.races.replay.copies import leave_copy
 from stormcellar.harness.races.replay.databases.originals import Originals
 from stormcellar.harness.races.replay.direct_call import DirectCall
@@ -171,7 +172,7 @@ class Capturer(Numbering):
     def _capturing(self, id: RequestId, call: Call) -> Iterator[None]:
         address, caches = f"{self.rerun.journal}.{next(self._numbers)}", for_django.read_caches()
         call.route  # noqa: B018 -- loads the views, which each worker would otherwise do
-        call.test_file = self._calls.test.file
+        call.test_file, clock = self._calls.test.file, clock_of_test()
         self._copies[id] = leave_copy(call, self.rerun.site, address)
         self._redis.begin_request()
         self._rows, self._sources, self._connections, self._executed = {}, {}, set(), []
@@ -181,7 +182,7 @@ class Capturer(Numbering):
             rows, self._rows = self._rows, None
             found = rows, caches, self._sources, self._redis.end_request()
             capture = Capture(address, call.request, call.route, call.status, *found, self._executed)
-            self._keep(id, capture._replace(facts=call.facts))
+            self._keep(id, capture._replace(facts=call.facts, clock=clock))
 
     def _keep(self, id: RequestId, capture: Capture) -> None:
         if id.is_call and capture.facts is None:

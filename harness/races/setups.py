@@ -353,7 +353,7 @@ class Setups:
         if host.operation.id in self._only_in_redis and guest.operation.id not in self._only_in_redis:
             return None  # we do not know which rows went with the host's keys
         contents = self._load(self._database.mixed(_rows_of(ours), _rows_of(theirs), {SESSIONS: "add"}), ours)
-        visitor = self.run_solo(guest.operation, Replay(theirs, request, is_guest=True), contents)
+        visitor = self.run_solo(guest.operation, Replay(theirs, request, is_guest=True, host=ours), contents)
         if visitor.execution.status in USED_UP:
             self.replays.retire(theirs.address)
             visitor = self.run_solo(guest.operation, visitor.execution.replay, contents)
@@ -396,9 +396,9 @@ class Setups:
             )
         except NotRestorable:  # the mixture breaks a constraint
             return None
-        host, guest = (
-            self.run_solo(solo.operation, solo.execution.replay, contents) for solo in (winner, refused)
-        )
+        host = self.run_solo(winner.operation, winner.execution.replay, contents)
+        replay = refused.execution.replay._replace(host=winner.execution.replay.capture)
+        guest = self.run_solo(refused.operation, replay, contents)
         return PairSetup(contents, host, guest) if host.works and guest.works and guest.changes_rows else None
 
     def _has_rows(self, host: SoloRun, guest: SoloRun) -> bool:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple
 
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
+from stormcellar.harness.races.replay.clocks import Clock
 from stormcellar.harness.races.replay.databases.base import (
     REPLAYS,
     PrivateDatabase,
@@ -100,11 +101,13 @@ class Capture(NamedTuple):
     executed: Sequence[Executed] = ()
     """Its statements and commands, apart from the queries."""
     facts: CallFacts | None = None
+    clock: Clock | None = None
+    """Is None unless its test has set the time."""
 
 
 class Order(NamedTuple):
     """Tells a worker to replay its request. If it `is_watched`, each statement waits for a word from the
-    search. A guest meets the rows of another test."""
+    search. A guest meets the rows of another test, and may have to set its `clock` to that test's."""
 
     request: RecordedRequest
     is_guest: bool = False
@@ -112,6 +115,7 @@ class Order(NamedTuple):
     lists_code: bool = False
     facts: CallFacts | None = None
     follows_fakes: bool = False
+    clock: Clock | None = None
 
 
 class Sent(NamedTuple):

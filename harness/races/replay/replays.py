@@ -22,6 +22,7 @@ from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.core.interleaving.turns import Turn
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.races.replay.alarms import Alarms
+from stormcellar.harness.races.replay.clocks import clock_of_guest
 from stormcellar.harness.races.replay.messages import (
     Answered,
     Capture,
@@ -67,11 +68,12 @@ class Stuck(Exception):
 
 
 class Replay(NamedTuple):
-    """A captured request, perhaps with other ids and another login."""
+    """A captured request, perhaps with other ids and another login. A guest has its `host`."""
 
     capture: Capture
     request: RecordedRequest
     is_guest: bool = False
+    host: Capture | None = None
 
 
 class Kill:
@@ -206,7 +208,8 @@ class Replays:
             self._running.append(execution)
             order = Order(replay.request, replay.is_guest, is_watched, lists_code, replay.capture.facts)
             follows_fakes = self._calls_fakes.get(replay.capture.address, True)
-            execution.worker.channel.send(order._replace(follows_fakes=follows_fakes))
+            clock = clock_of_guest(replay.capture.clock, (replay.host or replay.capture).clock)
+            execution.worker.channel.send(order._replace(follows_fakes=follows_fakes, clock=clock))
         except (EOFError, OSError):
             raise Stuck("the copy of its test's process did not start") from None
         self._gate.started(operation, operation)

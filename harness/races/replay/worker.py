@@ -101,6 +101,8 @@ class Worker:
         with ExitStack() as stack:
             if self._order.is_guest and for_django.is_in_use():
                 stack.enter_context(for_django.trusting_sessions())
+            if self._order.clock:
+                stack.enter_context(self._order.clock.shown())
             if self._order.lists_code or self._follows_fakes:
                 stack.enter_context(self._tracing())
             try:
