@@ -15,7 +15,7 @@ from stormcellar.harness.races import schedules
 )
 def test_spaced_order_ends_in_another_second(monkeypatch, order, since_s, pauses):
     recording = SimpleNamespace(stops=[], survey=SimpleNamespace(requests=[]))
-    experiments = schedules._SteadyExperiments(None, recording, None)
+    experiments = schedules._SteadyExperiments(SimpleNamespace(is_simulated=False), recording, None)
     experiments.kept[Experiment(0, order)] = Outcome((), (), 99.0, 100.0)
     monkeypatch.setattr(schedules, "time", SimpleNamespace(time=lambda: 100.0 + since_s))
     spaced = Experiment(0, order, manner="spaced")

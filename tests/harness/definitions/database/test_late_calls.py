@@ -68,15 +68,19 @@ def test_late_calls_of_methods_are_limited():
 
 def test_late_calls_of_functions_are_limited():
     goes_on, late, called = threading.Event(), LateCalls(), []
+    has_begun = threading.Semaphore(0)
 
     def read(node, key):
         called.append(key)
+        has_begun.release()
         goes_on.wait()
 
     async def main():
         session = FunctionSession(NODE, {"read": read}, pytest.fail, late)
         outcomes = [await ended(session.call, Call("read", "k"), 0.01) for _ in range(2 * LATE_MAX)]
         assert set(outcomes) == {Lost, NotSent}
+        for _ in range(LATE_MAX):  # a thread may only begin after its call was given up
+            has_begun.acquire()
         assert LATE_MAX <= len(called) < 1.5 * LATE_MAX
 
     try:

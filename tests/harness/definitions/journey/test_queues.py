@@ -88,7 +88,10 @@ def test_two_workers_share_a_job(bug):
 
 @pytest.mark.parametrize("bug", ["lost", "none"])
 def test_slow_job_survives_a_crash(bug):
-    result = search("table", bug, only_order, poll_s=10, job_s=4, skip_aims=["twins", "holds"])
+    skipped = {"skip_aims": ["twins", "holds"]}
+    if bug == "lost":  # SIGTERM loses the job, too, and would be found first
+        skipped["skip_faults"] = ["restart"]
+    result = search("table", bug, only_order, poll_s=10, job_s=4, **skipped)
     lost = ("crash: missing row in parcels, orders.state",)
     assert result.valid if bug == "none" else result.cause.kinds == lost, result.text
 
