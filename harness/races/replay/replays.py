@@ -68,7 +68,8 @@ class Stuck(Exception):
 
 
 class Replay(NamedTuple):
-    """A captured request, perhaps with other ids and another login. A guest has its `host`."""
+    """A captured request, perhaps with other ids and another login. If it has a `host`, it sees the time that
+    the host's test has set."""
 
     capture: Capture
     request: RecordedRequest

@@ -22,7 +22,7 @@ from tests.support.snapshots import assert_snapshot
 pytestmark = [pytest.mark.real, pytest.mark.needs("postgres", "mounts")]
 
 PLUGINS = "-p stormcellar.harness.pytest_plugin -p pytest_django.plugin -p xdist.plugin"
-TWO_LOST_COLUMNS = """
+WITH_EXECUTE = """
 import apps, pytest
 from sqlalchemy import text
 
@@ -30,7 +30,10 @@ def execute(sql):
     with apps.engine.begin() as connection:
         result = connection.execute(text(sql))
         return result.one() if result.returns_rows else ""
-
+"""
+TWO_LOST_COLUMNS = (
+    WITH_EXECUTE
+    + """
 @apps.flask.post("/visit")
 def visit():
     visits, credit = execute("SELECT visits, credit FROM profiles")
@@ -47,15 +50,10 @@ def test_profile(path):
     apps.flask.test_client().post(path)
     execute("DROP TABLE profiles")
 """
-TWO_PATHS = """
-import apps, pytest
-from sqlalchemy import text
-
-def execute(sql):
-    with apps.engine.begin() as connection:
-        result = connection.execute(text(sql))
-        return result.one() if result.returns_rows else ""
-
+)
+TWO_PATHS = (
+    WITH_EXECUTE
+    + """
 @apps.flask.post("/ping")
 def ping():
     if execute("UPDATE alarms SET pings = pings + 1 RETURNING state").state == "new":
@@ -79,6 +77,7 @@ def test_alarm(path, state):
     for table in ("alarms", "greeted", "warned"):
         execute(f"DROP TABLE {table}")
 """
+)
 ONE_ROUTE = """
 import apps, flask, pytest
 
