@@ -4,7 +4,8 @@ commits."""
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
 
 from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.harness.statements.datastores.postgres import tracking
@@ -12,6 +13,13 @@ from stormcellar.harness.statements.datastores.postgres.client import identifier
 from stormcellar.harness.statements.datastores.postgres.reader import Reader
 from stormcellar.harness.statements.datastores.postgres.rows import DatabaseContents, Table, fields_of
 from stormcellar.harness.statements.datastores.postgres.schema import Definition, Relation
+
+MOVES_MAX: Final = 1000
+"""How many rows of one table a restore inserts again for the sake of their order. There is a limit because
+each time, a unique index checks all earlier attempts."""
+
+Insert = Callable[[Relation, Sequence[str]], str]
+"""Returns the statement that fills an empty table with these records."""
 
 
 def write(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> None:
@@ -42,28 +50,35 @@ def write(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> No
 
 def _write_rows(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> bool:
     """The usual case, which reads back only the tables that it writes. That is enough if the schema is right,
-    no trigger or rule of those tables can reach another one, and nobody else commits meanwhile. Otherwise it
-    returns False, and leaves its transaction open."""
+    no trigger or rule of those tables can reach another one, nobody else commits meanwhile, and the rows land
+    in their order. Otherwise it returns False, and leaves its transaction open."""
     if _lacking(now, wanted) or _lacking(wanted, now) or now.tables.keys() != wanted.tables.keys():
         reader.client.run("BEGIN")
         return False
     differing = [table.relation for name, table in now.tables.items() if table != wanted.tables[name]]
-    written = reader.read_back("; ".join(["BEGIN", *_statements(reader, now, wanted)]), differing)
+    written = reader.read_back("; ".join(["BEGIN", *_statements(reader, now, wanted, _insert)]), differing)
     if written is None or any(table.is_guarded for table in differing):
         return False
-    if any(any(reader.difference(table, wanted.tables[name])) for name, table in written.items()):
+    if not all(_is_restored(reader, table, wanted.tables[name]) for name, table in written.items()):
         return False
     reader.client.run("COMMIT")
     return True
 
 
+def _is_restored(reader: Reader, now: Table, wanted: Table) -> bool:
+    """The order counts wherever we know it, because it decides what a query without `ORDER BY` gets first."""
+    if now.relation.tracking or wanted.relation.tracking:
+        return not any(reader.difference(now, wanted))
+    return now.rows == wanted.rows
+
+
 def _attempt(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> DatabaseContents:
     if _lacking(now, wanted) or _lacking(wanted, now):
         now = _reshape(reader, now, wanted)
-    return reader.scan("; ".join(_statements(reader, now, wanted)))
+    return reader.scan("; ".join(_statements(reader, now, wanted, _insert_in_order)))
 
 
-def _statements(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> list[str]:
+def _statements(reader: Reader, now: DatabaseContents, wanted: DatabaseContents, insert: Insert) -> list[str]:
     """Those that write the rows and the sequences, and make the objects that need the rows."""
     statements: list[str] = []
     for name, table in wanted.tables.items():
@@ -71,7 +86,7 @@ def _statements(reader: Reader, now: DatabaseContents, wanted: DatabaseContents)
         if present is None or present.relation.fields != table.relation.fields:
             raise NotRestorable(f"the application has changed the schema, and {name} cannot be made again")
         if present != table:
-            statements += _unguarded(present.relation, list(_rewrite(reader, present, table)))
+            statements += _unguarded(present.relation, list(_rewrite(reader, present, table, insert)))
     statements += [definition.create for definition in _lacking(now, wanted)]
     statements += [
         f"SELECT setval({quoted(name)}, {sequence.value}, {sequence.is_called})"
@@ -105,7 +120,7 @@ def _reshape(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) ->
     return reader.scan("; ".join(definition.create for definition in missing if not definition.needs_rows))
 
 
-def _rewrite(reader: Reader, now: Table, wanted: Table) -> Iterator[str]:
+def _rewrite(reader: Reader, now: Table, wanted: Table, insert: Insert) -> Iterator[str]:
     table = now.relation
     extra, missing = reader.difference(now, wanted)
     if table.kind == "large objects":
@@ -123,13 +138,42 @@ def _rewrite(reader: Reader, now: Table, wanted: Table) -> Iterator[str]:
             yield _insert(table, missing.elements())
     else:
         yield f"DELETE FROM {table.source}"
-        yield _insert(table, wanted.rows)
+        yield insert(table, wanted.rows)
 
 
 def _insert(table: Relation, records: Iterable[str]) -> str:
+    return _insert_array(table, _array(records))
+
+
+def _insert_in_order(table: Relation, records: Sequence[str]) -> str:
+    """The server may put a row before the previous one: into the place of an old version that it has just
+    cleared away, or into the rest of an earlier page. We delete such a row, and insert it again. The deleted
+    version keeps that place until we commit, so the row ends up behind the others."""
+    insert = _insert_array(table, "ARRAY[stormcellar.record]")
+    body = f"""#variable_conflict use_column
+    <<stormcellar>> DECLARE record text; place tid; previous tid := '(0,0)'; moves int := 0;
+    BEGIN
+        FOREACH record IN ARRAY {_array(records)} LOOP
+            LOOP
+                {insert} RETURNING ctid INTO place;
+                EXIT WHEN place > previous OR moves = {MOVES_MAX};
+                DELETE FROM {table.source} WHERE ctid = stormcellar.place;
+                moves := moves + 1;
+            END LOOP;
+            previous := place;
+        END LOOP;
+    END"""
+    return f"DO {quoted(body)}"
+
+
+def _array(records: Iterable[str]) -> str:
+    return f"ARRAY[{', '.join(map(quoted, records))}]"
+
+
+def _insert_array(table: Relation, array: str) -> str:
     columns = ", ".join(map(identifier, table.columns))
     target = f"{table.name} ({columns})" if columns else table.name
-    rows = f"unnest(ARRAY[{', '.join(map(quoted, records))}]::{table.row_type}[])"
+    rows = f"unnest({array}::{table.row_type}[])"
     return f"INSERT INTO {target} OVERRIDING SYSTEM VALUE SELECT {columns} FROM {rows}"
 
 

@@ -141,6 +141,23 @@ def test_restore_goes_both_ways(place, state, db, case):
     assert {change.table for change in state.changes(points[0][1], points[1][1])} == tables
 
 
+@pytest.mark.parametrize(("count", "width"), [(5, "70"), (60, "n * 997 % 1500")], ids=["one page", "uneven"])
+def test_restore_keeps_row_order(state, db, count, width):
+    """In one page, the server clears away old versions between two rows, and gives their places to the
+    second. With uneven rows, it puts a short one into the rest of an earlier page."""
+    db.execute(
+        "CREATE TABLE t (id int PRIMARY KEY, found int, place text); "
+        f"INSERT INTO t SELECT n, 0, repeat('x', {width}) FROM generate_series(1, {count}) n"
+    )
+    before, order = state.read(), db.execute("TABLE t").fetchall()
+    for replay in range(80):
+        db.execute("UPDATE t SET found = 1 WHERE id = 1")
+        if replay == 40:
+            db.execute("VACUUM t")
+        state.restore(before)
+        assert db.execute("TABLE t").fetchall() == order
+
+
 def test_changes_have_real_values(state, db):
     db.execute(SMALL)
     before = state.read()
