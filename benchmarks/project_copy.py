@@ -44,6 +44,19 @@ def environment_for_copy() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
 
 
+def python_path_for_copy(folder: Path, copy: Path) -> list[str]:
+    """Our `PYTHONPATH`, but with the copy's folders in place of the original's, whose code would run."""
+    entries = []
+    for entry in filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep)):
+        path = Path(entry).resolve()
+        if os.path.isabs(entry) and path.is_relative_to(folder.resolve()):
+            copied = copy / path.relative_to(folder.resolve())
+            entries.append(str(copied) if copied.exists() else entry)
+        else:
+            entries.append(entry)
+    return entries
+
+
 def _left_out(parent: str, names: list[str]) -> list[str]:
     """The bytecode that pytest has rewritten is left out, because it names the original's files."""
     left_out = []

@@ -1,8 +1,9 @@
-"""Counts the removed guards that `pytest --races` notices. See benchmarks/guards/README.md."""
+"""Counts the removed guards that the search for races notices. See benchmarks/guards/README.md."""
 
 from __future__ import annotations
 
 import argparse
+import shlex
 import sys
 import tomllib
 from collections.abc import Sequence
@@ -11,7 +12,7 @@ from pathlib import Path
 from benchmarks.guards import listing, table, trial
 from benchmarks.guards.listing import Guard
 from benchmarks.guards.project import Problem, Project
-from benchmarks.guards.results import Settings, outcome_of, read
+from benchmarks.guards.results import Results, Settings, outcome_of, read
 
 
 def count(text: str) -> int:
@@ -39,20 +40,39 @@ def parser() -> argparse.ArgumentParser:
     command.set_defaults(function=list_guards)
     command.add_argument("--diff", action="store_true", help="also show each removal")
 
-    command = commands.add_parser("run", parents=[project], help="remove each guard, and search")
-    command.set_defaults(function=run)
-    command.add_argument("--results", type=Path, required=True, help="the file to begin or to continue")
-    command.add_argument("--label", required=True, help="a name for this version of Stormcellar")
-    command.add_argument("--tests", nargs="+", default=[], help="the tests to choose from (default: all)")
-    command.add_argument(
+    choice = argparse.ArgumentParser(add_help=False, parents=[project])
+    choice.add_argument("--results", type=Path, required=True, help="the file to begin or to continue")
+    choice.add_argument(
+        "--subfolder", type=Path, default=Path(), help="where in the project the command runs"
+    )
+    choice.add_argument("--tests", nargs="+", default=[], help="the tests to choose from (default: all)")
+    choice.add_argument(
         "--tests-per-guard", type=positive, default=3, metavar="N", help="the most tests that run a guard (3)"
     )
-    command.add_argument(
+    choice.add_argument(
         "--partners",
         type=count,
         default=2,
         metavar="N",
         help="the most other tests that change its table (2)",
+    )
+    choice.add_argument("command", nargs="+", help="after --, pytest or manage.py test, without any tests")
+
+    labels = argparse.ArgumentParser(add_help=False)
+    labels.add_argument("--harmless", type=Path, help='a TOML file of lines like "PROJECT/GUARD" = "reason"')
+
+    command = commands.add_parser("plan", parents=[choice], help="choose the tests, but do not search")
+    command.set_defaults(function=print_plan)
+
+    command = commands.add_parser("run", parents=[choice, labels], help="remove each guard, and search")
+    command.set_defaults(function=run)
+    command.add_argument("--label", required=True, help="a name for this version of Stormcellar")
+    command.add_argument(
+        "--harness",
+        type=shlex.split,
+        default=[],
+        metavar="COMMAND",
+        help="starts Stormcellar as a tool (default: it is installed in the project's Python)",
     )
     command.add_argument(
         "--search-time",
@@ -60,12 +80,12 @@ def parser() -> argparse.ArgumentParser:
         metavar="TIME",
         help="the --races-time of each search (default: no limit)",
     )
-    command.add_argument("command", nargs="+", help="after --, the command that starts pytest, without tests")
 
-    command = commands.add_parser("table", help="print the results of projects and versions side by side")
+    command = commands.add_parser(
+        "table", parents=[labels], help="print the results of projects and versions side by side"
+    )
     command.set_defaults(function=print_table)
     command.add_argument("results", type=Path, nargs="+", help="files of `run`")
-    command.add_argument("--harmless", type=Path, help='a TOML file of lines like "PROJECT/GUARD" = "reason"')
     return main
 
 
@@ -91,9 +111,11 @@ def list_guards(options: argparse.Namespace) -> None:
                 print(f"    {line}")
 
 
-def run(options: argparse.Namespace) -> None:
-    project = Project(options.folder, options.command, options.search_time)
+def planned(project: Project, options: argparse.Namespace) -> Results:
     guards = guards_in(options.folder)
+    inside = options.folder / options.subfolder
+    if options.subfolder.is_absolute() or ".." in options.subfolder.parts or not inside.is_dir():
+        raise Problem(f"--subfolder must be the relative path of a folder in {options.folder}")
     if options.results.resolve().is_relative_to(options.folder.resolve()):
         raise Problem(f"--results must lie outside {options.folder}, because the project is never changed")
     settings = Settings(
@@ -109,18 +131,36 @@ def run(options: argparse.Namespace) -> None:
         print(
             f"These tests do not pass in the unchanged project, so they are left out: {', '.join(unusable)}"
         )
-    for case in trial.search(project, results, options.label, options.results):
+    return results
+
+
+def print_plan(options: argparse.Namespace) -> None:
+    for case in planned(Project(options.folder, options.command, options.subfolder), options).cases:
+        print(f"{case.guard.name}: {' '.join(case.selection.all) or 'no test'}")
+
+
+def run(options: argparse.Namespace) -> None:
+    project = Project(
+        options.folder, options.command, options.subfolder, options.harness, options.search_time
+    )
+    harmless = harmless_in(options.harmless)
+    results = planned(project, options)
+    for case in trial.search(project, results, options.label, options.results, harmless):
         verdict, detail = outcome_of(case, results.versions[options.label])
         print(f"{case.guard.name}: {verdict}" + (f" ({detail})" if detail else ""), flush=True)
 
 
+def harmless_in(path: Path | None) -> dict[str, str]:
+    try:
+        return tomllib.loads(path.read_text()) if path else {}
+    except (OSError, ValueError) as error:
+        raise Problem(f"{path} cannot be read: {error}") from None
+
+
 def print_table(options: argparse.Namespace) -> None:
     projects = [read(path) for path in options.results]
-    try:
-        harmless = tomllib.loads(options.harmless.read_text()) if options.harmless else {}
-    except (OSError, ValueError) as error:
-        raise Problem(f"{options.harmless} cannot be read: {error}") from None
-    names = {f"{results.project}/{case.guard.name}" for results in projects for case in results.cases}
+    harmless = harmless_in(options.harmless)
+    names = {results.name_of(case) for results in projects for case in results.cases}
     if unknown := sorted(harmless.keys() - names):
         raise Problem(f"{options.harmless} names {unknown[0]}, which is not among these results")
     print("\n".join(table.lines(projects, harmless)))

@@ -3,21 +3,28 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
-from xml.etree import ElementTree
 
 import msgspec
 
 from benchmarks.guards.listing import Guard, with_probes, without
+from benchmarks.guards.runners import TOO_LITTLE_TRIED, runner_of
 from benchmarks.guards.selection import Traced
-from benchmarks.project_copy import ACCEPTED, command_for_copy, environment_for_copy, fresh_copy
+from benchmarks.project_copy import (
+    ACCEPTED,
+    command_for_copy,
+    environment_for_copy,
+    fresh_copy,
+    python_path_for_copy,
+)
 
-PROBE: Final = Path(__file__).with_name("guard_probe.py")
+PROBE_FILES: Final = ("guard_probe.py", "probe_for_django.py", "probe_for_pytest.py")
 OUTPUT_LINES: Final = 30
 
 
@@ -26,7 +33,7 @@ class Problem(Exception):
 
 
 class Search(msgspec.Struct, frozen=True):
-    """The result of `pytest --races-accept`. `names` has every finding that would fail `pytest --races`.
+    """The result of a search with `--races-accept`. `names` has every finding that would otherwise fail it.
 
     `is_whole` is false if the search has said that it left something out, and `output` has its last lines."""
 
@@ -38,15 +45,20 @@ class Search(msgspec.Struct, frozen=True):
 
     @property
     def has_broken_off(self) -> bool:
-        return self.exit_code not in (0, 5) and not (self.exit_code == 1 and self.failed_tests)
+        return self.exit_code not in (0, TOO_LITTLE_TRIED) and not (self.exit_code == 1 and self.failed_tests)
 
 
 @dataclass(frozen=True)
 class Project:
-    """`command` starts pytest in the `folder`, and names no tests. A `search_time` limits each search."""
+    """`command` starts pytest or `manage.py test` in the `subfolder` of the `folder`, and names no tests.
+
+    `harness` starts Stormcellar as a tool. If it is empty, Stormcellar is installed in the project's Python.
+    A `search_time` limits each search."""
 
     folder: Path
     command: Sequence[str]
+    subfolder: Path = Path()
+    harness: Sequence[str] = ()
     search_time: str = ""
 
     def trace(self, guards: Sequence[Guard], tests: Sequence[str]) -> list[Traced]:
@@ -57,49 +69,63 @@ class Project:
                 _overwrite(copy / file, with_probes(file, (copy / file).read_bytes(), names))
             plugins = copy.with_name(f"{copy.name}-plugins")
             plugins.mkdir()
-            shutil.copy(PROBE, plugins)
-            traces = plugins / "traces.jsonl"
-            path = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), str(plugins)]))
-            done = self._run(copy, ["-p", PROBE.stem, *tests], PYTHONPATH=path, GUARD_PROBE_FILE=str(traces))
-            if done.returncode not in (0, 1) or not traces.exists():
-                output = "\n".join(done.stdout.splitlines()[-OUTPUT_LINES:])
-                raise Problem(f"{output}\nThe tests could not be run; they exited with {done.returncode}.")
+            for file in PROBE_FILES:
+                shutil.copy(Path(__file__).with_name(file), plugins)
+            traces, log = plugins / "traces.jsonl", plugins / "output.txt"
+            words = [*self._test_command(), *runner_of(self.command).for_probe, *tests]
+            exit_code = self._run(copy, words, log, str(plugins), GUARD_PROBE_FILE=str(traces))
+            if exit_code not in (0, 1) or not traces.exists():
+                output = "\n".join(log.read_text(errors="replace").splitlines()[-OUTPUT_LINES:])
+                raise Problem(f"{output}\nThe tests could not be run; they exited with {exit_code}.")
             return msgspec.json.Decoder(Traced).decode_lines(traces.read_bytes())
 
-    def search(self, tests: Sequence[str], is_strict: bool, removed: Guard | None = None) -> Search:
+    def search(
+        self, tests: Sequence[str], is_strict: bool, log: Path, removed: Guard | None = None
+    ) -> Search:
         """Accepts the findings, because only then does the search name them all, and postpone no try.
 
-        A failing test stops the command before the search, whose findings would then mean nothing."""
+        A failing test stops the command before the search, whose findings would then mean nothing. The
+        whole output is kept in the `log`."""
         with fresh_copy(self.folder) as copy:
             if removed:
                 _overwrite(copy / removed.file, without(removed, (copy / removed.file).read_bytes()))
-            report = copy.with_name(f"{copy.name}-junit.xml")
-            options = ["--races-accept", "--exitfirst", f"--junitxml={report}"]
+            runner, report = runner_of(self.command), copy.with_name(f"{copy.name}-junit.xml")
+            options = ["--races-accept", *runner.for_search(report)]
             if is_strict:
                 options.append("--races-strict")
             if self.search_time:
                 options.append(f"--races-time={self.search_time}")
-            done = self._run(copy, [*options, *tests])
-            failed_tests, is_whole = _read_report(report)
-            output = done.stdout.splitlines()[-OUTPUT_LINES:]
-            return Search(done.returncode, _accepted_names(copy), failed_tests, is_whole, output)
+            if self.harness:
+                command = [*self.harness, "races", *self._test_command()]
+            else:
+                command = [*self._test_command(), *runner.for_installed_search]
+            returned = self._run(copy, [*command, *options, *tests], log)
+            output = log.read_text(errors="replace")
+            exit_code, failed_tests, is_whole = runner.ending(returned, output, report)
+            last_lines = output.splitlines()[-OUTPUT_LINES:]
+            return Search(exit_code, _accepted_names(copy), failed_tests, is_whole, last_lines)
 
-    def _run(
-        self, copy: Path, arguments: Sequence[str], **variables: str
-    ) -> subprocess.CompletedProcess[str]:
-        try:
-            return subprocess.run(
-                [*command_for_copy(self.command, self.folder), *arguments],
-                cwd=copy,
-                env=environment_for_copy() | variables,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                text=True,
-                errors="replace",
-            )
-        except OSError as error:
-            raise Problem(f"{self.command[0]} could not be started: {error.strerror}") from None
+    def _test_command(self) -> list[str]:
+        return command_for_copy(self.command, self.folder / self.subfolder)
+
+    def _run(self, copy: Path, words: Sequence[str], log: Path, *importable: str, **variables: str) -> int:
+        """Writes the command and its output to the `log`, and returns its exit code."""
+        if path := [*python_path_for_copy(self.folder, copy), *importable]:
+            variables["PYTHONPATH"] = os.pathsep.join(path)
+        log.parent.mkdir(parents=True, exist_ok=True)
+        with log.open("w") as output:
+            print("$", shlex.join(words), file=output, flush=True)
+            try:
+                return subprocess.call(
+                    words,
+                    cwd=copy / self.subfolder,
+                    env=environment_for_copy() | variables,
+                    stdin=subprocess.DEVNULL,
+                    stdout=output,
+                    stderr=subprocess.STDOUT,
+                )
+            except OSError as error:
+                raise Problem(f"{words[0]} could not be started: {error.strerror}") from None
 
 
 def _overwrite(path: Path, text: str) -> None:
@@ -111,17 +137,3 @@ def _overwrite(path: Path, text: str) -> None:
 def _accepted_names(copy: Path) -> list[str]:
     lines = [line for file in copy.rglob(ACCEPTED) for line in file.read_text(encoding="utf-8").splitlines()]
     return sorted({line.partition("#")[0].strip() for line in lines} - {""})
-
-
-def _read_report(path: Path) -> tuple[list[str], bool]:
-    """The project's tests that have failed, and whether JUnit's test case `search` has passed."""
-    failed_tests, is_whole = [], False
-    cases = ElementTree.parse(path).iter("testcase") if path.exists() else ()
-    for case in cases:
-        outcomes = {child.tag for child in case} & {"failure", "error", "skipped"}
-        if case.get("classname") != "races":
-            if outcomes - {"skipped"}:
-                failed_tests.append(case.get("name", ""))
-        elif case.get("name") == "search":
-            is_whole = not outcomes
-    return failed_tests, is_whole

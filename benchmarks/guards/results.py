@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from benchmarks.guards.listing import Guard
 from benchmarks.guards.project import Problem, Search
+from benchmarks.guards.runners import TOO_LITTLE_TRIED
 from benchmarks.guards.selection import Selection
 
 FORMAT: Final = 1
@@ -67,6 +68,10 @@ class Results(Struct):
     versions: dict[str, Version] = {}
     format: int = FORMAT
 
+    def name_of(self, case: Case) -> str:
+        """`PROJECT/GUARD`, as in the table and in the list of harmless removals."""
+        return f"{self.project}/{case.guard.name}"
+
 
 class Outcome(NamedTuple):
     verdict: Verdict
@@ -108,7 +113,7 @@ def _new_names(removed: set[str], unchanged: set[str]) -> list[str]:
 
 
 def _why_nothing(search: Search) -> str:
-    if search.exit_code == 5:
+    if search.exit_code == TOO_LITTLE_TRIED:
         return "too little could be tried"
     return "no finding" if search.is_whole else "no finding in the part that was searched"
 

@@ -20,7 +20,7 @@ def lines(projects: Sequence[Results], harmless: Mapping[str, str]) -> Iterator[
     counts = {label: Counter[str]() for label in labels}
     for results in projects:
         for case in results.cases:
-            name = f"{results.project}/{case.guard.name}"
+            name = results.name_of(case)
             cells = []
             for label in labels:
                 outcome = outcome_of(case, results.versions.get(label, Version()))

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 from benchmarks.guards.listing import Guard, sample
@@ -44,17 +45,29 @@ def plan(project: Project, guards: Sequence[Guard], settings: Settings, path: Pa
     return results
 
 
-def search(project: Project, results: Results, label: str, path: Path) -> Iterator[Case]:
+def search(
+    project: Project, results: Results, label: str, path: Path, harmless: Collection[str] = ()
+) -> Iterator[Case]:
     """Makes the searches that this version still lacks, saves each, and yields every case when it is decided.
 
-    The unchanged project is only searched if the removal has led to a finding that needs the comparison."""
+    The unchanged project is only searched if the removal has led to a finding that needs the comparison.
+    The `harmless` guards, which are named as `PROJECT/GUARD`, are left out."""
     version = results.versions.setdefault(label, Version())
     for case in results.cases:
+        if results.name_of(case) in harmless:
+            continue
         tests, guard = case.selection.all, case.guard
         if case.is_searchable and guard.name not in version.removed:
-            version.removed[guard.name] = project.search(tests, case.is_strict, removed=guard)
+            log = _log_of(path, label, f"{guard.name}.removed")
+            version.removed[guard.name] = project.search(tests, case.is_strict, log, removed=guard)
             write(path, results)
         if outcome_of(case, version).verdict == "waiting":
-            version.unchanged[case.baseline] = project.search(tests, case.is_strict)
+            log = _log_of(path, label, f"{guard.name}.unchanged")
+            version.unchanged[case.baseline] = project.search(tests, case.is_strict, log)
             write(path, results)
         yield case
+
+
+def _log_of(results: Path, label: str, search: str) -> Path:
+    folder, file = (re.sub(r"[^\w.]", "-", name) for name in (label, search))
+    return results.with_name(f"{results.stem}-{folder}") / f"{file}.txt"

@@ -1,16 +1,18 @@
 from __future__ import annotations
 
+import os
 import sys
 
 import pytest
 
-from benchmarks.guards import table
+from benchmarks.guards import table, trial
 from benchmarks.guards.__main__ import main
 from benchmarks.guards.listing import Guard
 from benchmarks.guards.project import Project, Search
 from benchmarks.guards.results import Case, Results, Settings, Version, outcome_of, read
+from benchmarks.guards.runners import runner_of
 from benchmarks.guards.selection import Change, Reach, Selection, Traced, select
-from benchmarks.project_copy import command_for_copy, fresh_copy
+from benchmarks.project_copy import command_for_copy, fresh_copy, python_path_for_copy
 
 GUARD = Guard("app.py:1", "app.py", "update_fields")
 CASE = Case(GUARD, Selection(["test_a"], [], ["test_a"], runs_in_request=True))
@@ -45,6 +47,55 @@ def test_visit():
 def test_other():
     pass
 """
+DJANGO = {
+    "backend/manage.py": """
+import os
+from django.core.management import execute_from_command_line
+
+os.environ["DJANGO_SETTINGS_MODULE"] = "settings"
+execute_from_command_line()
+""",
+    "backend/settings.py": """
+SECRET_KEY, ROOT_URLCONF, INSTALLED_APPS = "key", "pages.urls", ["pages"]
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3"}}
+DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
+""",
+    "backend/test_pages.py": """
+from django.test import TestCase
+from pages.models import Page
+
+class Visits(TestCase):
+    def test_visit(self):
+        Page.objects.create()
+        self.client.post("/visit")
+
+    def test_broken(self):
+        self.test_visit()
+        self.fail()
+""",
+    "src/pages/__init__.py": "",
+    "src/pages/models.py": """
+from django.db import models
+
+class Page(models.Model):
+    visits = models.IntegerField(default=0)
+""",
+    "src/pages/urls.py": """
+from django.db.models import F
+from django.http import HttpResponse
+from django.urls import path
+from pages.models import Page
+
+def visit(request):
+    Page.objects.update(visits=F("visits") + 1)
+    return HttpResponse()
+
+def add():
+    Page.objects.create().save(update_fields=["visits"])
+
+urlpatterns = [path("visit", visit)]
+""",
+}
 
 
 def searched(*names, exit_code=0, failed_tests=(), is_whole=True):
@@ -120,6 +171,12 @@ def test_table_compares_versions():
     assert (old, new) == ("old: found 0 of 1", "new: found 1 of 1")
 
 
+def test_harmless_guards_are_not_searched(tmp_path):
+    results = Results("shop", Settings("", [], 1, 1, 3, 2), 1, [CASE])
+    project = Project(tmp_path / "missing", ["pytest"])
+    assert not list(trial.search(project, results, "now", tmp_path / "shop.json", {"shop/app.py:1"}))
+
+
 def test_copy_cannot_reach_original(tmp_path):
     for name in ("app.py", "races-accepted.txt", "runs/races/searched.json", "env/pyvenv.cfg"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -130,6 +187,54 @@ def test_copy_cannot_reach_original(tmp_path):
         (copy / "link.py").write_text("changed")
     assert (tmp_path / "app.py").read_text() == "original"
     assert command_for_copy(["env/bin/pytest", "-q"], tmp_path) == [f"{tmp_path}/env/bin/pytest", "-q"]
+
+
+def test_python_path_follows_copy(tmp_path, monkeypatch):
+    folder, copy = tmp_path / "shop", tmp_path / "copy"
+    (copy / "src").mkdir(parents=True)
+    others = [f"{folder}/env/site-packages", f"{folder}-tools", "src"]
+    monkeypatch.setenv("PYTHONPATH", os.pathsep.join([f"{folder}/src", *others]))
+    assert python_path_for_copy(folder, copy) == [f"{copy}/src", *others]
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "output", "ending"),
+    [
+        (0, "ERROR: logged\nCovered: 1 of 1 pair", (0, [], True)),
+        (0, "Covered: 1 of 3 pairs\nLeft: about 2 tries", (0, [], False)),
+        (0, "Covered: 1 of 3 pairs\nNot searched completely: POST /", (0, [], False)),
+        (1, "Nothing could be tried, so this run says nothing about races.", (5, [], False)),
+        (1, "This run cannot pass\nThe search could not be completed: killed", (1, [], False)),
+        (1, "=" * 70 + "\nFAIL: test_a (tests.A.test_a)", (1, ["test_a"], False)),
+        (1, "=" * 70 + "\nERROR [0.004s]: test_a (tests.A.test_a)", (1, ["test_a"], False)),
+    ],
+)
+def test_output_of_django_is_read(exit_code, output, ending, tmp_path):
+    assert runner_of(["python", "src/manage.py", "test"]).ending(exit_code, output, tmp_path) == ending
+
+
+@pytest.mark.real
+@pytest.mark.needs("postgres", "mounts")
+def test_tool_searches_copy_of_django(tmp_path, monkeypatch):
+    folder, path, harmless = tmp_path / "site", tmp_path / "site.json", tmp_path / "harmless.toml"
+    for name, text in DJANGO.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    harmless.write_text('"site/src/pages/urls.py:12" = "The row is new."')
+    monkeypatch.setenv("PYTHONPATH", str(folder / "src"))
+    options = [str(folder), f"--results={path}", "--subfolder=backend"]
+    command = ["--", sys.executable, "manage.py", "test"]
+
+    assert main(["plan", *options, *command]) == 0
+    assert read(path).unusable_tests == ["test_pages.Visits.test_broken"]
+    assert read(path).cases[0].selection.all == ["test_pages.Visits.test_visit"]
+
+    options += ["--label=now", f"--harmless={harmless}", f"--harness={sys.executable} -m stormcellar.harness"]
+    assert main(["run", *options, *command]) == 0
+    results = read(path)
+    verdict, name = outcome_of(results.cases[0], results.versions["now"])
+    assert (verdict, name) == ("found", "race: pages_page.visits too low in pages.urls.visit")
+    assert name in (tmp_path / "site-now/src-pages-urls.py-8.removed.txt").read_text()
 
 
 @pytest.mark.real
