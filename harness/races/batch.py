@@ -28,9 +28,12 @@ from stormcellar.harness.races.operations import Operation, RequestId, Suite
 from stormcellar.harness.races.pairs import COPIES_MAX, requests_with_earlier
 from stormcellar.harness.races.replay import pickles
 from stormcellar.harness.races.replay.databases.choice import KINDS
+from stormcellar.harness.races.replay.databases.originals import Address
+from stormcellar.harness.races.replay.databases.postgres import PrivatePostgres
 from stormcellar.harness.races.replay.messages import Capture, Site
 from stormcellar.harness.races.replay.private_redis import PROGRAMS, PrivateRedis
 from stormcellar.harness.races.replay.redis_hook import KEYS
+from stormcellar.harness.races.replay.relay import HOSTS, Relay
 from stormcellar.harness.races.replay.schemas import SchemaReport
 from stormcellar.harness.races.rerun import BEGUN, SCHEMA, WATCHED, Command, Rerun, WatchedRun, in_one_line
 from stormcellar.harness.races.results import CONTINUE, PROVE, Assignment, Captured, Message, Watch, Watched
@@ -39,6 +42,10 @@ from stormcellar.harness.races.tries import BatchSearch
 
 RERUN: Final = "from stormcellar.harness.races.rerun import main; main()"
 LOG_LINES: Final = 8
+_OF_CONNECTING: Final = re.compile(
+    r"connect|name resolution|name or service|CalledProcessError", re.IGNORECASE
+)
+"""The errors of a test whose own driver or program may not have found the database."""
 
 
 class Captures:
@@ -55,6 +62,8 @@ class Captures:
         self._operations = requests_with_earlier(assignment.pairs)
         self._reruns = 0
         self._unguarded: set[RequestId] = set()
+        self._bypassing: set[RequestId] = set()
+        """The requests that no further run can help, because they reach the database without the ORM."""
 
     def collect(self, kept: Mapping[RequestId, Capture] = {}, of_kept: SchemaReport | None = None) -> None:
         """Only the tests with wanted requests run, unless an earlier run has `kept` their copies. If that is
@@ -70,9 +79,9 @@ class Captures:
             self.site.database.clear()
         report = self._rerun(wanted, {id.test for id in wanted})
         for takes_second_way in (False, True):
-            missing = wanted & self.missing.keys()
+            missing = (wanted & self.missing.keys()) - self._bypassing
             tests = self._with_earlier({id.test for id in missing})
-            if missing and (report.has_second_way if takes_second_way else not tests <= self.tests):
+            if missing and (self._has_second_way(report) if takes_second_way else not tests <= self.tests):
                 self.site.database.clear()
                 self._rerun(missing, tests, takes_second_way)
 
@@ -84,6 +93,10 @@ class Captures:
         if unguarded or len(self.missing) >= len(self.found):
             return next(iter([*unguarded, *self.missing.values()]), "")
         return ""
+
+    def _has_second_way(self, report: SchemaReport) -> bool:
+        """See `Schemas`."""
+        return report.has_second_way or bool(self._assignment.originals and self.site.relay_log.traffic())
 
     def _with_earlier(self, tests: set[str]) -> set[str]:
         files, found = set(), set()
@@ -123,6 +136,12 @@ class Captures:
         elif reason := self.likeness.lost_guard(self._operations[id], report):
             self.missing[id] = reason
             self._unguarded.add(id)
+        elif capture is not None and capture.bypasses_orm:
+            self.missing[id] = (
+                "a driver or a program reached PostgreSQL without the ORM while it ran, and only a journey "
+                "can hold those statements"
+            )
+            self._bypassing.add(id)
         elif capture is not None:
             self.found[id] = _as_its_caller_would(capture, self._operations[id])
             self.missing.pop(id, None)
@@ -142,13 +161,28 @@ class Captures:
             return reason
         is_alike = capture is not None and (id.is_call or capture.status == operation.status)
         if capture is not None and is_alike and capture.route == operation.route:
-            uses_data = capture.rows or (capture.keys and capture.keys.are_used)
+            uses_data = capture.rows or capture.bypasses_orm or (capture.keys and capture.keys.are_used)
             return "" if uses_data else "it used no database when its test ran again"
         if error:
+            if _OF_CONNECTING.search(error) and (limit := self._limit_of_relay()):
+                error += f" (only the ORM is led to the private server, because {limit})"
             return f"{id.test} fails on the private {self.site.database.title}, without a network: {error}"
         if id.is_call:
             return f"{id.test} did not make that call again on the private {self.site.database.title}"
         return f"{id.test} did not send it with the same result on the private {self.site.database.title}"
+
+    def _limit_of_relay(self) -> str:
+        """Why the private server does not answer at the address of the tests' own, if so."""
+        name = self.site.database.name
+        if name == "sqlite" or name not in self._assignment.vendors:
+            return ""
+        if name == "mysql":
+            return "the search only leads other drivers and programs to PostgreSQL"
+        if not self.site.has_sandbox:
+            return "without a sandbox, the tests' address belongs to your own server"
+        if others := sorted({address.host for address in _addresses(self._assignment)} - set(HOSTS)):
+            return f"the tests' server is at {' and '.join(others)}, and not at localhost"
+        return ""
 
     def _flaw_of_redis(self, operation: Operation, capture: Capture | None) -> str:
         """Without a private Redis, a request only works if it has rows, and if its keys are in fakeredis
@@ -215,6 +249,7 @@ def search(order: Watch | Assignment, folder: Path) -> None:
     """Starts the database, captures the requests, and makes the tries. Raises `Failed`."""
     with ExitStack() as stack:
         site = stack.enter_context(_site(order, folder))
+        relay = stack.enter_context(_relay(order, site))
         kept: dict[RequestId, Capture] = {}
         report = None
         if isinstance(order, Watch):
@@ -226,6 +261,8 @@ def search(order: Watch | Assignment, folder: Path) -> None:
             assignment = order
         captures = Captures(assignment, site)
         captures.collect(kept, report)
+        if relay:
+            relay.refuse()
         migrated, why_sqlite = site.migrated.read_bytes(), ""
         if assignment.may_fall_back and (obstacle := captures.obstacle):
             with ExitStack() as of_sqlite:
@@ -264,6 +301,24 @@ def _site(order: Watch | Assignment, folder: Path) -> Iterator[Site]:
         site = Site(folder, database, lifeline, order.has_sandbox, redis)
         site.migrated.write_bytes(order.migrated)
         yield site
+
+
+@contextmanager
+def _relay(order: Watch | Assignment, site: Site) -> Iterator[Relay | None]:
+    ports = {address.port for address in _addresses(order)}
+    if not (ports and site.has_sandbox and isinstance(site.database, PrivatePostgres)):
+        yield None
+        return
+    relay = Relay(site.database, site.relay_log)
+    with relay.listening(ports):
+        yield relay
+
+
+def _addresses(order: Watch | Assignment) -> set[Address]:
+    """Those of the tests' own PostgreSQL. Without an ordinary run, we only know the default."""
+    if isinstance(order, Assignment) and order.originals:
+        return order.originals.addresses
+    return {Address.of({})}
 
 
 def _tell(message: Message) -> bool:

@@ -18,6 +18,7 @@ SOURCES: Final[dict[Source, str]] = {
     "copy": "Its schema was copied from the tests' database.",
     "translation": "Its schema was translated from the tests' file of SQLite.",
     "migrations": "Django set up its schema, as it does for the tests.",
+    "tests": "The tests set up its schema themselves, as they do for their own database.",
     "models": (
         "Its tables were built from your models, because the tests' own could not be copied. So it lacks any "
         "constraint or trigger that only a migration adds."

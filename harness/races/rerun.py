@@ -115,7 +115,9 @@ class Capturer(Numbering):
             rerun.takes_second_way,
             partial(self._append, SCHEMA),
         )
-        for_django.use_database(rerun.site.database, has_redis=not rerun.site.redis.lack)
+        for_django.use_database(
+            rerun.site.database, not rerun.site.redis.lack, rerun.site.relay_log.note_names
+        )
         reuse_migrations(self._schemas)
         fill_existing(self._schemas)
         self._redirection = Redirection(rerun.site, self._schemas)
@@ -176,13 +178,15 @@ class Capturer(Numbering):
         self._copies[id] = leave_copy(call, self.rerun.site, address)
         self._redis.begin_request()
         self._rows, self._sources, self._connections, self._executed = {}, {}, set(), []
+        traffic = self.rerun.site.relay_log.traffic()
         try:
             yield
         finally:
             rows, self._rows = self._rows, None
             found = rows, caches, self._sources, self._redis.end_request()
             capture = Capture(address, call.request, call.route, call.status, *found, self._executed)
-            self._keep(id, capture._replace(facts=call.facts, clock=clock))
+            bypasses_orm = self.rerun.site.relay_log.traffic() != traffic
+            self._keep(id, capture._replace(facts=call.facts, clock=clock, bypasses_orm=bypasses_orm))
 
     def _keep(self, id: RequestId, capture: Capture) -> None:
         if id.is_call and capture.facts is None:

@@ -7,6 +7,7 @@ connection in a read-only transaction, and no error of ours ever reaches a test.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -14,9 +15,9 @@ from functools import partial, wraps
 from typing import Any, Final
 from weakref import WeakSet
 
-from stormcellar.harness.races.replay.databases import copying
+from stormcellar.harness.races.replay.databases import copying, postgres_copy
 from stormcellar.harness.races.replay.databases.guards import read_guards
-from stormcellar.harness.races.replay.databases.originals import Guard, Original, Originals
+from stormcellar.harness.races.replay.databases.originals import Address, Guard, Original, Originals
 from stormcellar.harness.races.replay.hook import Statement, vendor_of
 from stormcellar.harness.statements.drivers.imports import after_import
 
@@ -56,6 +57,7 @@ class Copier:
         self._guards = GuardReader(originals.guards)
         self._migrated: list[Any] = []
         self._is_migrating = False
+        self._began_s = os.times().elapsed  # freezegun leaves this clock alone
         after_import("django.db.backends.base.creation", self._hook_migrations)
         after_import("django.db.backends.base.base", self._hook_django_connections)
         after_import("sqlalchemy.engine.base", self._hook_engines)
@@ -110,7 +112,8 @@ class Copier:
                 wrapper.ensure_connection()
                 original = copying.copy_of_sqlite(wrapper.connection)
             else:
-                original = self._copy_server(wrapper.vendor, partial(copying.connect_again, wrapper))
+                address = Address.of(wrapper.get_connection_params())
+                original = self._copy_server(wrapper.vendor, address, partial(copying.connect_again, wrapper))
             self._originals.databases[key] = original._replace(is_migrated=is_migrated)
 
     def _hook_engines(self, module: Any) -> None:
@@ -135,7 +138,8 @@ class Copier:
             connection = usual(*arguments, **keywords)
             if self._is_new(key):
                 with self._noting_error(key):
-                    copy = self._copy_server(vendor, lambda: closing(usual(*arguments, **keywords)))
+                    address = Address.of(keywords)
+                    copy = self._copy_server(vendor, address, lambda: closing(usual(*arguments, **keywords)))
                     self._originals.databases[key] = copy
             return connection
 
@@ -145,12 +149,18 @@ class Copier:
         elif vendor in ("postgresql", "mysql"):
             dialect.connect = connect
 
-    def _copy_server(self, vendor: str, connect: Callable[[], closing[Any]]) -> Original:
+    def _copy_server(self, vendor: str, address: Address, connect: Callable[[], closing[Any]]) -> Original:
         with connect() as connection:
+            if vendor == "postgresql" and self._was_running(connection):
+                self._originals.addresses.add(address)
             original = copying.copy_of_server(vendor, connection)
             if original.parts:
                 self._originals.guards |= read_guards(vendor, copying.asking(connection))
         return original
+
+    def _was_running(self, connection: Any) -> bool:
+        """If the tests have started the server themselves, its port must be free in their second run."""
+        return postgres_copy.read_uptime_s(copying.asking(connection)) > os.times().elapsed - self._began_s
 
     def _is_new(self, key: str) -> bool:
         known = self._originals.databases.keys() | self._originals.unread.keys()

@@ -42,9 +42,14 @@ _ENGINES: Final = {
 """The words by which we recognize the backends of each kind of database."""
 
 
-def use_database(private: PrivateDatabase[Any], has_redis: bool = False) -> None:
+def use_database(
+    private: PrivateDatabase[Any],
+    has_redis: bool = False,
+    on_rename: Callable[[dict[str, str]], None] = lambda names: None,
+) -> None:
     """Must be called before Django reads its databases. Caches move into memory, because the sandbox has no
-    Memcached. Those in Redis stay there if the sandbox `has_redis`."""
+    Memcached. Those in Redis stay there if the sandbox `has_redis`. `on_rename` gets the new name for each
+    old one of a database on PostgreSQL."""
 
     def redirect(module: Any) -> None:
         usual = module.ConnectionHandler.configure_settings
@@ -52,7 +57,8 @@ def use_database(private: PrivateDatabase[Any], has_redis: bool = False) -> None
         def configure_settings(handler: Any, given: Any) -> Any:
             databases = usual(handler, given)
             for alias, database in databases.items():
-                _redirect(database, private, f"django_{alias}")
+                on_rename(_new_names(database, alias))
+                _redirect(database, private, private_name(alias))
             return databases
 
         module.ConnectionHandler.configure_settings = configure_settings
@@ -75,6 +81,18 @@ def use_database(private: PrivateDatabase[Any], has_redis: bool = False) -> None
     after_import("django.db.utils", redirect)
     after_import("django.db.backends.base.creation", keep_database)
     after_import("django.core.cache", move_caches)
+
+
+def private_name(alias: str) -> str:
+    return f"django_{alias}"
+
+
+def _new_names(database: dict[str, Any], alias: str) -> dict[str, str]:
+    """Those of a database and of its test database."""
+    if not any(word in database.get("ENGINE", "") for word in _ENGINES["postgresql"]):
+        return {}
+    old, new = database.get("NAME") or "", private_name(alias)
+    return {old: new, database.get("TEST", {}).get("NAME") or f"test_{old}": f"test_{new}"}
 
 
 def _redirect(database: dict[str, Any], private: PrivateDatabase[Any], name: str) -> None:

@@ -158,7 +158,7 @@ class Redirection:
             is_known = (
                 self._schemas.fill_from_file(name, file) if file else self._schemas.fill(name, key_of(name))
             )
-            if not is_known:
+            if not (is_known or self._schemas.adopt(name)):
                 self._without_tables.append((url.set(database=name), is_async))
         if file and not file.exists():
             file.touch()

@@ -14,6 +14,7 @@ from stormcellar.harness.races.replay.databases.base import (
     PrivateDatabase,
 )
 from stormcellar.harness.races.replay.private_redis import Commands, PrivateRedis
+from stormcellar.harness.races.replay.relay_log import RelayLog
 from stormcellar.harness.statements.wire import ProtocolName
 
 Frame = tuple[str, int, str]
@@ -45,6 +46,10 @@ class Site(NamedTuple):
     def places(self) -> Path:
         """See `races/several_databases.py`."""
         return self.folder / "places"
+
+    @property
+    def relay_log(self) -> RelayLog:
+        return RelayLog(self.folder)
 
     def replay_database(self, name: str) -> str:
         """The database to which a replay connects instead of the test's."""
@@ -103,6 +108,8 @@ class Capture(NamedTuple):
     facts: CallFacts | None = None
     clock: Clock | None = None
     """Is None unless its test has set the time."""
+    bypasses_orm: bool = False
+    """Whether the relay had traffic while it ran."""
 
 
 class Order(NamedTuple):
@@ -162,7 +169,7 @@ class Effect(NamedTuple):
 
 class Ended(NamedTuple):
     """`error` describes an exception of the application. `code` has the file and the name of each function
-    that has run. `refusal` says what `guard.py` has kept the worker from doing."""
+    that has run. `refusal` says what `guard.py` or the relay has kept the worker from doing."""
 
     response: Response
     mails: list[Mail]

@@ -124,7 +124,7 @@ class Replays:
         self.effects = SideEffects(site.caches)
         self.always_fresh: set[str] = set()
         self.refusals: dict[str, str] = {}
-        """For the route of each request that the guard has hindered, what it has refused."""
+        """For the route of each request that the guard or the relay has hindered, what it has refused."""
         self.count = 0
         """The number of requests that have been sent."""
         self._is_own_file = is_own_file

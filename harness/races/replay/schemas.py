@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Literal
 from unittest import mock
 
+from stormcellar.harness.races.replay import for_django
 from stormcellar.harness.races.replay.databases import copying
 from stormcellar.harness.races.replay.databases.guards import read_guards
 from stormcellar.harness.races.replay.databases.originals import Guard, Original, Originals, Part, Settings
@@ -24,12 +25,13 @@ from stormcellar.harness.races.replay.first_run import GuardReader
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.races.replay.messages import Site
 
-Source = Literal["copy", "translation", "migrations", "models"]
+Source = Literal["copy", "translation", "migrations", "models", "tests"]
 
 
 @dataclass
 class SchemaReport:
-    """Where the schemas of a run have come from. It has no source if the tests make all of their tables."""
+    """Where the schemas of a run have come from. It has no source if the tests make all of their tables
+    through the ORM."""
 
     sources: set[Source] = field(default_factory=set)
     losses: dict[str, str] = field(default_factory=dict)
@@ -52,7 +54,11 @@ class Schemas:
     There are two ways to some schemas, and a later run may take the second one. Django loads a copy, or else
     migrates. If its migrations only work on the tests' own kind of database, it builds the tables from the
     models, and a comparison then shows which guards these lack. A file of SQLite is translated, unless the
-    tests make their own tables, because they then know best what these should be on a server."""
+    tests make their own tables, because they then know best what these should be on a server.
+
+    A fixture that connects through the relay first finds an empty server, because a copy is only made after
+    that fixture has run, and `CREATE DATABASE` would fail on it. But the fixture may also expect a schema
+    from outside the tests, so the second way loads all copies in advance."""
 
     def __init__(
         self,
@@ -69,6 +75,11 @@ class Schemas:
         self._guards = GuardReader(self._report.guards)
         self._began_ns = time.time_ns()
         self._files: set[Path] = set()
+        self._filled: set[str] = set()
+        if takes_second_way and originals and site.relay_log.traffic():
+            for key in originals.databases:
+                alias = copying.alias_in(key)
+                self.fill(for_django.private_name(alias) if alias else key, key)
 
     def note(self, statement: Statement) -> None:
         self._guards.note(statement)
@@ -95,7 +106,19 @@ class Schemas:
         if not self._private.has_tables(name):
             has_tables = any("CREATE TABLE" in part.statement for part in original.parts)
             self._load(name, original.parts, "copy" if has_tables else None)
+            self._filled.add(name)
+        elif name not in self._filled:
+            self.adopt(name)
         return True
+
+    def adopt(self, name: str) -> bool:
+        """Returns whether the tests have already made tables in this database through the relay. Their own
+        database may have had more, so the two schemas are then compared."""
+        private = self._private
+        if self._site.relay_log.traffic() and isinstance(private, PrivateServer) and private.has_tables(name):
+            self.note_source("tests")
+            return True
+        return False
 
     def fill_from_file(self, name: str, file: Path) -> bool:
         """Returns whether we know what the tests expect in this file."""

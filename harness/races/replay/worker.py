@@ -55,12 +55,14 @@ _STATES: Final = {
 }
 """The SQLSTATEs for the errors of MySQL and SQLite. No hold lasts as long as SQLite waits, so it only reports
 a lock to avoid a deadlock."""
+_BYPASSED: Final = "a driver or a program tried to reach PostgreSQL without the ORM during its replay"
 
 
 class Worker:
     def __init__(self, channel: Connection, call: Call, site: Site) -> None:
         self._channel, self._call = channel, call
         self._order = Order(call.request)
+        self._relay_log = site.relay_log
         self._lock = threading.Lock()
         self._errors: list[BaseException | None] = []
         self._open: set[int] = set()
@@ -97,6 +99,7 @@ class Worker:
         self._assignments.clear()
         self._effects.take()
         self._has_committed = False
+        traffic = self._relay_log.traffic()
         self._call.facts, self._follows_fakes = self._order.facts, self._order.follows_fakes
         with ExitStack() as stack:
             if self._order.is_guest and for_django.is_in_use():
@@ -116,6 +119,8 @@ class Worker:
         code = {(code.co_filename, code.co_qualname) for code in list(self._code.values())}
         error_text = _in_words(self._errors[0]) if self._errors else ""
         mails, refusal = for_django.take_mails(), guard.first_refusal()
+        if self._relay_log.traffic() != traffic:
+            refusal = _BYPASSED
         effects = self._effects.take()
         if self._background.has_stragglers:  # an effect may belong to an earlier replay
             effects = [effect._replace(is_doubtful=True) for effect in effects]

@@ -1,13 +1,15 @@
-"""What the search says about tests that do not end when they run again."""
+"""What the search says about tests that fail or do not end when they run again."""
 
 import pickle
 import subprocess
 
 import pytest
+from msgspec.structs import replace
 
 from stormcellar.harness.races import batch
 from stormcellar.harness.races.operations import RequestId, Suite, operation_of
 from stormcellar.harness.races.pairs import pairs_of
+from stormcellar.harness.races.replay.databases.originals import Address, Originals
 from stormcellar.harness.races.replay.hook import Statement
 from stormcellar.harness.races.replay.messages import Site
 from stormcellar.harness.races.replay.private_redis import PrivateRedis
@@ -69,3 +71,23 @@ def test_timeout_outside_any_test(monkeypatch, tmp_path):
     reasons = reasons_after_timeout(monkeypatch, tmp_path)
     assert "300 s" in reasons["first"]
     assert "still running" not in reasons["first"]
+
+
+@pytest.mark.parametrize(
+    ("host", "has_sandbox", "ending"),
+    [
+        ("localhost", True, "refused"),
+        ("localhost", False, "without a sandbox, the tests' address belongs to your own server)"),
+        ("db", True, "the tests' server is at db, and not at localhost)"),
+    ],
+)
+def test_refused_connection_is_explained(monkeypatch, tmp_path, host, has_sandbox, ending):
+    def run(*_, input, **__):
+        pickle.loads(input).journal.write_bytes(pickle.dumps(("", "OSError: connection refused")))
+
+    monkeypatch.setattr(subprocess, "run", run)
+    originals = Originals(addresses={Address(host, 5432)})
+    assignment = replace(ASSIGNMENT, originals=originals, vendors={"postgresql"})
+    captures = batch.Captures(assignment, Site(tmp_path, Database(), 0, has_sandbox, PrivateRedis(tmp_path)))
+    captures.collect()
+    assert [reason.endswith(ending) for reason in captures.missing.values()] == [True, True]

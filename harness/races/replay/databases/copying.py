@@ -74,6 +74,11 @@ def key_of_alias(alias: str) -> str:
     return f"Django's {alias}"
 
 
+def alias_in(key: str) -> str:
+    """Is empty unless the key is one of Django's."""
+    return key.partition(key_of_alias(""))[2]
+
+
 def file_of(url: Any) -> Path | None:
     """The file in a URL of SQLAlchemy, if it has one."""
     name = url.database or ":memory:"

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any, Final, Literal, NamedTuple
@@ -23,6 +24,20 @@ class Settings(NamedTuple):
     isolation: str = ""
     collation: str = ""
     others: tuple[tuple[str, str], ...] = ()
+
+
+class Address(NamedTuple):
+    """Where a driver finds PostgreSQL. The `host` is empty if it is the default, which `PGHOST` may set."""
+
+    host: str
+    port: int
+
+    @classmethod
+    def of(cls, options: Mapping[str, Any]) -> Address:
+        """Takes the keywords of a driver's `connect`."""
+        host = str(options.get("host") or "")
+        port = str(options.get("port") or os.environ.get("PGPORT"))
+        return cls("" if host == os.environ.get("PGHOST") else host, int(port) if port.isdigit() else 5432)
 
 
 class Guard(NamedTuple):
@@ -69,11 +84,13 @@ class Original(NamedTuple):
 @dataclass
 class Originals:
     """`databases` are by their aliases in Django, and otherwise by their names or files. `guards` are those
-    that the requests have met, and `unread` has the error of each database that we could not read."""
+    that the requests have met, and `unread` has the error of each database that we could not read.
+    `addresses` are those of the PostgreSQL servers that were already running when the tests began."""
 
     databases: dict[str, Original] = field(default_factory=dict)
     guards: set[Guard] = field(default_factory=set)
     unread: dict[str, str] = field(default_factory=dict)
+    addresses: set[Address] = field(default_factory=set)
 
     def add(self, other: Originals) -> None:
         """Takes what another worker of xdist has seen. If both have shared a database, the smaller copy is
@@ -82,6 +99,7 @@ class Originals:
             self.databases[key] = min(self.databases.get(key, original), original, key=lambda it: it.size)
         self.guards |= other.guards
         self.unread |= other.unread
+        self.addresses |= other.addresses
 
     def settings_of(self, vendor: str) -> Settings | None:
         """Those of the largest database of this kind, because a suite may also connect to one from which it

@@ -67,7 +67,7 @@ BEGIN
     LOOP EXECUTE statement; END LOOP;
     RETURN 0;
 END $$"""
-"""Every new database inherits these from the template."""
+"""Every new database inherits these from its template."""
 _INSERT: Final = re.compile(r'INSERT INTO ((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
 _DROP: Final = re.compile(r'(?:DROP|ALTER) TABLE (?:IF EXISTS )?((?:"[^"]+"|[\w.])+)', re.IGNORECASE)
 _END_READERS: Final = """
@@ -125,10 +125,13 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
         settings = dict(self.settings.others) if self.settings else {}
         if self.settings:
             settings["default_transaction_isolation"] = self.settings.isolation
-        for database in (TEMPLATE, "postgres"):
-            with self._client(database) as client:
-                client.run(FUNCTIONS)
         with self._client() as client:
+            client.run("ALTER DATABASE template0 ALLOW_CONNECTIONS true")
+            for database in ("template0", TEMPLATE, "postgres"):
+                with self._client(database) as inside:
+                    inside.run(FUNCTIONS)
+            client.run("ALTER DATABASE template0 ALLOW_CONNECTIONS false")
+            client.run("SET password_encryption = md5")  # the only kind that the relay knows
             client.run(f"CREATE ROLE {TESTS_USER} SUPERUSER LOGIN PASSWORD {quoted(self.login.password)}")
             for name, value in settings.items():
                 try:
@@ -198,6 +201,12 @@ class PrivatePostgres(PrivateServer[PostgresContents]):
         with self._client() as client:
             if not client.texts(f"SELECT FROM pg_database WHERE datname = {quoted(name)}"):
                 client.run(f"CREATE DATABASE {identifier(name)}")
+
+    def create_role(self, name: str) -> None:
+        """Does nothing if it exists."""
+        with self._client() as client:
+            if not client.texts(f"SELECT FROM pg_roles WHERE rolname = {quoted(name)}"):
+                client.run(f"CREATE ROLE {identifier(name)}")
 
     def connect(self, dialect: Any, name: str, options: dict[str, Any], is_swapped: bool) -> Any:
         options = self._with_login(options)

@@ -109,12 +109,18 @@ def read_settings(ask: Ask) -> Settings:
     return Settings("PostgreSQL", version, isolation, collation, tuple(ask(_OTHER_SETTINGS)))
 
 
+def read_uptime_s(ask: Ask) -> float:
+    [[seconds]] = ask("SELECT extract(epoch FROM clock_timestamp() - pg_postmaster_start_time())::text")
+    return float(seconds)
+
+
 def read_parts(ask: Ask) -> Iterator[Part]:
     """Needs a connection of its own, on which it leaves a transaction open."""
     for statement in READING:
         ask(statement)
     for name, create in ask(_ROLES):
-        body = f"BEGIN {create}; EXCEPTION WHEN duplicate_object THEN NULL; END"
+        alter = create.replace("CREATE", "ALTER", 1)
+        body = f"BEGIN {create}; EXCEPTION WHEN duplicate_object THEN {alter}; END"
         yield Part(f"the role {name}", f"DO {quoted(body)}")
     rare = dict(ask(_RARE_OBJECTS))
     yield from (_object(name, create) for name, create in rare.items())

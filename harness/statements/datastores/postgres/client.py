@@ -114,14 +114,16 @@ class PostgresClient:
                 return answer
 
     def _authenticate(self, kind: int, salt: bytes) -> None:
-        password = self._login.password
-        if kind == _MD5:
-            inner = md5(f"{password}{self._login.user}".encode(), usedforsecurity=False).hexdigest()
-            password = f"md5{md5(inner.encode() + salt, usedforsecurity=False).hexdigest()}"
+        password = md5_response(self._login, salt) if kind == _MD5 else self._login.password
         if kind in (_MD5, _CLEARTEXT):
             self._socket.sendall(_message(b"p", f"{password}\0".encode()))
         elif kind != _OK:
             raise NotRestorable("PostgreSQL asks for another kind of login than md5")
+
+
+def md5_response(login: Login, salt: bytes) -> str:
+    inner = md5(f"{login.password}{login.user}".encode(), usedforsecurity=False).hexdigest()
+    return f"md5{md5(inner.encode() + salt, usedforsecurity=False).hexdigest()}"
 
 
 def quoted(text: str) -> str:
