@@ -66,7 +66,9 @@ def is_acting(path: str, discards_result: bool) -> bool:
     """Takes a name such as `stripe.Charge.create`."""
     owner, _, method = path.rpartition(".")
     of_owner, words = _words(owner), _words(method)
-    if not words or _is_among(words[:1], _REPEATABLE) or _is_among([*of_owner, words[-1]], _HARMLESS):
+    if not words or _is_among([*of_owner, words[-1]], _HARMLESS):
+        return False
+    if _is_among([words[0], words[0].removeprefix("a")], _REPEATABLE):  # `aclose` is the asynchronous `close`
         return False
     if _is_among(words[:1], _ACTING) or method == "apply_async":
         return True

@@ -36,6 +36,7 @@ def test_acting_mock_counts(tmp_path, line, mock, expected):
         ("validate_card(number)", "validate_card"),
         ("response.raise_for_status()", "post().raise_for_status"),
         ("time.sleep(1)", "sleep"),
+        ("await pool.aclose()", "create_pool().aclose"),
         ("token = create_token(user)", "create_token"),
     ],
 )
