@@ -20,7 +20,8 @@ from stormcellar.harness.simulator.inside.boundary import is_asking, refuse
 from stormcellar.harness.simulator.inside.endpoints import Endpoint
 from stormcellar.harness.simulator.inside.file_calls import file_calls, open_for_update
 from stormcellar.harness.simulator.inside.kernel import error, kernel
-from stormcellar.harness.simulator.inside.polling import open_files
+from stormcellar.harness.simulator.inside.polling import STANDARD, open_files
+from stormcellar.harness.simulator.inside.redirection import RawFile, drop_alias, dup2, is_alias
 from stormcellar.harness.simulator.inside.replicas import inheritance
 from stormcellar.harness.simulator.inside.scheduler import scheduler
 from stormcellar.harness.simulator.inside.sockets import Socket, socketpair
@@ -30,6 +31,7 @@ PIPE_BYTES = 1 << 16
 REAL_PIPE_BYTES = 1 << 20
 """The most that Linux usually allows."""
 _real_pipe, _real_open, _real_close, _real_closerange = os.pipe, io.open, os.close, os.closerange
+_real_get_inheritable, _real_set_inheritable = os.get_inheritable, os.set_inheritable
 
 
 @contextmanager
@@ -59,38 +61,6 @@ def _pipe_with(flags: int) -> tuple[int, int]:
         end.is_pipe, end.is_blocking = True, not flags & os.O_NONBLOCK
     reader._end.room, writer._end.room = 0, PIPE_BYTES
     return reader.detach(), writer.detach()
-
-
-class RawFile(io.RawIOBase):
-    """Takes the place of `io.FileIO` for a simulated descriptor."""
-
-    def __init__(self, fd: int, mode: str, closefd: bool) -> None:
-        self.name, self.mode, self._closes = fd, mode, closefd
-
-    def fileno(self) -> int:
-        return self.name
-
-    def readable(self) -> bool:
-        return "r" in self.mode
-
-    def writable(self) -> bool:
-        return "r" not in self.mode
-
-    def readinto(self, buffer: Any) -> int | None:
-        with _socket(self.name) as sock, suppress(BlockingIOError):
-            return sock.recv_into(buffer)
-        return None
-
-    def write(self, data: Any) -> int | None:
-        with suppress(BlockingIOError):
-            return _write(self.name, data)
-        return None
-
-    def close(self) -> None:
-        if not self.closed:
-            super().close()
-            if self._closes:
-                os.close(self.name)
 
 
 def _open(file: Any, *values: Any, **named: Any) -> Any:
@@ -162,14 +132,30 @@ def _close_real(fd: int) -> None:
     _real_close(fd)
 
 
+def _close(fd: int) -> None:
+    """A file keeps its own number for as long as it has aliases, although the program has closed that."""
+    file = open_files[fd]
+    if is_alias(fd):
+        drop_alias(fd)
+        with suppress(OSError):  # a new program may have been started without the real one
+            _real_close(fd)
+    elif isinstance(file, Endpoint) and file.aliases and file.references == len(file.aliases):
+        raise error(errno.EBADF)
+    else:
+        Socket(fileno=fd).close()
+
+
 def _close_range(low: int, high: int, /) -> None:
     link = -1 if kernel.link is None else kernel.link.fileno()
     for start, stop in ((low, min(high, link)), (max(low, link + 1), high)):
         if start < stop:
             _real_closerange(start, stop)
+    for fd in STANDARD:
+        if low <= fd < high:
+            drop_alias(fd)
     for file in inheritance():
         if low <= file.fd < high and isinstance(file, Endpoint) and file.is_open:
-            file.references = 1
+            file.references = 1 + len(file.aliases)
             os.close(file.fd)
 
 
@@ -204,11 +190,18 @@ def _control(fd: int, command: int, value: Any = 0) -> int:
         _set_blocking(fd, not value & os.O_NONBLOCK)
     if command == fcntl.F_GETFL:
         return os.O_RDWR | (0 if _get_blocking(fd) else os.O_NONBLOCK)
-    return fcntl.FD_CLOEXEC if command == fcntl.F_GETFD and not open_files[fd].is_inheritable else 0
+    return fcntl.FD_CLOEXEC if command == fcntl.F_GETFD and not _get_inheritable(fd) else 0
+
+
+def _get_inheritable(fd: int) -> bool:
+    return _real_get_inheritable(fd) if is_alias(fd) else open_files[fd].is_inheritable
 
 
 def _set_inheritable(fd: int, inheritable: bool) -> None:
-    open_files[fd].is_inheritable = bool(inheritable)
+    if is_alias(fd):
+        _real_set_inheritable(fd, inheritable)
+    else:
+        open_files[fd].is_inheritable = bool(inheritable)
 
 
 def _by_kind(real: Callable[..., Any], simulated: Callable[..., Any]) -> Callable[..., Any]:
@@ -247,19 +240,12 @@ def install() -> None:
     os.fstat = _by_kind(os.fstat, _status)
     os.writev = _by_kind(os.writev, lambda fd, buffers: _write(fd, b"".join(buffers)))
     os.set_inheritable = _by_kind(os.set_inheritable, _set_inheritable)
-    os.get_inheritable = _by_kind(os.get_inheritable, lambda fd: open_files[fd].is_inheritable)
+    os.get_inheritable = _by_kind(os.get_inheritable, _get_inheritable)
     fcntl.ioctl = _by_kind(fcntl.ioctl, _ioctl)
-    real_dup2 = os.dup2
-
-    def dup2(fd: int, fd2: int, inheritable: bool = True) -> int:
-        if fd in open_files or fd2 in open_files:
-            refuse("gives a socket or a pipe another descriptor")
-        return real_dup2(fd, fd2, inheritable)
-
     os.dup2 = dup2
     os.read = _by_kind(os.read, _read)
     os.write = _by_kind(os.write, _write)
-    os.close = _by_kind(_close_real, lambda fd: Socket(fileno=fd).close())
+    os.close = _by_kind(_close_real, _close)
     os.closerange = _close_range
     os.readv = _by_kind(os.readv, _read_into)
     os.dup = _by_kind(os.dup, _duplicate)

@@ -18,9 +18,9 @@ from typing import Any
 from stormcellar.harness.core.interfaces.way_out import WAY_OUT
 from stormcellar.harness.simulator.inside import sockets, spawning
 from stormcellar.harness.simulator.inside.boundary import refuse
-from stormcellar.harness.simulator.inside.descriptors import RawFile
 from stormcellar.harness.simulator.inside.gevent_loop import Loop
 from stormcellar.harness.simulator.inside.polling import open_files
+from stormcellar.harness.simulator.inside.redirection import RawFile
 from stormcellar.harness.simulator.inside.tls import SecureSocket
 from stormcellar.harness.statements.drivers.imports import after_import
 
@@ -100,7 +100,8 @@ class Tls:
 
 class OsBeforeExec:
     """The module `os` for gevent's `subprocess`, which forks and then gives the pipes the standard
-    descriptors. That cannot be done to a running simulated process, but to the program that follows it."""
+    descriptors. We only do that to the program that follows, because `redirection.py` cannot replace a pipe
+    with which the caller itself was started."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(os, name)

@@ -19,6 +19,7 @@ IN, PRIORITY, OUT, ERR, HUP, INVALID, READ_HUP = 0x1, 0x2, 0x4, 0x8, 0x10, 0x20,
 ONE_SHOT, EDGE = 1 << 30, 1 << 31
 FIRST_FD = 1 << 20
 """Simulated descriptors begin here, where there are no real ones."""
+STANDARD = (0, 1, 2)
 
 open_files: dict[int, Pollable] = {}
 """The simulated descriptors."""
@@ -50,6 +51,11 @@ class Pollable:
         """Whether a thread may be waiting for this file."""
         return bool(self.pollers or self._waiting)
 
+    @property
+    def aliases(self) -> list[int]:
+        """The standard descriptors that stand for this file, beside `fd` (`redirection.py`)."""
+        return [fd for fd in STANDARD if fd != self.fd and open_files.get(fd) is self]
+
     def changed(self) -> None:
         """Wakes the threads that wait for this file."""
         for poller, fd in self.pollers:
@@ -66,7 +72,7 @@ class Pollable:
         """Closes the file."""
         for poller, fd in list(self.pollers):
             poller.drop(fd)
-        for fd in (self.fd, 0, 1, 2):  # a child's standard streams may be one pipe
+        for fd in (self.fd, *self.aliases):
             if open_files.get(fd) is self:
                 del open_files[fd]
         self.changed()
@@ -95,7 +101,7 @@ class Watch:
     def drop(self, fd: int) -> None:
         del self._wanted[fd]
         self._candidates.pop(fd, None)
-        if fd in open_files:
+        if fd in open_files and (self, fd) in open_files[fd].pollers:
             del open_files[fd].pollers[self, fd]
         elif fd < FIRST_FD:
             self._real.unregister(fd)

@@ -81,7 +81,8 @@ _watched: list[Key] = []
 
 def inheritance() -> list[Shareable]:
     """Everything that this process has open."""
-    return [file for file in open_files.values() if isinstance(file, Shareable) and not file.is_queued]
+    files = dict.fromkeys(open_files.values())  # a file may have several descriptors
+    return [file for file in files if isinstance(file, Shareable) and not file.is_queued]
 
 
 def share(files: list[Shareable], pid: int) -> None:

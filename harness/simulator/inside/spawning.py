@@ -24,11 +24,10 @@ from typing import Any, NoReturn
 from stormcellar.harness.simulator.inside import children, program, replicas, semaphores, sockets
 from stormcellar.harness.simulator.inside.boundary import by_caller, is_asking, refuse
 from stormcellar.harness.simulator.inside.kernel import error, kernel, real_exit
-from stormcellar.harness.simulator.inside.polling import FIRST_FD, Pollable, open_files
+from stormcellar.harness.simulator.inside.polling import FIRST_FD, STANDARD, Pollable, open_files
 from stormcellar.harness.simulator.protocol import actions
 from stormcellar.harness.simulator.protocol.order import STAND_IN, Inheritance
 
-STANDARD = (0, 1, 2)
 _real_fork_exec, real_spawn = _posixsubprocess.fork_exec, os.posix_spawn
 _real_close, _real_dup2, _real_fcntl = os.close, os.dup2, fcntl.fcntl
 

@@ -8,6 +8,7 @@ They follow the rules of `like_linux.py`. Each file stands alone, because it run
 import asyncio
 import ctypes.util
 import errno
+import fcntl
 import multiprocessing
 import os
 import random
@@ -269,6 +270,70 @@ def inherited_datagrams():
         sock.sendto(data, sock.getsockname())
     status(child(lambda: show(lambda: sock.recv(9))))
     show(lambda: sock.recv(9))
+
+
+def redirected(*steps):
+    """Prints what a child writes while it takes these steps, each of which gets the end of its pipe."""
+    reader, writer = os.pipe()
+    each = [lambda step=step: show(lambda: step(writer)) for step in steps]
+    pid = child(lambda: os.close(reader), lambda: os.dup2(writer, 1), *each)
+    os.close(writer)
+    show(lambda: read_all(reader), lambda: status(pid), lambda: os.close(reader))
+
+
+@same
+def output_into_a_pipe():
+    redirected(
+        lambda _: os.dup2(1, 2),
+        lambda _: (print("error", file=sys.stderr, flush=True), os.write(2, b"raw\n")),
+        lambda writer: (os.get_inheritable(writer), os.get_inheritable(1), fcntl.fcntl(2, fcntl.F_GETFD)),
+        os.close,
+        os.close,
+        lambda _: (os.set_blocking(1, False), os.get_blocking(2)),
+        lambda _: (os.close(2), os.dup2(1, 1)),
+        lambda _: os.write(2, b"closed"),
+        lambda _: (os.dup2(1, 2, inheritable=False), os.get_inheritable(2), os.write(2, b"again\n")),
+    )
+    redirected(lambda writer: os.closerange(writer, writer + 1), os.close)
+
+
+@same
+def programs_inherit_a_redirection():
+    redirected(
+        lambda _: subprocess.call(python("print('Python')")),
+        lambda _: subprocess.call(["echo", "C"]),
+        lambda _: os.execv(sys.executable, python("print('exec')")),
+    )
+
+
+@same
+def end_of_a_redirection():
+    """The pipe ends with its last descriptor, and the program's streams follow each change."""
+    (reader, writer), saved = os.pipe(), os.dup(1)
+    os.dup2(writer, 1)
+    os.close(writer)
+    print("first", flush=True)
+    with open(1, "w", closefd=False) as later:
+        print("second", file=later, flush=True)
+        os.dup2(saved, 1)
+        print("third", file=later)
+    show(lambda: read_all(reader))
+    reader, writer = os.pipe()
+    with open(2, "w") as earlier:
+        os.dup2(writer, 2)
+        os.close(writer)
+        earlier.write("closing")
+    show(lambda: read_all(reader))
+
+
+@same
+def input_from_a_pipe():
+    reader, writer = os.pipe()
+    steps = lambda: os.close(writer), lambda: os.dup2(reader, 0), lambda: os.close(reader)
+    pid = child(*steps, lambda: show(sys.stdin.readline, sys.stdin.read, lambda: os.read(0, 1)))
+    os.write(writer, b"one\ntwo\nthree")
+    os.close(writer)
+    show(lambda: status(pid))
 
 
 # multiprocessing -------------------------------------------------------------------------------------
