@@ -20,6 +20,7 @@ from stormcellar.checkers.serial.judge import judge
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.definitions.journey.names import Name, as_line, comparable
 from stormcellar.harness.definitions.journey.survey import Survey
+from stormcellar.harness.statements.datastores.files.names import COMPARED, purpose_of
 
 NAME: Final = "journey"
 PROBE: Final = "overlap-probe"
@@ -187,8 +188,22 @@ def _gap(survey: Survey) -> str:
         first = f"beginning with {requests[0].status} for {requests[0].title}"
         return f"every request of the journey failed, {first}"
     if not any(request.writes for request in requests):
-        return (
-            "the journey changed nothing in the databases that are compared; check that the application uses "
-            "the run's database, and not a database of its own or a file outside of {data}"
-        )
+        return _why_nothing_changed(survey)
     return ""
+
+
+def _why_nothing_changed(survey: Survey) -> str:
+    """Names a file that is not compared, if the journey has changed one. A lock is the least likely to be
+    what the user wanted to test."""
+    reason = "the journey changed nothing in the databases that are compared"
+    check = "check that the application uses the run's database, and not a database of its own"
+    names = [write.name for write in survey.files if write.fate == "uncompared"]
+    if not names:
+        return f"{reason}; {check} or a file outside of {{data}}"
+    name = min(names, key=lambda name: purpose_of(name) in ("lock", "temporary"))
+    if (purpose := purpose_of(name)) in COMPARED:
+        return f"{reason}, and you ignore {name}, which it did change; remove it from `ignore`, or {check}"
+    return (
+        f"{reason}; it changed {name}, but we take that for a {purpose} file because of its path; to have "
+        f"such files compared, rename them or their folder, as in {{data}}/store; otherwise {check}"
+    )

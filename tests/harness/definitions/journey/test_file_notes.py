@@ -1,11 +1,20 @@
 """What a journey learns about the files of its requests."""
 
+import msgspec
 import pytest
 
+from stormcellar.checkers.history import Op
 from stormcellar.checkers.serial.changes import SESSION_FILES, Change
 from stormcellar.harness.definitions.database.node import Node
-from stormcellar.harness.definitions.journey.files import FileSettings, JourneyFiles, logs_among_files
+from stormcellar.harness.definitions.journey.checker import LikeOneAtATime
+from stormcellar.harness.definitions.journey.files import (
+    FileSettings,
+    FileWrite,
+    JourneyFiles,
+    logs_among_files,
+)
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
+from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey
 
 ID = "k3" * 10
 
@@ -56,6 +65,27 @@ def test_file_behind_link_is_named(link, target, data, files, tmp_path):
     (tmp_path / "mine/one").write_text("changed")
     files.after_request(1)
     assert [write.fate for write in files.writes([], [])] == ["elsewhere"]
+
+
+@pytest.mark.parametrize(
+    ("names", "words"),
+    [
+        (["{data}/a.lock", "{data}/cache/a"], "{data}/cache/a, but we take that for a cache file"),
+        (["{data}/thumbnails/a.png"], "you ignore {data}/thumbnails/a.png"),
+        ([], "outside of {data}"),
+    ],
+)
+def test_vacuous_journey_names_its_file(names, words):
+    requests = [RequestSummary("POST /", 200, writes=False, repeats=True)]
+    survey = Survey(requests, 0.0, False, [], [], files=[FileWrite(1, name, "uncompared") for name in names])
+    history = [
+        Op(index=0, process=0, type="invoke", f="survey"),
+        Op(index=1, process=0, type="ok", f="survey", value={"result": msgspec.to_builtins(survey)}),
+    ]
+    verdict = LikeOneAtATime(strict=False).check(history)
+    assert verdict.status.value == "vacuous"
+    assert words in verdict.summary
+    assert ("outside of {data}" in verdict.summary) == (not names)
 
 
 def test_log_is_never_read():
