@@ -69,7 +69,7 @@ class KeptProcesses(ScriptedCluster):
             workload.save()
             with suppress(NotRestorable):
                 states = self.database.states([place.own for place in self._places.values()])
-                self._saved = await trio.to_thread.run_sync(Saved, states)
+                self._saved = await trio.to_thread.run_sync(Saved, states, workload.held_locks)
                 self._tap.steps.catalogs = self._saved.catalogs
         self._tap.begin_run()
         return AttributedClients(self, self._workload, self._tap)

@@ -103,6 +103,10 @@ class Workload(ABC):
         """Raises ValueError if it needs a value that is not among the system's `scenario_values`."""
         return
 
+    def held_locks(self, server: str) -> Collection[str]:
+        """The keys of a server that a restore must not remove at present. It blocks, as `steer` does."""
+        return ()
+
     async def set_up(self, on_client: OnClient) -> None:
         """Prepares the started system and the clients, before the first operation and the first fault. It is
         called in the process of the clients. Raises `ClusterError`."""

@@ -14,6 +14,7 @@ from stormcellar.harness.core.interleaving.gate import Clock
 from stormcellar.harness.statements.commits import committed_tables, logs_among, logs_of_deliveries
 from stormcellar.harness.statements.deadlines import delays_s, leases_s
 from stormcellar.harness.statements.fences import tokens_in
+from stormcellar.harness.statements.idle_locks import IdleLocks
 from stormcellar.harness.statements.step import Step
 from stormcellar.harness.statements.traces.recorder import CLIENTS
 
@@ -22,6 +23,8 @@ WAITED_NS: Final = 20_000_000
 REPEATED_MAX_NS: Final = 1_100_000_000
 """This wait changes even a duration in whole seconds, and a longer one would only cause timeouts."""
 OF_JOBS_MAX: Final = 5_000
+IDLE_NS: Final = 2_500_000_000
+"""Workers count as idle this long after the last request, unless a try may have delayed their jobs."""
 
 
 class Traffic:
@@ -47,7 +50,8 @@ class Traffic:
         """One statement of each shape that the application has sent."""
         self._files_read: set[str] = set()
         self._tokens: set[tuple[str, str]] = set()
-        self._is_trying = self._holds_threads = False
+        self._idle_locks = IdleLocks()
+        self._is_trying = self._has_tried = self._holds_threads = False
         self._request: Step | None = None
         self._waits: dict[str, int] = {}
         self._repeated: dict[str, int] = {}
@@ -56,6 +60,7 @@ class Traffic:
 
     def holds(self, steps: Sequence[Step], release: Callable[[], None]) -> bool:
         """Takes the steps of one write. If it returns True, the write must wait until `release` is called."""
+        self._note_locks(steps)
         if not self._stores or not steps:
             return False
         if steps[0].sender == CLIENTS:
@@ -126,6 +131,7 @@ class Traffic:
 
     def begin_try(self) -> None:
         self._of_try, self._of_jobs, self._of_workers, self._is_trying = [], [], {}, True
+        self._has_tried = True
 
     def is_holding(self) -> bool:
         """Whether a step of the try is being kept from its receiver."""
@@ -165,6 +171,10 @@ class Traffic:
         """The tables to which the application has only appended so far."""
         return logs_among(self._kinds.values())
 
+    def held_locks(self, server: str) -> list[str]:
+        """The keys of the short locks that workers hold at present, and that they also take when idle."""
+        return self._idle_locks.held(self._workers, server, self._clock.now)
+
     def files_read(self) -> tuple[str, ...]:
         """The tables of the files that the application was seen to read."""
         return tuple(sorted(self._files_read))
@@ -199,6 +209,12 @@ class Traffic:
         if not self._holds_threads or (request := self._request) is None:
             return False
         return request.answered_ns is not None or request.operation != step.operation
+
+    def _note_locks(self, steps: Sequence[Step]) -> None:
+        """Begins before `watch`, because a slow timer may only fire at the start and once more."""
+        is_quiet = self._request is None or self._clock.now - self._request.sent_ns > IDLE_NS
+        for step in steps:
+            self._idle_locks.note(step, is_idle=is_quiet and not self._has_tried and step.operation is None)
 
     def _note_statements(self, steps: Sequence[Step]) -> None:
         for step in steps:

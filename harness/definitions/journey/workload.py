@@ -53,7 +53,7 @@ from stormcellar.harness.definitions.journey.survey import WATCH_S, surveyed
 from stormcellar.harness.definitions.journey.transports import TIMEOUT_S, SocketTransport
 from stormcellar.harness.definitions.scenario.set_up import UnusableStep, run_function
 from stormcellar.harness.definitions.scenario.workload import ScenarioWorkload
-from stormcellar.harness.statements.datastores.base import HasPartitions, State
+from stormcellar.harness.statements.datastores.base import HasPartitions, State, overlook_locks
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -136,6 +136,7 @@ class JourneyWorkload(Workload):
         found = {name: server.state(values[parameter_name(name)]) for name, server in parts.servers.items()}
         states = {name: state for name, state in found.items() if state is not None}
         databases = tuple(states)
+        overlook_locks(states, self.held_locks)
         states |= {name: values[parameter_name(name)] for name in (*parts.mails, *parts.calls)}
         compared = (*parts.compared, *parts.mails, *parts.calls)
         stage = Stage(SocketTransport(node), states, compared, node.is_simulated, parts.workers, self.steer)
@@ -190,6 +191,11 @@ class JourneyWorkload(Workload):
 
     def horizon_s(self, is_simulated: bool) -> float:
         return self.journey.options.settle_s or HORIZON_S[bool(self.parts.workers), is_simulated]
+
+    def held_locks(self, server: str) -> Collection[str]:
+        if not self.parts.workers:
+            return ()
+        return self.steer(Traffic.held_locks, server) or ()
 
     def save(self) -> None:
         if self._rules:

@@ -121,7 +121,8 @@ class Clients:
         """Notes the contents of the databases, and what the set-up has left in the workload. Raises
         `NotRestorable`."""
         self._workload.save()
-        self._saved = await trio.to_thread.run_sync(Saved, self._running.database.states(self._running.nodes))
+        states = self._running.database.states(self._running.nodes)
+        self._saved = await trio.to_thread.run_sync(Saved, states, self._workload.held_locks)
         return self._saved.catalogs
 
     async def restore(self) -> None:

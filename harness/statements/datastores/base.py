@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from enum import Flag, auto
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple, Protocol, TypeVar, runtime_checkable
 
 from stormcellar.checkers.serial.changes import Change
@@ -57,6 +57,10 @@ class Role(Flag):
     """It returns the whole value of a key."""
     SETS = auto()
     """It replaces the whole value of a key."""
+    LOCKS = auto()
+    """It sets a key unless that exists."""
+    UNLOCKS = auto()
+    """It may remove a key."""
 
 
 class DataStore(ABC):
@@ -154,11 +158,29 @@ class HasRows(Protocol):
         """Takes one of the names in `columns`. Of a large table, it may only return the newer rows."""
 
 
-class Saved:
-    """Reads the `states`, which are named after their nodes. The constructor and `restore` block, and raise
-    `NotRestorable`."""
+@runtime_checkable
+class HasLocks(Protocol):
+    """A `State` in which programs keep locks as keys."""
 
-    def __init__(self, states: Mapping[str, State[Any]]) -> None:
+    def overlook(self, held: Callable[[], Collection[str]]) -> None:
+        """From now on, the keys that `held` names at the time are neither read nor removed."""
+
+
+def overlook_locks(states: Mapping[str, State[Any]], held: Callable[[str], Collection[str]]) -> None:
+    """`held` takes the name of a state."""
+    for name, state in states.items():
+        if isinstance(state, HasLocks):
+            state.overlook(partial(held, name))
+
+
+class Saved:
+    """Reads the `states`, which are named after their nodes, without their `held_locks`. The constructor and
+    `restore` block, and raise `NotRestorable`."""
+
+    def __init__(
+        self, states: Mapping[str, State[Any]], held_locks: Callable[[str], Collection[str]] = lambda _: ()
+    ) -> None:
+        overlook_locks(states, held_locks)
         self._states = states
         self.contents = {name: state.read() for name, state in states.items()}
         self.catalogs = {

@@ -68,6 +68,17 @@ def poll():
             db.execute("DELETE FROM jobs WHERE name = %s", job)
 
 
+def work_with_lock():
+    """Takes a lock for each poll, and exits if somebody else has removed it."""
+    import redis
+
+    server = redis.from_url(REDIS)
+    while True:
+        with server.lock("poll"):
+            time.sleep(float(os.environ["POLL_S"]))
+            poll()
+
+
 if QUEUE == "celery":
     import celery
 
@@ -130,6 +141,8 @@ if __name__ == "__main__":
     if sys.argv[1] == "migrate":
         with transaction() as db:
             db.execute(TABLES)
+    elif sys.argv[1] == "work" and REDIS:
+        work_with_lock()
     elif sys.argv[1] == "work":
         while True:
             poll()

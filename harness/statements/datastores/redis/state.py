@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 import socket
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from io import BufferedRWPair
 from typing import Any, Final, NamedTuple
@@ -64,8 +64,8 @@ RedisContents = Mapping[tuple[int, bytes], Value]
 
 
 class RedisState:
-    """Implements `State`. The keys with one pattern are the rows of a table, such as `cache:cart:?` if the
-    `node` is called `cache`."""
+    """Implements `State` and `HasLocks`. The keys with one pattern are the rows of a table, such as
+    `cache:cart:?` if the `node` is called `cache`."""
 
     def __init__(self, host: str, port: int, node: str = "redis") -> None:
         self._address = host, port
@@ -74,6 +74,10 @@ class RedisState:
         self._stamp = b""
         self._read_ms = 0
         self._contents: RedisContents = {}
+        self._held_locks: Callable[[], Collection[str]] = tuple
+
+    def overlook(self, held: Callable[[], Collection[str]]) -> None:
+        self._held_locks = held
 
     def read(self) -> RedisContents:
         [(stamp, now_ms, found)] = self._run([(b"EVAL", _ALL_KEYS, 0, self._stamp)])
@@ -84,7 +88,10 @@ class RedisState:
                 for db, key, dump, ttl_ms, kind, value in sorted(found)
                 if ttl_ms != 0  # it expires in this very millisecond
             }
-        return _aged(self._contents, now_ms - self._read_ms)
+        contents = _aged(self._contents, now_ms - self._read_ms)
+        if contents and (held := {key.encode() for key in self._held_locks()}):
+            return {(db, key): value for (db, key), value in contents.items() if key not in held}
+        return contents
 
     def changes(self, before: RedisContents, after: RedisContents) -> list[Change]:
         found = []

@@ -39,11 +39,11 @@ def only_order(node):
     post(node, "/order/lamp")
 
 
-def search(queue, bug, walk=order_and_cancel, workers=1, poll_s=1, job_s=0, **options):
+def search(queue, bug, walk=order_and_cancel, workers=1, poll_s=1, job_s=0, has_lock=False, **options):
     nodes = {"app": [sys.executable, "dispatch.py", "{host}", "{port}"], "db": Postgres()}
     nodes |= {f"worker{number}": [sys.executable, *WORKERS[queue]] for number in range(workers)}
     env = {"DB": "{db_url}", "QUEUE": queue, "BUG": bug, "POLL_S": str(poll_s), "JOB_S": str(job_s)}
-    if queue not in ("table", "thread"):
+    if has_lock or queue not in ("table", "thread"):
         nodes["queue"], env["REDIS"] = Redis(), "{queue_url}"
     prepare = {"app": [sys.executable, "dispatch.py", "migrate"]}
     service = Service(nodes, env=env, prepare=prepare, cwd=Path(programs.__file__).parent)
@@ -84,6 +84,16 @@ def test_two_workers_share_a_job(bug):
     assert result.valid if bug == "none" else result.cause.kinds == ("race: extra row in parcels",), (
         result.text
     )
+
+
+@pytest.mark.parametrize(
+    ("bug", "status"), [pytest.param("unlocked", "invalid", marks=IN_A_TABLE), ("none", "valid")]
+)
+def test_idle_worker_keeps_its_lock(bug, status):
+    walk = journey(settle=5)((only_order if bug == "none" else order_and_cancel).function)
+    result = search("table", bug, walk, poll_s=0.7, has_lock=True, skip_aims=["steps", "twins"])
+    assert result.status == status, result.text
+    assert "LockNotOwnedError" not in result.text
 
 
 @pytest.mark.parametrize("bug", ["lost", "none"])
