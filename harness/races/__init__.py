@@ -33,6 +33,7 @@ call_tracer notices there where a direct call begins and ends
 likeness    compares that database with the tests' own, and says how they differ
 several_databases   lets the search treat the databases of an application as one
 setups      finds rows on which both requests of a pair work
+patience    decides when a replay is so slow that its pair has to wait
 moves       gives one of them the other's ids, wherever its request has its own
 derived     adds the setups that no test has: at a limit, with a mirror image, and with another actor
 lost_writes tells whether a replay does all the work of its original

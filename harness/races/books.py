@@ -94,6 +94,12 @@ def books_of(result: SuiteResult) -> Books:
     return Books(_writes(result))
 
 
+def awaits_first_write(result: SuiteResult) -> bool:
+    """Whether no write has been searched, although further tries would search one."""
+    books = books_of(result)
+    return not books.count("searched") and any(write.reason == LEFT.reason for write in books.writes)
+
+
 def _writes(result: SuiteResult) -> Iterator[Write]:
     alone = {
         pair.first.id: result.results[pair.digest]

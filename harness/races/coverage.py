@@ -15,6 +15,7 @@ from stormcellar.harness.races.books import OUTSIDE_THE_PAIRS, books_of
 from stormcellar.harness.races.code import unwatched_libraries
 from stormcellar.harness.races.options import FOLDER
 from stormcellar.harness.races.pairs import COPIES_MAX
+from stormcellar.harness.races.patience import SLOW_MIN_S
 from stormcellar.harness.races.replay.databases.choice import KINDS
 from stormcellar.harness.races.replay.redis_hook import KEYS
 from stormcellar.harness.races.results import Fate
@@ -56,7 +57,7 @@ class Coverage:
     def lines(self, is_whole: bool = False) -> list[str]:
         result, suite = self._result, self._result.suite
         lines = [*self._covered(), *self._left(), *self._not_compared(is_whole)] if result.tries else []
-        lines += self._single_run(is_whole)
+        lines += [*self._slow(is_whole), *self._single_run(is_whole)]
         gaps = result.gaps
         routes = list(gaps)
         shown = routes if is_whole else routes[:GAPS_MAX]
@@ -90,6 +91,12 @@ class Coverage:
                 f"Too little was searched for this run to pass: it could not handle {blocked.number:,} of "
                 f"the {counted(blocked.reached, blocked.noun)} that it reached. Remove the reasons above, "
                 "or only select the tests that can be searched."
+            )
+        elif result.ends_before_any_write and not result.failing:
+            lines.append(
+                "Too little was searched for this run to pass: the time of --races-time ran out before a "
+                "single write was searched. Allow more time, run the command again to continue, or leave "
+                "out slow tests."
             )
         return [*lines, self.books.summary()] if self.books.writes else lines
 
@@ -201,6 +208,14 @@ class Coverage:
         else:
             why = "This command has reached its limit for repetitions and unlikely tries"
         yield f"Left: {' and '.join(amounts)}. {why}. The next command continues there."
+
+    def _slow(self, is_whole: bool) -> Iterator[str]:
+        if names := [f"{operation.route} (from {id.test})" for id, operation in self._result.slow.items()]:
+            yield (
+                f"Put last: {some_of(names, len(names) if is_whole else GAPS_MAX)}, because a replay took "
+                f"more than {SLOW_MIN_S:g} s. If it waits for a server, mock that server for the whole test, "
+                "or leave out the test."
+            )
 
     def _single_run(self, is_whole: bool) -> Iterator[str]:
         """A test that has failed may not have sent all of its requests."""

@@ -36,7 +36,8 @@ def first_pass(
     result: SuiteResult, recency: Callable[[Pair], int], copies: Set[RequestId] = frozenset()
 ) -> list[Visit]:
     """The distinct requests come first, and their batches also get the other pairs among them, for the time
-    that is left of their share. If a batch already has `copies`, it is the first one."""
+    that is left of their share. If a batch already has `copies`, it is the first one. Of equally urgent
+    pairs, requests come before direct calls, because they are more likely to overlap in production."""
 
     def is_owed(pair: Pair) -> bool:
         own = result.results.get(pair.digest)
@@ -44,7 +45,8 @@ def first_pass(
 
     def urgency(pair: Pair) -> tuple[int, ...]:
         first = pair.first
-        return recency(pair), not pair.has_refusal, first.id not in leaders, not first.reads & first.writes
+        promise = not pair.has_refusal, first.id not in leaders, not first.reads & first.writes
+        return recency(pair), *promise, first.id.is_call
 
     waiting, leaders = result.waiting, _leaders(result.suite)
     ready = [pair for pair in waiting if _is_among(pair, copies)]

@@ -180,7 +180,9 @@ class Output:
             yield f"{ACCEPTED} accepts {counted(accepted, 'finding')} of this search."
         if self.causes:
             yield "To accept these races, so that only new ones fail, run this command with --races-accept."
-        elif result.tries and not (accepted or result.doubts or result.unchecked):
+        elif result.tries and not (
+            accepted or result.doubts or result.unchecked or result.ends_before_any_write
+        ):
             race = "other race" if any(found.kind == "helper" for found in result.new) else "race"
             where = " in the part that was searched" if self._coverage.is_partial else ""
             yield f"No {race} was found{where}."

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from stormcellar.checkers.serial.findings import Harm
 from stormcellar.harness.definitions.journey.derivation.deriver import Derived
 from stormcellar.harness.races.code import digest_of
+from stormcellar.harness.races.operations import RequestId
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.redis_hook import KEYS
 from stormcellar.harness.races.results import Assignment, Novelty, PairResult, Symptom
@@ -186,6 +187,8 @@ class Ranking:
         self.failing = set(assignment.failing)
         """The origins of the findings that fail the command."""
         self.fails = bool(assignment.failing)
+        self.slow: set[RequestId] = set()
+        """The operations of which this batch has broken off a replay."""
         self._is_timed = assignment.is_timed
         self._tried = Counter(assignment.tried)
         self._postponed = set(assignment.postponed)

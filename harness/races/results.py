@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from stormcellar.checkers.serial.findings import Harm
 from stormcellar.harness.definitions.journey.names import Name
 from stormcellar.harness.one_run.report.explanation.value import Explanation
-from stormcellar.harness.races.operations import RequestId, Suite
+from stormcellar.harness.races.operations import Operation, RequestId, Suite
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.databases.choice import Basis
 from stormcellar.harness.races.replay.databases.originals import Originals
@@ -30,6 +30,8 @@ OF_EARLIER_FINDING: Final = -2
 CHANGED: Final = -1
 """The recencies of the pairs that come before all others. Any other one is the number of the command that
 last searched a pair."""
+UNPLANNED: Final = "unplanned"
+"""Is left of a pair whose first step was broken off, in the place of its tries."""
 CONTINUE: Final = b"continue\n"
 PROVE: Final = b"prove\n"
 """A batch waits for one of these after each of its messages."""
@@ -231,12 +233,13 @@ class PairResult(Struct):
 class Report(Struct, frozen=True, tag=True):
     """A batch has taken a step for one pair. `following` is the novelty of its next step, if it has one, and
     it has so far `repeated` this many replays. `code` has the units of each operation that has run new
-    ones."""
+    ones. If the pair was put last, `slow` is the operation whose replay took too long."""
 
     result: PairResult
     following: Novelty | None
     repeated: int = 0
     code: dict[str, set[str]] = {}
+    slow: Operation | None = None
 
 
 class Assignment(Struct, frozen=True, tag=True):

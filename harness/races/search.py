@@ -22,6 +22,7 @@ from stormcellar.harness.core.records.atomic_write import ArtifactsError
 from stormcellar.harness.definitions.journey.names import accepted_names, comparable
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
 from stormcellar.harness.races.batch_process import BatchProcess, why_no_sandbox
+from stormcellar.harness.races.books import awaits_first_write
 from stormcellar.harness.races.callers import with_callers
 from stormcellar.harness.races.first_pass import first_pass
 from stormcellar.harness.races.kept_database import KeptDatabase
@@ -112,6 +113,7 @@ def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None
                 result.ends_as_accepted = True
             elif result.waiting:
                 _search(result, recency, set_up)
+                result.ends_before_any_write = result.is_out_of_time and awaits_first_write(result)
                 result.ends_as_accepted = options.accepts and not result.is_out_of_time
         except KeyboardInterrupt:
             result.was_interrupted = True

@@ -7,6 +7,7 @@ the two can meet in production.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
@@ -27,13 +28,14 @@ from stormcellar.harness.races.lost_writes import lost_tables, tables_among, tab
 from stormcellar.harness.races.moves import moved_requests, moved_to_each_row
 from stormcellar.harness.races.operations import Operation, RequestId
 from stormcellar.harness.races.pairs import Pair
+from stormcellar.harness.races.patience import Patience, Slow
 from stormcellar.harness.races.replay.databases.base import (
     Mixing,
 )
 from stormcellar.harness.races.replay.messages import Capture, Site
 from stormcellar.harness.races.replay.private_redis import Keys, is_expiring, is_of_redis
 from stormcellar.harness.races.replay.redis_hook import KEYS, REDIS
-from stormcellar.harness.races.replay.replays import Execution, Replay, Replays
+from stormcellar.harness.races.replay.replays import PATIENCE_S, Execution, Overdue, Replay, Replays
 from stormcellar.harness.races.replay.side_effects import Effects
 from stormcellar.harness.races.several_databases import Parts, ReplayDatabases
 from stormcellar.harness.search.aim.observations import Observation, Pace, Seen, with_commits
@@ -153,13 +155,14 @@ class PairSetup(NamedTuple):
 
 class Setups:
     """Observes requests by themselves, and finds the rows for each pair. `code` has the units that each
-    request has run. The methods raise `NotReplayable`, `NotRestorable` and `Stuck`."""
+    request has run. The methods raise `NotReplayable`, `NotRestorable`, `Slow` and `Stuck`."""
 
     def __init__(
         self, site: Site, captures: Mapping[RequestId, Capture], missing: Mapping[RequestId, str]
     ) -> None:
         self._database = ReplayDatabases(site, captures)
         self.replays = Replays(site, is_own_file)
+        self.patience = Patience()
         self.states: dict[str, State[Any]] = {
             "db": self._database.state(),
             "effects": self.replays.effects,
@@ -189,7 +192,11 @@ class Setups:
         """The setup for a request with itself, on the rows of its own test."""
         if operation.id not in self._at_home and operation.id not in self._missing:
             self._missing[operation.id] = "its first replay could not be completed"
-            self._missing[operation.id] = self._rehearse(operation)
+            try:
+                self._missing[operation.id] = self._rehearse(operation)
+            except Slow:
+                del self._missing[operation.id]
+                raise
         if operation.id not in self._at_home:
             raise NotReplayable(operation.route, self._missing[operation.id])
         return self._at_home[operation.id]
@@ -432,9 +439,7 @@ class Setups:
     def run_solo(self, operation: Operation, replay: Replay, contents: Contents) -> SoloRun:
         for name, state in self.states.items():
             state.restore(contents[name])
-        execution = self.replays.observe(
-            replay, lists_code=operation.id not in self.code or not operation.writes
-        )
+        execution = self._observe(operation, replay)
         assert execution.ended is not None
         own = [unit_of(file, function) for file, function in execution.ended.code if is_own_file(file)]
         self.code.setdefault(operation.id, set()).update(own)
@@ -447,6 +452,19 @@ class Setups:
                 changes += state.changes(contents[name], left[name])
         solo = SoloRun(operation, execution, [change for change in changes if change.table != SESSIONS], left)
         return solo.without_expiring_keys() if solo.changes_rows else solo
+
+    def _observe(self, operation: Operation, replay: Replay) -> Execution:
+        lists_code = operation.id not in self.code or not operation.writes
+        limit_s, began_s = self.patience.limit_s, time.monotonic()
+        try:
+            return self.replays.observe(replay, lists_code, limit_s)
+        except Overdue:
+            if limit_s >= PATIENCE_S:
+                raise
+            self.replays.abandon()
+            raise Slow(operation) from None
+        finally:
+            self.patience.note(time.monotonic() - began_s)
 
 
 def _as_compared(setup: PairSetup) -> PairSetup:

@@ -11,12 +11,15 @@ from stormcellar.harness.races.causes import Played
 from stormcellar.harness.races.code import is_own_file, unit_of
 from stormcellar.harness.races.derived import derived_setups
 from stormcellar.harness.races.first_pass import has_first_tries
+from stormcellar.harness.races.operations import Operation
 from stormcellar.harness.races.pairs import Pair, key_of
+from stormcellar.harness.races.patience import Slow
 from stormcellar.harness.races.proofs import NotJudged, Prover
 from stormcellar.harness.races.ranking import Promise, Ranking, Try, derived_tries, promise_of, tries_of
 from stormcellar.harness.races.replay.replays import Stuck
 from stormcellar.harness.races.results import (
     OF_EARLIER_FINDING,
+    UNPLANNED,
     Assignment,
     Finding,
     Message,
@@ -69,7 +72,7 @@ class BatchSearch:
                 self._queue.add(search)
             following = self._queue.first()
             novelty = following.novelty() if following else None
-            yield Report(search.result, novelty, repeated, self._new_code(search.pair))
+            yield Report(search.result, novelty, repeated, self._new_code(search.pair), search.slow)
 
     def _new_code(self, pair: Pair) -> dict[str, set[str]]:
         code = {}
@@ -105,10 +108,26 @@ class PairSearch:
         self._may_have_new = not pair.is_late and (self.result.has_new or not self.is_resuming)
         self._may_have_first = has_first_tries(pair, assignment.begun.get(pair.digest))
         self._works_at_home = True
+        self.slow: Operation | None = None
+        """The operation whose replay has broken off one of its steps."""
 
     # The order ---------------------------------------------------------------------------------------
 
     def priority(self) -> Priority:
+        """A slow pair has no first tries. It comes last among the new tries, and among the repetitions."""
+        usual = self._usual_priority()
+        return (max(usual[0], Novelty.NEW), sys.maxsize, *usual) if self._is_set_back else usual
+
+    @property
+    def _is_set_back(self) -> bool:
+        ids = self.pair.first.id, self.pair.second.id
+        return not self._is_owed and (self.slow is not None or not self._ranking.slow.isdisjoint(ids))
+
+    @property
+    def _is_owed(self) -> bool:
+        return bool(self.result.again) or self._owes_all
+
+    def _usual_priority(self) -> Priority:
         """The priority of its best try, or of its first step. After the first tries of all requests, all
         source lines get a new try before any get a second. Among the repetitions, all pairs do. Of equal
         pairs, the one that is nearest to its try comes first."""
@@ -116,7 +135,7 @@ class PairSearch:
             return self._priority_of_derivation()
         if self._tries is not None:
             return *min(map(self._priority_of, self._tries)), 0 if self._runners else 1
-        if self.result.again or self._owes_all:
+        if self._is_owed:
             return Novelty.FIRST, self._recency, 0, promise_of(self.pair), Risk.STALE_READ, 2
         if self._may_have_first and self._gets_first_tries:
             return *self._as_first(is_urgent=True), 2
@@ -191,8 +210,12 @@ class PairSearch:
 
     def step(self) -> None:
         pair, result = self.pair, self.result
+        self._setups.patience.is_short = self._is_timed and not (self._is_owed or self._is_set_back)
         try:
             self._step_steadily()
+        except Slow as error:
+            self._set_back(error.operation)
+            return
         except NotReplayable as error:
             result.gaps[error.route] = error.reason
             result.lacks_replay = not isinstance(error, Unsteady)
@@ -206,6 +229,14 @@ class PairSearch:
             result.gaps[route] = self._setups.replays.refusals[route]
         self._note_left(self._tries or [])
         self.is_resuming = False
+
+    def _set_back(self, slow: Operation) -> None:
+        """Lets the pair begin again later, with all that it had left."""
+        self.slow = slow
+        self._ranking.slow.add(slow.id)
+        self._tries, self._runners, self._must_derive = None, {}, False
+        self.result.left = self.result.left or [UNPLANNED]
+        self.result.has_first, self.result.has_new = False, self._may_have_new
 
     def _note_left(self, tries: list[Try]) -> None:
         result = self.result

@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple
 from stormcellar.checkers.serial.statuses import CALL, noun_of
 from stormcellar.harness.definitions.journey.names import comparable
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
-from stormcellar.harness.races.operations import Suite
+from stormcellar.harness.races.operations import Operation, RequestId, Suite
 from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.pairs import Pair, Pairs
 from stormcellar.harness.races.replay.databases.choice import Choice
@@ -55,10 +55,14 @@ class SuiteResult:
     change: str = ""
     is_out_of_time: bool = False
     was_interrupted: bool = False
+    ends_before_any_write: bool = False
+    """Whether the time has run out before this command or an earlier one had searched a write."""
+    slow: dict[RequestId, Operation] = field(default_factory=dict)
+    """The operations whose pairs were put last, because one of their replays took too long."""
     ends_as_accepted: bool = False
     """Whether the search ends where `--races-accept` has reached its limit, now or earlier."""
     searched: set[str] = field(default_factory=set)
-    """The digests of the pairs that this command has tried or finished."""
+    """The digests of the pairs that this command has tried, finished or put last."""
     code: dict[str, set[str]] = field(default_factory=dict)
     """The units that each operation has run in this command."""
     unchecked: list[str] = field(default_factory=list)
@@ -74,7 +78,9 @@ class SuiteResult:
         self.results[result.digest] = result
         self.code |= report.code
         tries = result.tries - (before.tries if before else 0)
-        if tries or not result.left:
+        if report.slow:
+            self.slow[report.slow.id] = report.slow
+        if tries or report.slow or not result.left:
             self.searched.add(result.digest)
         return tries
 
@@ -217,7 +223,8 @@ class SuiteResult:
     def is_vacuous(self) -> bool:
         """Whether too little was tried for the lack of a race to mean anything."""
         is_in_doubt = bool(self.doubts or self.unchecked)
-        return not self.tries or is_in_doubt or self.mostly_blocked is not None
+        has_checked_nothing = not self.tries or self.ends_before_any_write
+        return has_checked_nothing or is_in_doubt or self.mostly_blocked is not None
 
     @property
     def exit_code(self) -> int:

@@ -67,6 +67,10 @@ class Stuck(Exception):
     """A worker has crashed, or has not responded."""
 
 
+class Overdue(Stuck):
+    """A request has not ended in its time."""
+
+
 class Replay(NamedTuple):
     """A captured request, perhaps with other ids and another login. If it has a `host`, it sees the time that
     the host's test has set."""
@@ -145,8 +149,8 @@ class Replays:
         """Records no steps, unless the `traffic` makes them wait."""
         return self._run_alone(replay, is_watched=self.traffic.is_repeating_waits())
 
-    def observe(self, replay: Replay, lists_code: bool = False) -> Execution:
-        return self._run_alone(replay, lists_code=lists_code)
+    def observe(self, replay: Replay, lists_code: bool = False, patience_s: float = PATIENCE_S) -> Execution:
+        return self._run_alone(replay, lists_code=lists_code, patience_s=patience_s)
 
     def play(
         self, operations: Sequence[Replay | Kill], turns: Sequence[Turn], on_start: Callable[[int], OnEnd]
@@ -192,10 +196,16 @@ class Replays:
         waits_in_database = self._probe_database()
         return lambda step: Role.WAITS in step.roles if step.uses_keys else waits_in_database(step)
 
-    def _run_alone(self, replay: Replay, is_watched: bool = True, lists_code: bool = False) -> Execution:
+    def _run_alone(
+        self,
+        replay: Replay,
+        is_watched: bool = True,
+        lists_code: bool = False,
+        patience_s: float = PATIENCE_S,
+    ) -> Execution:
         self._begin()
         execution = self._start(replay, 0, is_watched, lists_code)
-        self._follow(until=lambda: execution.ended is not None)
+        self._follow(until=lambda: execution.ended is not None, patience_s=patience_s)
         return execution
 
     def _start(
@@ -238,12 +248,12 @@ class Replays:
             raise TimeoutError
         return _Worker(address, channel, channel.recv())
 
-    def _follow(self, until: Callable[[], bool]) -> None:
+    def _follow(self, until: Callable[[], bool], patience_s: float = PATIENCE_S) -> None:
         """Serves the workers and the alarms. It also returns when a request ends."""
-        end_s, running = time.monotonic() + PATIENCE_S, len(self._running)
+        end_s, running = time.monotonic() + patience_s, len(self._running)
         while not until() and len(self._running) == running:
             if time.monotonic() > end_s:
-                raise Stuck(f"it did not end within {PATIENCE_S:g} s")
+                raise Overdue(f"it did not end within {patience_s:g} s")
             by_channel = {execution.worker.channel: execution for execution in self._running}
             ready, _, _ = select(list(by_channel), [], [], self._clock.wait_s(POLL_S))
             for channel in ready:

@@ -189,6 +189,20 @@ def test_write_waits_for_its_hold(tmp_path, observer, shop):
     assert states(tmp_path, suite, OUTCOMES[2]) == ["unsearched", "unsearched"]
 
 
+def test_needless_write_is_no_progress(tmp_path, observer, shop):
+    for path in ("/0", "/1"):
+        shop.app.test_client().post(path)
+    suite = observer.finish()
+
+    def awaits(of_first, of_second):
+        outcomes = dict(zip(suite.operations, (of_first, of_second), strict=True))
+        return books.awaits_first_write(result_of(tmp_path, suite, lambda pair: outcomes[pair.first]))
+
+    assert awaits(OUTCOMES[2], {})
+    assert not awaits(OUTCOMES[1], None)
+    assert not awaits(OUTCOMES[3], {})
+
+
 def test_later_work_belongs_to_request(observer, shop):
     shop.app.test_client().post("/1")
     in_thread(shop.view0)

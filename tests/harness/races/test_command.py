@@ -78,6 +78,33 @@ def test_alarm(path, state):
         execute(f"DROP TABLE {table}")
 """
 )
+WITHOUT_BROKER = (
+    WITH_EXECUTE
+    + """
+import os, threading
+
+@apps.flask.post("/publish")
+def publish():
+    if os.getpid() != TEST_PROCESS:
+        threading.Event().wait()
+    return execute("UPDATE counts SET n = n + 1")
+
+@apps.flask.post("/twice")
+def twice():
+    execute("SELECT n FROM counts")
+    execute("UPDATE counts SET n = n + 1")
+    execute("SELECT n + 1 FROM counts")
+    return execute("UPDATE counts SET n = n + 2")
+
+TEST_PROCESS = os.getpid()
+
+@pytest.mark.parametrize("path", ["/publish", "/twice"])
+def test_count(path):
+    execute("CREATE TABLE counts AS SELECT 0 AS n")
+    apps.flask.test_client().post(path)
+    execute("DROP TABLE counts")
+"""
+)
 ONE_ROUTE = """
 import apps, flask, pytest
 
@@ -551,6 +578,18 @@ def test_limits_appear_in_summary() -> None:
     assert "The search made 1 try " in output
     assert "no table or column counter." in output
     assert "The results could not be kept" in output
+
+
+def test_time_must_reach_a_write() -> None:
+    """The replays of `/publish` hang. Each command makes one try, and the writes of `/twice` need two."""
+    copy("counters")
+    Path("test_counts.py").write_text(WITHOUT_BROKER)
+    command = "python -m pytest --races-db sqlite --races-time 1ms"
+    output = run(command, 5)
+    assert "Put last: POST /publish (from test_counts.py::test_count[/publish])" in output
+    assert "ran out before a single write was searched" in output
+    assert "No race was found" not in output
+    assert "Of 3 writes, 2 were searched" in run(command, 0)
 
 
 def test_runner_passes_correct_project() -> None:

@@ -2,9 +2,11 @@
 
 import math
 import random
+from dataclasses import replace
 
 import pytest
 
+from stormcellar.checkers.serial.statuses import CALL
 from stormcellar.harness.races import search
 from stormcellar.harness.races.first_pass import first_pass
 from stormcellar.harness.races.options import RaceOptions
@@ -59,6 +61,15 @@ def test_earlier_finding_leads_the_pass(tmp_path):
     visits = first_pass(result, lambda pair: OF_EARLIER_FINDING if pair == late else 0)
     assert late.is_late
     assert visits[0].pairs[0] == late
+
+
+def test_requests_come_before_calls(tmp_path):
+    result = result_of(tmp_path, range(200))
+    call, *requests = result.suite.operations
+    result.suite.operations[0] = call = replace(call, id=call.id._replace(method=f"{CALL} line 1"))
+    result.pairs = pairs_of(result.suite)
+    visits = first_pass(result, lambda pair: 0)
+    assert [pair.first for visit in visits for pair in alone(visit.pairs)] == [*requests, call]
 
 
 def test_watcher_gets_its_own_requests(tmp_path):

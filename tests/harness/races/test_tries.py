@@ -7,8 +7,9 @@ from msgspec.structs import replace
 
 from stormcellar.harness.races import tries
 from stormcellar.harness.races.pairs import Pair
+from stormcellar.harness.races.patience import SLOW_MIN_S, SLOWDOWN, Patience, Slow
 from stormcellar.harness.races.ranking import ROUNDS_IF_FAILING, Ranking, Try
-from stormcellar.harness.races.results import Novelty
+from stormcellar.harness.races.results import OF_EARLIER_FINDING, Novelty
 from stormcellar.harness.search.aim.cycles import Risk
 from stormcellar.harness.statements.accesses import Access
 from tests.harness.races.test_batch import ASSIGNMENT
@@ -29,11 +30,15 @@ def pair(route, kind="itself", is_late=False):
     return Pair(kind, request, request, is_late)
 
 
-def order_of(monkeypatch, planned, is_timed=False):
-    """Takes the tries of each pair, and returns their names in the order in which they are made."""
+def order_of(monkeypatch, planned, is_timed=False, slow=(), recency=0):
+    """Takes the tries of each pair, and returns their names in the order in which they are made. A replay
+    of the `slow` routes takes too long whenever the patience is short."""
     made = []
 
     def observe(search):
+        if search.pair.first.route in slow and setups.patience.is_short:
+            made.append("broken off")
+            raise Slow(search.pair.first)
         search._tries, search._runners = planned[search.pair], {"": None}
 
     def make(search, chosen, runner):
@@ -45,9 +50,11 @@ def order_of(monkeypatch, planned, is_timed=False):
 
     monkeypatch.setattr(tries.PairSearch, "_observe", observe)
     monkeypatch.setattr(tries.PairSearch, "_make", make)
-    setups = SimpleNamespace(replays=SimpleNamespace(count=0, refusals={}), code={})
-    assignment = replace(ASSIGNMENT, pairs=list(planned), is_timed=is_timed)
-    list(tries.BatchSearch(setups, assignment, lambda message: False).steps())
+    setups = SimpleNamespace(replays=SimpleNamespace(count=0, refusals={}), code={}, patience=Patience())
+    recencies = {each.digest: recency for each in planned}
+    assignment = replace(ASSIGNMENT, pairs=list(planned), is_timed=is_timed, recency=recencies)
+    for report in tries.BatchSearch(setups, assignment, lambda message: False).steps():
+        assert report.result.tries or report.result.fate(set()) == "begun"
     return made
 
 
@@ -72,6 +79,35 @@ def test_unlocked_read_comes_first(monkeypatch):
 def test_loop_does_not_delay_others(monkeypatch):
     planned = {pair("import"): [hold(f"row {at}") for at in range(20)], pair("buy"): [hold("buy")]}
     assert order_of(monkeypatch, planned).index("buy") == tries.FIRST_TRIES_MAX
+
+
+@pytest.mark.parametrize(
+    ("is_timed", "recency", "order"),
+    [
+        (True, 0, ["broken off", "buy", "two views", "mail", "mail with another"]),
+        (True, OF_EARLIER_FINDING, ["mail", "mail with another", "buy", "two views"]),
+        (False, 0, ["mail", "buy", "mail with another", "two views"]),
+    ],
+)
+def test_slow_request_comes_last(monkeypatch, is_timed, recency, order):
+    planned = {
+        pair("mail"): [hold("mail")],
+        pair("mail", "other"): [hold("mail with another")],
+        pair("buy"): [hold("buy")],
+        pair("both", "other"): [hold("two views")],
+    }
+    assert order_of(monkeypatch, planned, is_timed, ["mail"], recency) == order
+
+
+def test_patience_follows_the_usual_replay():
+    patience = Patience()
+    patience.is_short = True
+    for duration_s in (0.1, 0.1, 30):
+        patience.note(duration_s)
+    assert patience.limit_s == SLOW_MIN_S
+    for _ in range(2):
+        patience.note(SLOW_MIN_S)
+    assert patience.limit_s == SLOWDOWN * SLOW_MIN_S
 
 
 @pytest.mark.parametrize(("is_timed", "place"), [(True, tries.LOOK_ALIKE_ROUND + 1), (False, 5)])
