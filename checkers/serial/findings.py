@@ -87,10 +87,11 @@ class Judged(Struct, frozen=True):
 
 class Undecided(Struct, frozen=True):
     """The serial orders are no model of what the application did. `ignore` has the tables and columns whose
-    exclusion would settle that."""
+    exclusion would settle that. An outcome that `is_too_large` could not be compared with them at all."""
 
     reason: str
     ignore: tuple[str, ...] = ()
+    is_too_large: bool = False
 
 
 class Needs(Struct, frozen=True):

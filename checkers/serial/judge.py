@@ -18,6 +18,7 @@ from stormcellar.checkers.serial.model import Difference
 from stormcellar.checkers.serial.references import QUICK, Candidate, Missing, Reference, References
 from stormcellar.checkers.serial.replies import Replies
 from stormcellar.checkers.serial.rows import CannotTell, Rows
+from stormcellar.checkers.serial.shortlist import TooManyComparisons
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -32,6 +33,8 @@ def judge(facts: Facts, play: Callable[[Experiment], Outcome] | None = None) -> 
         return Needs(missing.experiments)
     except CannotTell as doubt:
         return doubt.answer if facts.stall is None else Judged((unjudged_stall(doubt.answer, facts.stall),))
+    except TooManyComparisons as error:
+        return Undecided(str(error), (error.table,) if error.table else (), is_too_large=True)
 
 
 def completed(facts: Facts, play: Callable[[Experiment], Outcome]) -> Facts:
@@ -51,7 +54,7 @@ def has_serial_data(facts: Facts, of_jobs: Collection[str] | None = None) -> boo
     references = References(facts)
     rows = Rows(facts, references)
     for candidate in references.whole + references.partial(references.failed):
-        with suppress(Missing):
+        with suppress(Missing, TooManyComparisons):
             for depth in range(QUICK + 2):
                 compared = map(rows.compare, references.of(candidate, depth))
                 if any(not any(map(counts, each.wrong)) for each in compared):

@@ -11,7 +11,8 @@ from typing import Final, Literal, NamedTuple
 from stormcellar.checkers.serial import pieces
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Experiment, Outcome
-from stormcellar.checkers.serial.renaming import OWN_VALUE, Pairer, Renaming, Slot
+from stormcellar.checkers.serial.renaming import OWN_VALUE, SLOTS_MAX, Pairer, Renaming, Slot
+from stormcellar.checkers.serial.shortlist import MANY
 from stormcellar.checkers.serial.times import TIME, Period
 from stormcellar.checkers.serial.values import Match, Matcher, Mismatch
 from stormcellar.old_names import keep_attributes
@@ -104,14 +105,11 @@ class Model:
         self._known = {identity for identity in set.intersection(*keys) if identity[1] != "new"}
 
     def compare(self, got: Outcome, renaming: Renaming | None = None) -> tuple[list[Difference], Renaming]:
-        """Both must have begun with the same contents. The returned renaming extends the given one."""
+        """Both must have begun with the same contents. The returned renaming extends the given one. Raises
+        `TooManyComparisons`."""
         matcher, rows, expected = matcher_of(got, self.samples), got.changes, self._expected
-        groups: dict[tuple[str, ...], list[int]] = {}
-        for number, change in enumerate(rows):
-            groups.setdefault(self._group(change), []).append(number)
-        slots = [Slot(at, groups.get(self._group(own[0]), ())) for at, own in enumerate(expected)]
         match = cache(lambda slot, row: self._match(matcher, rows[row], expected[slot]))
-        pairing = Pairer(match).pair(slots, renaming or Renaming())
+        pairing = Pairer(match).pair(self._slots(rows, matcher), renaming or Renaming())
         clashes = self._clashes({slot: rows[row] for slot, (row, _) in pairing.pairs.items()})
         found = []
         for slot, (row, own_mismatches) in pairing.pairs.items():
@@ -169,6 +167,23 @@ class Model:
                 aligned.append([other[position] for position in positions])
             found += zip(*aligned, strict=True)
         return found
+
+    def _slots(self, rows: Sequence[Change], matcher: Matcher) -> list[Slot]:
+        groups: dict[tuple[str, ...], list[int]] = {}
+        for number, change in enumerate(rows):
+            groups.setdefault(self._group(change), []).append(number)
+        sizes = Counter(self._group(own[0]) for own in self._expected)
+        shortlists = {
+            group: matcher.shortlist([rows[number].values for number in numbers], table=group[0])
+            for group, numbers in groups.items()
+            if len(numbers) > MANY or sizes[group] > SLOTS_MAX
+        }
+        slots = []
+        for at, own in enumerate(self._expected):
+            group = self._group(own[0])
+            samples = [_written(change) for change in own] if group in shortlists else ()
+            slots.append(Slot(at, groups.get(group, ()), shortlists.get(group), samples))
+        return slots
 
     def _group(self, change: Change) -> tuple[str, ...]:
         return _identity(change) if _identity(change) in self._known else (change.table, change.kind)

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final, TypeAlias
 
+from stormcellar.checkers.serial.positions import Index, by_misses, set_of
 from stormcellar.checkers.serial.times import NUMBER, TIME
 
 Value: TypeAlias = "str | list[Value] | dict[str, Value] | None"
@@ -89,11 +90,12 @@ def counterparts(first: Sequence[Value], other: Sequence[Value]) -> list[int]:
     for position, words in enumerate(own):
         if candidates := alike.get(words & steady):
             found[position] = candidates.pop(0)
-    left = sorted(set(range(len(other))) - set(found.values()))
-    for position, words in enumerate(own):
-        if position not in found:
-            shared = [len(words & theirs[candidate]) for candidate in left]
-            found[position] = left.pop(shared.index(max(shared)))
+    if len(found) < len(first):
+        index, left = Index(theirs), set_of(set(range(len(other))) - set(found.values()))
+        for position, words in enumerate(own):
+            if position not in found:
+                _, found[position] = next(by_misses(left, filter(None, map(index.having, words))))
+                left &= ~set_of([found[position]])
     return [found[position] for position in range(len(first))]
 
 

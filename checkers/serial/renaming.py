@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import Final, NamedTuple
 
+from stormcellar.checkers.serial.shortlist import Members, Shortlist, nearest
 from stormcellar.checkers.serial.values import Binding, Match, Mismatch
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 OWN_VALUE: Final = "a value of its own"
 GUESSES_MAX: Final = 200
-MANY: Final = 16
-"""More new rows of one table than this are paired last, each with the first one that fits."""
+SLOTS_MAX: Final = 100
+"""Looking for the easiest slot before each choice takes too long among more slots than this."""
 
 
 @dataclass
@@ -24,6 +30,9 @@ class Renaming:
 
     def copy(self) -> Renaming:
         return Renaming(dict(self._names), dict(self._users))
+
+    def name_of(self, samples: tuple[str, ...]) -> str | None:
+        return self._names.get(samples)
 
     def conflict(self, binding: Binding) -> Mismatch | None:
         if (name := self._names.get(binding.samples, binding.got)) != binding.got:
@@ -60,10 +69,13 @@ def _must_differ(one: Binding, other: Binding) -> bool:
 
 
 class Slot(NamedTuple):
-    """A row of a serial order, with the numbers of the try's rows that could take its place."""
+    """A row of a serial order, with the numbers of the try's rows that could take its place. The
+    slots of a large table share a `shortlist` of these rows, which ranks them by the slot's `samples`."""
 
     number: int
     candidates: Sequence[int]
+    shortlist: Shortlist | None = None
+    samples: Sequence[Members] = ()
 
 
 @dataclass
@@ -88,28 +100,46 @@ class Pairing:
 
 class Pairer:
     """New rows have no identity, so this searches for the pairing with the fewest mismatches. It begins with
-    the rows that leave no choice, because their references then tell equal rows apart. `match` takes the
-    numbers of a slot and of a row."""
+    the rows that leave no choice, because their references then tell equal rows apart. The rows of
+    large tables come last, and each slot gets the first one that fits. `match` takes the numbers of a slot
+    and of a row."""
 
     def __init__(self, match: Callable[[int, int], Match]) -> None:
         self._match = match
         self._guesses = 0
 
     def pair(self, slots: Sequence[Slot], renaming: Renaming) -> Pairing:
+        """Raises `TooManyComparisons`."""
         pairing = Pairing(renaming.copy())
-        pairing = self._completed(pairing, [slot for slot in slots if len(slot.candidates) <= MANY])
-        unfit = [slot for slot in slots if len(slot.candidates) > MANY and not self._fill(pairing, slot)]
+        few = [slot for slot in slots if slot.candidates and slot.shortlist is None]
+        if len(forced := _without_choice(few)) > SLOTS_MAX:
+            self._join_forced(pairing, forced)
+        pairing = self._completed(pairing, [slot for slot in few if slot.number not in pairing.pairs])
+        unfit = [slot for slot in slots if slot.shortlist and not self._fill(pairing, slot, must_fit=True)]
         for slot in unfit:
-            if rows := self._best_rows(pairing, slot)[1]:
-                pairing.join(slot, rows[0], self._match(slot.number, rows[0]))
+            self._fill(pairing, slot, must_fit=False)
         return pairing
 
-    def _fill(self, pairing: Pairing, slot: Slot) -> bool:
-        for row in slot.candidates:
-            if row not in pairing.taken and not pairing.renaming.cost(self._match(slot.number, row)):
-                pairing.join(slot, row, self._match(slot.number, row))
-                return True
-        return False
+    def _join_forced(self, pairing: Pairing, slots: Sequence[Slot]) -> None:
+        """The rows that fit come first, so that the others are blamed for a conflict."""
+        pairs = [(slot, self._match(slot.number, slot.candidates[0])) for slot in slots]
+        for slot, match in sorted(pairs, key=lambda pair: pairing.renaming.cost(pair[1])):
+            pairing.join(slot, slot.candidates[0], match)
+
+    def _fill(self, pairing: Pairing, slot: Slot, must_fit: bool) -> bool:
+        """Gives a slot of a large table the nearest free row, and returns whether there was one."""
+        assert slot.shortlist is not None
+        renaming = pairing.renaming
+        ranked = slot.shortlist.ranked(slot.samples, renaming.name_of)
+        if must_fit:
+            ranked = takewhile(lambda row: row[0] == 0, ranked)
+        best = nearest(ranked, lambda at: renaming.cost(self._match(slot.number, slot.candidates[at])))
+        if best is None or (must_fit and best[0]):
+            return False
+        slot.shortlist.take(best[1])
+        row = slot.candidates[best[1]]
+        pairing.join(slot, row, self._match(slot.number, row))
+        return True
 
     def _completed(self, pairing: Pairing, slots: Sequence[Slot]) -> Pairing:
         while choice := self._easiest(pairing, slots):
@@ -146,3 +176,9 @@ class Pairer:
         costs = {row: pairing.renaming.cost(self._match(slot.number, row)) for row in free}
         least = min(costs.values(), default=0)
         return least, [row for row in free if costs[row] == least]
+
+
+def _without_choice(slots: Sequence[Slot]) -> list[Slot]:
+    """The slots with a single row that no other slot wants, such as an old row that is known by its key."""
+    claims = Counter(row for slot in slots for row in slot.candidates)
+    return [slot for slot in slots if len(slot.candidates) == 1 and claims[slot.candidates[0]] == 1]

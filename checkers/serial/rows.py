@@ -42,15 +42,24 @@ class Compared(NamedTuple):
 
 
 class Rows:
-    """The methods raise `Missing` and `CannotTell`."""
+    """The methods raise `Missing`, `CannotTell` and `TooManyComparisons`."""
 
     def __init__(self, facts: Facts, references: References) -> None:
         self.commits = Commits(facts, references)
         self._facts = facts
         self._references = references
+        self._compared: dict[Reference, Compared] = {}
 
     def compare(self, reference: Reference, renaming: Renaming | None = None) -> Compared:
-        """Compares the try's own outcome."""
+        """Compares the try's own outcome. The caller may extend the renaming that it gets."""
+        if renaming is not None:
+            return self._compare_own(reference, renaming)
+        if reference not in self._compared:
+            self._compared[reference] = self._compare_own(reference)
+        compared = self._compared[reference]
+        return compared._replace(renaming=compared.renaming.copy())
+
+    def _compare_own(self, reference: Reference, renaming: Renaming | None = None) -> Compared:
         replies = self._references.replies
         left_out = [span for span in replies if span not in reference.candidate.spans]
         failed = [replies[span] for span in left_out]
@@ -206,7 +215,7 @@ class Rows:
         lesser: list[SerialAnomaly] = []
 
         def keep_only(left: list[Difference], family: str, claim: str) -> list[Difference]:
-            if excused := [difference for difference in wrong if difference not in left]:
+            if excused := _without(wrong, left):
                 lesser.append(_anomaly(family, claim, reference, excused, Harm.LESSER))
             return left
 
@@ -226,7 +235,7 @@ class Rows:
         if not wrong or (crash := self._facts.crash) is None:
             return Compared(wrong, lesser, renaming)
         harmless = [each for each in self._of_restart(wrong) if not excuses.destroys(each, crash)]
-        left = [difference for difference in wrong if difference not in harmless]
+        left = _without(wrong, harmless)
         wrong = keep_only(left, "start", "no serial order changes these rows, so the restart may have")
         left = [difference for difference in wrong if difference.table != excuses.SESSIONS]
         wrong = keep_only(left, "session", "a crash loses a change of the session")
@@ -263,7 +272,7 @@ class Rows:
             return compared
         of_refusals = {entry.table for entry in entries if self.commits.records_refusal(entry, refused)}
         wrong = [entry for entry in entries if entry.table not in of_refusals]
-        if not (excused := [difference for difference in compared.wrong if difference not in wrong]):
+        if not (excused := _without(compared.wrong, wrong)):
             return compared
         claim = f"a refused {self._facts.noun_of(refused[0])} leaves a record of itself"
         lesser = _anomaly("refusal", claim, reference, excused, Harm.LESSER)
@@ -409,6 +418,18 @@ class Rows:
         partly_ignored = {name.rpartition(".")[0] for name in self._facts.ignored}
         tables = set(self._facts.requests[position].tables) - partly_ignored - set(self._facts.ignored)
         return tables - tables.intersection(*({table for table, _ in play.sizes} for play in plays))
+
+
+def _without(differences: Sequence[Difference], others: Sequence[Difference]) -> list[Difference]:
+    """Takes linear time, because there may be a difference for each of thousands of rows."""
+
+    def rows_of(difference: Difference) -> tuple[object, ...]:
+        return difference.key, frozenset(difference.got.items()), frozenset(difference.expected.items())
+
+    by_rows: dict[tuple[object, ...], list[Difference]] = {}
+    for other in others:
+        by_rows.setdefault(rows_of(other), []).append(other)
+    return [each for each in differences if each not in by_rows.get(rows_of(each), ())]
 
 
 def _has_failure(outcome: Outcome) -> bool:

@@ -89,6 +89,14 @@ def has_just_turned(got: str, own: Period, sample: str, first: Period) -> bool:
     return False
 
 
+def may_have_turned(sample: str, own: Period, first: Period) -> bool:
+    """Whether `has_just_turned` may accept another time of the same form for this sample."""
+    if first.began_s < own.began_s or (later := _rounded(sample)) is None:
+        return False
+    units_s = UNITS_S if ":" in sample else UNITS_S[:1]
+    return any(later % unit_s == 0 and first.ended_s // unit_s > own.began_s // unit_s for unit_s in units_s)
+
+
 def _rounded(text: str) -> float | None:
     if found := re.fullmatch(r"(\d\d?):(\d\d)", text):
         return int(found[1]) * 3_600 + int(found[2]) * 60

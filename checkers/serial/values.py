@@ -11,10 +11,13 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
+from functools import cache, partial
+from itertools import takewhile
 from typing import Any, Final, Literal, NamedTuple
 
 from stormcellar.checkers.serial import pieces, times
 from stormcellar.checkers.serial.pieces import Value, opened, text_of
+from stormcellar.checkers.serial.shortlist import MANY, Members, Shortlist, nearest
 from stormcellar.checkers.serial.times import Period
 
 Path = tuple[str, ...]
@@ -78,7 +81,12 @@ class Matcher:
     ignored: Collection[str] = ()
     bounded: Literal["all", "tight", "none"] = "none"
 
+    def shortlist(self, rows: Sequence[Members], table: str = "") -> Shortlist:
+        may_have_turned = partial(times.may_have_turned, own=self.own, first=min(self.periods))
+        return Shortlist(rows, may_have_turned, table, self.keeps_order, self.ignored)
+
     def match(self, path: Path, got: Value, samples: Sequence[Value]) -> Match:
+        """Raises `TooManyComparisons`."""
         if all(sample == got for sample in samples):
             is_number = isinstance(got, str) and got.isdecimal()
             return Match([], [Binding(path, (str(got),) * len(samples), str(got))] if is_number else [])
@@ -126,7 +134,6 @@ class Matcher:
         return found
 
     def _of_bag(self, path: Path, got: list[Value], samples: Sequence[list[Value]]) -> Match:
-        """An item that fits in several places binds nothing, because we cannot know which one it is."""
         lengths = {len(sample) for sample in samples}
         if len(got) not in lengths:
             return _mismatch(path, got, samples[0], is_single=False)
@@ -141,16 +148,35 @@ class Matcher:
                 left.remove(expected[0])
             else:
                 varying.append(expected)
-        found, taken = Match(), set[int]()
-        table = [[self.match(path, item, expected) for item in left] for expected in varying]
-        for matches in sorted(table, key=lambda matches: min(len(match.mismatches) for match in matches)):
-            costs = [len(match.mismatches) for match in matches]
-            best = min((at for at in range(len(left)) if at not in taken), key=costs.__getitem__)
-            taken.add(best)
-            is_certain = costs.count(costs[best]) == 1
-            found.add(
-                matches[best] if is_certain else Match(matches[best].mismatches, [], matches[best].uncompared)
-            )
+        return self._paired(path, left, varying) if left else Match()
+
+    def _paired(self, path: Path, got: list[Value], expected: Sequence[Sequence[Value]]) -> Match:
+        """Gives the samples of each item the nearest one of the try, beginning with those that fit best. An
+        item that fits in several places binds nothing, because we cannot know which one it is."""
+        rows, *samples = _as_rows([got, *expected])
+        shortlist = self.shortlist(rows)
+        match = cache(lambda slot, item: self.match(path, got[item], expected[slot]))
+
+        def cost(slot: int, item: int) -> int:
+            """A shortlist can only tell how many members differ, and not in how many places."""
+            mismatches = match(slot, item).mismatches
+            return len({each.path[: len(path) + 1] for each in mismatches} if len(got) > MANY else mismatches)
+
+        def best_for(slot: int) -> tuple[int, int]:
+            best = nearest(shortlist.ranked(samples[slot]), partial(cost, slot))
+            assert best is not None
+            return best
+
+        def has_rival(slot: int, least: int, item: int) -> bool:
+            ranked = takewhile(lambda row: row[0] <= least, shortlist.ranked(samples[slot], with_taken=True))
+            return any(other != item and cost(slot, other) == least for _, other in ranked)
+
+        found = Match()
+        for slot in sorted(range(len(expected)), key=lambda slot: best_for(slot)[0]):
+            least, item = best_for(slot)
+            shortlist.take(item)
+            own = match(slot, item)
+            found.add(Match(own.mismatches, [], own.uncompared) if has_rival(slot, least, item) else own)
         return found
 
     def _of_text(self, path: Path, got: str, samples: Sequence[str], level: int) -> Match:
@@ -219,6 +245,13 @@ class Matcher:
         if len(unmoved) == 1 or 2 * len(set(samples)) > len(samples):
             return [Binding(path, samples, got)]
         return []
+
+
+def _as_rows(lists: Sequence[Sequence[Any]]) -> Sequence[Sequence[Members]]:
+    """Unless all items are objects, each of them becomes a row with one column."""
+    if all(isinstance(item, dict) for items in lists for item in items):
+        return lists
+    return [[{"": item} for item in items] for items in lists]
 
 
 def _number_of(text: str) -> float:

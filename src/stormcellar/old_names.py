@@ -176,6 +176,7 @@ ATTRIBUTES = {
         "SESSIONS": "checkers.serial.excuses",
     },
     "checkers.serial.model": {"describe": "checkers.serial.findings"},
+    "checkers.serial.renaming": {"MANY": "checkers.serial.shortlist"},
     "checkers.stats": dict.fromkeys(
         (
             *("DECLINED_PREFIX", "EXCEPTION_PREFIX", "GARBLED_PREFIX", "NO_VALUE_PREFIX", "REFUSAL_PREFIX"),
