@@ -20,6 +20,7 @@ pairs       orders the pairs of requests that can overlap, and divides them into
 search      starts the loop for the pairs with tries left (`memory`, `code`), and keeps the ledger
 first_pass  with a time limit, the batches that give each request its first tries before any gets all
 phase       gives the loop its jobs and suspects from a `batch_process` (`results`), and decides when to stop
+abandoned   what becomes of a pair whose step takes too long
 kept_database   keeps the migrated database for the next batch and the next command
 books       decides what has become of each write
 options, verdict   what the user has asked for, and what the search has found

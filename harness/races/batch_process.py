@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import math
 import os
 import signal
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
@@ -32,6 +34,10 @@ from stormcellar.harness.races.results import (
 TICK_S: Final = 1.0
 EXIT_S: Final = 10.0
 _CREATE: Final = "import sys; open(sys.argv[1], 'w').close(); open(sys.argv[1]).close()"
+
+
+class NoAnswer(Exception):
+    """A batch is still working at the end of its time, and can only be closed."""
 
 
 class BatchProcess:
@@ -61,8 +67,10 @@ class BatchProcess:
         """A process that has answered a `Watch` takes its assignment next."""
         self._assignment = msgspec.json.encode(assignment) + b"\n"
 
-    def ask(self, word: bytes) -> Message:
-        """The assignment takes the place of the first word. Raises `Failed` and KeyboardInterrupt."""
+    def ask(self, word: bytes, timeout_s: float = math.inf) -> Message:
+        """The assignment takes the place of the first word. Raises `Failed`, `NoAnswer` and
+        KeyboardInterrupt."""
+        end_s = time.monotonic() + timeout_s
         words, answers = self._process.stdin, self._process.stdout
         assert words is not None
         assert answers is not None
@@ -72,6 +80,8 @@ class BatchProcess:
                 words.write(self._assignment or word)
                 words.flush()
             while not wait([answers.fileno()], TICK_S):
+                if time.monotonic() >= end_s:
+                    raise NoAnswer
                 progress.tick()
             line = answers.readline()
         if not line.endswith(b"\n"):

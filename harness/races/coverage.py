@@ -295,7 +295,7 @@ class Coverage:
             return ": no test has run"
         if not self._result.pairs.chosen:
             return ": no test made a request or a call of the project that wrote through Django or SQLAlchemy"
-        return ""
+        return " within --races-time" if self._result.is_out_of_time else ""
 
 
 def some_of(names: Sequence[str], most: int) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Iterator
 from typing import Final
@@ -12,7 +13,8 @@ from stormcellar.checkers.verdict import Cause
 from stormcellar.escape import one_line
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.definitions.journey.names import comparable
-from stormcellar.harness.races.batch_process import BatchProcess
+from stormcellar.harness.races import abandoned
+from stormcellar.harness.races.batch_process import BatchProcess, NoAnswer
 from stormcellar.harness.races.kept_database import KeptDatabase
 from stormcellar.harness.races.replay.databases.choice import fallback
 from stormcellar.harness.races.results import (
@@ -26,6 +28,7 @@ from stormcellar.harness.races.results import (
     Proof,
     Report,
     Symptom,
+    Underway,
 )
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.search.phase import Job, Phase
@@ -40,15 +43,20 @@ REPEATED_MIN: Final = 400
 """The replays that a batch may spend on repetitions: for each of its writing requests, and at least."""
 REPEATED_IF_FAILING: Final = 100
 """The replays that it may spend on them once the command fails anyway."""
+GRACE_S: Final = 60.0
+"""How long a step may continue beyond the time limit. A proof that begins in that time gets as long again."""
+STEP_MAX_S: Final = 300.0
+"""How long any step or proof may take."""
 
 
-class SuitePhase(Phase[Message]):
+class SuitePhase(Phase[Message | None]):
     """The phase that lets the batches of a suite work, one after another. A job lets the present batch work
     until it has seen a symptom or taken a step. The phase is also the loop's `Examiner`, because only that
     batch can prove a symptom. It adds each step to `result`.
 
     A batch makes all of its new tries, then repetitions up to a limit that grows with its requests, and none
-    of the postponed tries. In the first pass (`first_pass.py`), it stops earlier."""
+    of the postponed tries. In the first pass (`first_pass.py`), it stops earlier. A batch whose step takes
+    too long is killed, because nothing else stops it whatever it is doing. That job's result is None."""
 
     def __init__(
         self,
@@ -65,13 +73,15 @@ class SuitePhase(Phase[Message]):
         self._proved_names, self._proved, self._fails = result.settled, result.new, result.fails
         self._unprinted: list[Finding] = []
         self._batch: BatchProcess | None = None
+        self._underway: Underway | None = None
         self._has_more = self._is_capturing = False
         self._repeated_max = self._tries = 0
         self._searched_s = self._observed_s = 0.0
         self._share_ends_s: float | None = None
 
-    def propose(self) -> Job[Message] | None:
-        if self._tries and self._searched_s >= self._result.options.seconds:
+    def propose(self) -> Job[Message | None] | None:
+        """The first try may begin during the grace, so that even a short command makes progress."""
+        if self._searched_s >= self._result.options.seconds + (0.0 if self._tries else GRACE_S):
             self._result.is_out_of_time = True
             return None
         if not self._has_more:
@@ -85,7 +95,7 @@ class SuitePhase(Phase[Message]):
             self._has_more = self._is_capturing = True
         return Job(lambda _: self._ask(CONTINUE))
 
-    def observe(self, result: Message) -> Suspect | None:
+    def observe(self, result: Message | None) -> Suspect | None:
         if isinstance(result, Captured):
             self._result.run_again |= result.tests
             self._note_database(result)
@@ -117,7 +127,8 @@ class SuitePhase(Phase[Message]):
     def confirm(self, suspect: Suspect, shared: object) -> Finding | None:
         """Has the batch prove its symptom. A finding that turns out to be accepted must not stand for
         others."""
-        proof = self._ask(PROVE)
+        if (proof := self._ask(PROVE)) is None:
+            return None
         assert isinstance(proof, Proof)
         for found in proof.found:
             if found.origin == suspect.origin and not found.is_accepted(self._result.accepted):
@@ -127,7 +138,7 @@ class SuitePhase(Phase[Message]):
     def close(self) -> None:
         if self._batch is not None:
             self._batch.close()
-        self._batch = None
+        self._batch = self._underway = None
 
     def _start(self, assignment: Assignment) -> BatchProcess:
         if (watcher := self._watcher) is not None:
@@ -146,15 +157,17 @@ class SuitePhase(Phase[Message]):
         self._result.database = self._result.database.with_notes(captured.notes)
 
     def _note_step(self, report: Report) -> None:
-        """Adds a step to the result, and decides whether the batch takes another. The clock only runs between
-        two steps, so the time for running tests again does not count. And the time limit only applies after
-        the first try, so that even a short command makes progress."""
-        now_s = self._clock()
-        self._searched_s += now_s - self._observed_s
-        self._observed_s = now_s
+        """Adds a step to the result, and decides whether the batch takes another."""
+        self._note_time()
         self._tries += self._result.add(report)
         self._print_findings()
         self._has_more = self._may_continue(report)
+
+    def _note_time(self) -> None:
+        """The clock only runs once a batch has its captures, so running tests again does not count."""
+        now_s = self._clock()
+        self._searched_s += now_s - self._observed_s
+        self._observed_s = now_s
 
     def _may_continue(self, report: Report) -> bool:
         if report.following is Novelty.FIRST:
@@ -184,12 +197,38 @@ class SuitePhase(Phase[Message]):
             found.origin == symptom.origin and found.severity <= symptom.severity for found in self._proved
         )
 
-    def _ask(self, word: bytes) -> Message:
+    def _ask(self, word: bytes) -> Message | None:
+        """The batch's next message, or None if its step had to be abandoned."""
         assert self._batch is not None
-        message = self._batch.ask(word)
+        timeout_s = self._timeout_s()
+        try:
+            message = self._batch.ask(word, timeout_s)
+        except NoAnswer:
+            self._abandon(is_too_slow=timeout_s >= STEP_MAX_S)
+            return None
+        if isinstance(message, Underway):
+            self._underway = message
+            return self._ask(CONTINUE)
         for found in message.found if isinstance(message, Proof) else ():
             self._note_finding(found)
         return message
+
+    def _timeout_s(self) -> float:
+        if self._underway is None:
+            return math.inf
+        self._note_time()
+        return min(STEP_MAX_S, max(0.0, self._result.options.seconds - self._searched_s) + GRACE_S)
+
+    def _abandon(self, is_too_slow: bool) -> None:
+        assert self._underway is not None
+        self._note_time()
+        if is_too_slow:
+            abandoned.give_up(self._result, self._underway, STEP_MAX_S)
+        else:
+            abandoned.leave(self._result, self._underway)
+        self._result.killed_batches += 1
+        self._has_more = False
+        self.close()
 
     def _note_finding(self, found: Finding) -> None:
         result = self._result

@@ -7,12 +7,16 @@ from collections.abc import Callable
 from stormcellar.checkers.serial.findings import Judged, Undecided
 from stormcellar.harness.races.causes import Blamed, Played
 from stormcellar.harness.races.replay.private_redis import NOT_INSTALLED
-from stormcellar.harness.races.results import Finding, Message, PairResult, Proof, Symptom
+from stormcellar.harness.races.results import Finding, Message, PairResult, Proof, Symptom, Underway
 from stormcellar.harness.races.schedules import ScheduleRunner
 
 
 class NotJudged(Exception):
     """A try says nothing, for the reason in the text."""
+
+
+class TooLarge(NotJudged):
+    """A try has written too much to be compared, as the other tries of its pair would."""
 
 
 class Prover:
@@ -36,10 +40,13 @@ class Prover:
                 result.doubts.pop(id, None)
                 return symptoms
             may_be_race = any(symptom.kind == "race" for symptom in symptoms)
+        elif answer.is_too_large:
+            raise _not_judged(answer)
         else:
             may_be_race = played.facts.crash is None and not played.has_helper
         if may_be_race or self._is_strict:
             result.doubts[id] = played.requests[0].operation.route
+            self._tell(Underway(result.digest, result.doubts))
         found: list[Finding] = []
         try:
             found = self._proved(runner, played, result)
@@ -50,8 +57,7 @@ class Prover:
 
     def _proved(self, runner: ScheduleRunner, played: Played, result: PairResult) -> list[Finding]:
         if isinstance(answer := runner.prove(), Undecided):
-            advice = f"; to compare the rest, add --races-ignore {','.join(answer.ignore)}"
-            raise NotJudged(answer.reason + (advice if answer.ignore else ""))
+            raise _not_judged(answer)
         result.uncompared.update(answer.uncompared)
         found = [blamed.explained() for blamed in self._blamed(answer, played)]
         races = [finding for finding in found if finding.kind == "race"]
@@ -64,3 +70,8 @@ class Prover:
     def _blamed(self, answer: Judged, played: Played) -> list[Blamed]:
         found = [Blamed(finding, played) for finding in answer.findings]
         return [blamed for blamed in found if blamed.kind != "lesser" or self._is_strict]
+
+
+def _not_judged(answer: Undecided) -> NotJudged:
+    advice = f"; to compare the rest, add --races-ignore {','.join(answer.ignore)}" if answer.ignore else ""
+    return (TooLarge if answer.is_too_large else NotJudged)(answer.reason + advice)

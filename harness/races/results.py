@@ -140,6 +140,14 @@ class Proof(Struct, frozen=True, tag=True):
     found: list[Finding]
 
 
+class Underway(Struct, frozen=True, tag=True):
+    """A batch begins a step, or the proof of a possible race, for the pair with this `digest`. If that is
+    abandoned, the pair is left with these `doubts`."""
+
+    digest: str
+    doubts: dict[str, str] = {}
+
+
 class Captured(Struct, frozen=True, tag=True):
     """These `tests` of a batch have run again, so its pairs come next. `migrated` is the dump of the migrated
     database, if there is one. `notes` describe the private database, and `why_sqlite` is set if the batch has
@@ -283,4 +291,4 @@ class Assignment(Struct, frozen=True, tag=True):
     this long."""
 
 
-Message = Watched | Captured | Symptom | Proof | Report
+Message = Watched | Captured | Underway | Symptom | Proof | Report

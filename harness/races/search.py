@@ -118,7 +118,7 @@ def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None
         except KeyboardInterrupt:
             result.was_interrupted = True
         finally:
-            if result.tries:
+            if result.tries or result.is_out_of_time:
                 with _noting_failure(result):
                     memory.keep(
                         result.pairs.chosen,
@@ -262,9 +262,20 @@ def _assignments(
     def urgency(pair: Pair) -> tuple[bool, int]:
         return pair.is_late and recency(pair) != OF_EARLIER_FINDING, recency(pair)
 
+    def until_done(part: list[Pair]) -> Iterator[Assignment]:
+        """If a batch is killed, a new one takes over the pairs that were not given up with it."""
+        while True:
+            if killed := result.killed_batches:
+                waiting = {pair.digest for pair in result.waiting}
+                part = [pair for pair in part if pair.digest in waiting]
+            if part:
+                yield _assignment(part, result, recency, has_sandbox)
+            if result.killed_batches == killed:
+                return
+
     if result.options.is_timed and len(requests_of(result.waiting)) > COPIES_MAX:
         for part, share_ends_s in first_pass(result, recency, copies):
-            yield replace(_assignment(part, result, recency, has_sandbox), share_ends_s=share_ends_s)
+            yield from (replace(each, share_ends_s=share_ends_s) for each in until_done(part))
         copies = frozenset()
     ready = [pair for pair in result.waiting if {pair.first.id, pair.second.id} <= copies]
     others = [pair for pair in result.waiting if not {pair.first.id, pair.second.id} <= copies]
@@ -273,7 +284,7 @@ def _assignments(
         is_late, _ = min(map(urgency, part))
         if number and is_late and result.fails:
             return
-        yield _assignment(part, result, recency, has_sandbox)
+        yield from until_done(part)
 
 
 def _assignment(

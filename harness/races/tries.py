@@ -14,7 +14,7 @@ from stormcellar.harness.races.first_pass import has_first_tries
 from stormcellar.harness.races.operations import Operation
 from stormcellar.harness.races.pairs import Pair, key_of
 from stormcellar.harness.races.patience import Slow
-from stormcellar.harness.races.proofs import NotJudged, Prover
+from stormcellar.harness.races.proofs import NotJudged, Prover, TooLarge
 from stormcellar.harness.races.ranking import Promise, Ranking, Try, derived_tries, promise_of, tries_of
 from stormcellar.harness.races.replay.replays import Stuck
 from stormcellar.harness.races.results import (
@@ -27,6 +27,7 @@ from stormcellar.harness.races.results import (
     PairResult,
     Report,
     Symptom,
+    Underway,
 )
 from stormcellar.harness.races.schedules import ScheduleRunner
 from stormcellar.harness.races.setups import NotReplayable, PairSetup, Setups, Unsteady
@@ -48,7 +49,7 @@ class BatchSearch:
     `tell` passes a message to the search's loop, and returns whether that asks for a proof."""
 
     def __init__(self, setups: Setups, assignment: Assignment, tell: Callable[[Message], bool]) -> None:
-        self._setups = setups
+        self._setups, self._tell = setups, tell
         prover = Prover(tell, assignment.is_strict)
         ranking = Ranking(assignment)
         self._queue = TryQueue(PairSearch.priority)
@@ -63,6 +64,7 @@ class BatchSearch:
         while (search := self._queue.pop()) is not None:
             is_counted = search.novelty() is Novelty.REPETITION and not search.is_resuming
             replays = self._setups.replays.count
+            self._tell(Underway(search.pair.digest, search.result.doubts))
             search.step()
             replays = self._setups.replays.count - replays
             search.result.replays += replays
@@ -167,7 +169,8 @@ class PairSearch:
         if planned.derived or self._ranking.is_postponed(planned):
             return False
         if self.pair.kind == "itself":
-            return bool(planned.held_tables) and self.result.tries < FIRST_TRIES_MAX
+            made = len(self.result.done) - (DERIVATION in self.result.done)  # even if they were not judged
+            return bool(planned.held_tables) and made < FIRST_TRIES_MAX
         return self.pair.has_refusal and not self.result.done and self._ranking.is_new(planned)
 
     @property
@@ -329,6 +332,8 @@ class PairSearch:
         except NotJudged as error:
             result.gaps[route] = str(error)
             self._ranking.note_turn(planned)
+            if isinstance(error, TooLarge):
+                self._tries, self._must_derive = [], False
         else:
             self._note_symptoms(planned, symptoms)
             self._ranking.note(planned, route, symptoms, result)

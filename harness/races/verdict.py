@@ -54,6 +54,8 @@ class SuiteResult:
     """The findings of earlier commands that this one lacks."""
     change: str = ""
     is_out_of_time: bool = False
+    killed_batches: int = 0
+    """How many were killed because one of their steps took too long."""
     was_interrupted: bool = False
     ends_before_any_write: bool = False
     """Whether the time has run out before this command or an earlier one had searched a write."""

@@ -6,7 +6,7 @@ import pytest
 
 from stormcellar.checkers.serial.findings import Harm, Judged, Undecided
 from stormcellar.harness.races.output import Output
-from stormcellar.harness.races.proofs import NotJudged, Prover
+from stormcellar.harness.races.proofs import NotJudged, Prover, TooLarge
 from stormcellar.harness.races.results import Symptom
 from stormcellar.harness.races.search import update_ledger
 from stormcellar.harness.search.ledger import Ledger
@@ -33,6 +33,23 @@ def test_undecided_overlap_cannot_pass(tmp_path, crash, exit_code):
     prover.symptoms(runner(doubt, Judged(uncompared=("cards.secret",))), played(crash), searched, "try")
     assert result.exit_code == 0
     assert "Not compared: cards.secret" in "".join(Output(result, "pytest").lines())
+
+
+def test_large_try_needs_no_proof(tmp_path):
+    result = result_of_views(tmp_path, TRIED)
+    answer = Undecided("it is large", ("users",), is_too_large=True)
+    with pytest.raises(TooLarge, match="--races-ignore users"):
+        Prover(lambda _: False, False).symptoms(
+            runner(answer, None), played(), *result.results.values(), "try"
+        )
+    assert not result.doubts
+
+
+def test_possible_race_is_told_before_proof(tmp_path):
+    [searched], told = result_of_views(tmp_path, TRIED).results.values(), []
+    prover = Prover(lambda message: told.append(dict(getattr(message, "doubts", {}))), False)
+    prover.symptoms(runner(Undecided("it varies"), Judged()), played(), searched, "try")
+    assert told[0] == {"try": "a"}
 
 
 def test_symptom_without_cover_cannot_pass(tmp_path):

@@ -48,7 +48,7 @@ class Command:
             Search([self.phase], Player(), self.phase, most=100).run()
         return self
 
-    def ask(self, word):
+    def ask(self, word, timeout_s):
         return self._messages.send(word if self.now_s else None)
 
     def close(self):

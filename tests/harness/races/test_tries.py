@@ -30,7 +30,7 @@ def pair(route, kind="itself", is_late=False):
     return Pair(kind, request, request, is_late)
 
 
-def order_of(monkeypatch, planned, is_timed=False, slow=(), recency=0):
+def order_of(monkeypatch, planned, is_timed=False, slow=(), recency=0, is_judged=True):
     """Takes the tries of each pair, and returns their names in the order in which they are made. A replay
     of the `slow` routes takes too long whenever the patience is short."""
     made = []
@@ -44,7 +44,10 @@ def order_of(monkeypatch, planned, is_timed=False, slow=(), recency=0):
     def make(search, chosen, runner):
         made.append(chosen.id)
         search._ranking.note(chosen, "", [], search.result)
-        search.result.tries += 1
+        if is_judged:
+            search.result.tries += 1
+        else:
+            search.result.gaps["a view"] = "it varies"
         search.result.done.add(chosen.id)
         search._tries = [each for each in search._tries if each is not chosen]
 
@@ -54,7 +57,7 @@ def order_of(monkeypatch, planned, is_timed=False, slow=(), recency=0):
     recencies = {each.digest: recency for each in planned}
     assignment = replace(ASSIGNMENT, pairs=list(planned), is_timed=is_timed, recency=recencies)
     for report in tries.BatchSearch(setups, assignment, lambda message: False).steps():
-        assert report.result.tries or report.result.fate(set()) == "begun"
+        assert report.result.tries or report.result.fate(set()) in ("begun", "blocked")
     return made
 
 
@@ -76,9 +79,10 @@ def test_unlocked_read_comes_first(monkeypatch):
     assert order_of(monkeypatch, planned) == ["unlocked", "locked", "blind"]
 
 
-def test_loop_does_not_delay_others(monkeypatch):
+@pytest.mark.parametrize("is_judged", [True, False])
+def test_loop_does_not_delay_others(monkeypatch, is_judged):
     planned = {pair("import"): [hold(f"row {at}") for at in range(20)], pair("buy"): [hold("buy")]}
-    assert order_of(monkeypatch, planned).index("buy") == tries.FIRST_TRIES_MAX
+    assert order_of(monkeypatch, planned, is_judged=is_judged).index("buy") == tries.FIRST_TRIES_MAX
 
 
 @pytest.mark.parametrize(
