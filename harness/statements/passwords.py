@@ -32,4 +32,10 @@ def masked(text: str) -> str:
 
 def masked_literal(column: str, literal: str) -> str:
     """Masks a string of SQL if its column holds a password."""
-    return f"'{MASK}'" if is_password(column) and literal.endswith("'") else literal
+    return masked_string(literal) if is_password(column) and literal.endswith("'") else literal
+
+
+def masked_string(literal: str) -> str:
+    """An empty password is no secret, and stays in a statement as it does in a result. Otherwise a statement
+    that only writes it back would seem to change it."""
+    return literal if literal == "''" else f"'{MASK}'"

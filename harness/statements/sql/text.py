@@ -108,7 +108,7 @@ def masked(sql: str) -> str:
         if kind == "string":
             is_inserted = depth > 0 and column < len(secret) and secret[column]
             is_secret = is_inserted or (shown and _BEFORE_PASSWORD.search(shown[-1][-100:]))
-            text = f"'{passwords.MASK}'" if is_secret else passwords.masked(text)
+            text = passwords.masked_string(text) if is_secret else passwords.masked(text)
         shown.append(text)
     return "".join(shown)
 

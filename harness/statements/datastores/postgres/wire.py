@@ -114,7 +114,7 @@ class Outcome:
         values = _literals(Fields(row).values(), formats or [any(rest[16:]) for _, rest in columns], types)
         for place, (name, _) in enumerate(columns[: len(values)]):
             if passwords.is_password(name) and values[place].startswith("'"):
-                values[place] = f"'{passwords.MASK}'"
+                values[place] = passwords.masked_string(values[place])
         return f"({', '.join(map(passwords.masked, values))})"
 
 
