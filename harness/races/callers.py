@@ -3,6 +3,8 @@
 A helper may rely on its caller's lock, which its own test does not take. So we look for a way from a view, a
 task or a command to the helper on which nothing is locked: first among the stacks of the tests, and then in
 the source. A function that nothing in the project calls is an entry of its own, and its test is its caller.
+
+A function may also rely on getting a row that its caller has just created, which no second call can have.
 """
 
 from __future__ import annotations
@@ -36,6 +38,7 @@ class _Use(NamedTuple):
     is_helper: bool
     callers: str
     has_atomic_caller: bool = False
+    new_rows: frozenset[str] = frozenset()
 
 
 class Callers:
@@ -62,19 +65,29 @@ class Callers:
             return _Use(True, "its source could not be read")
         if way := self._open_way(function, set()):
             places = " > ".join(map(_place, way))
-            return _Use(
-                False, f"reached without a lock from {places}", any(map(self._sources.is_atomic, way))
-            )
+            is_atomic = any(map(self._sources.is_atomic, way))
+            return _Use(False, f"reached without a lock from {places}", is_atomic, self._new_rows(function))
         callers = list(dict.fromkeys(self._all_callers(function)))
         if way is not None:
-            is_entry = function.is_entry or callers
-            return _Use(
-                False, "" if is_entry else "called by nothing in the project, and by its test without a lock"
-            )
+            return _Use(False, "" if function.is_entry or callers else self._without_callers(function))
         if not callers:
             return _Use(True, "called by a framework" if function.is_hook else "its test holds a lock")
         more = f" and {len(callers) - CALLERS_MAX} more" if len(callers) > CALLERS_MAX else ""
         return _Use(True, f"called by {', '.join(map(_place, callers[:CALLERS_MAX]))}{more}")
+
+    def _without_callers(self, function: Definition) -> str:
+        if path := self._sources.dotted_path_of(function):
+            return f"named at {os.path.relpath(path[0])}:{path[1]}, and called by its test without a lock"
+        return "called by nothing in the project, and by its test without a lock"
+
+    def _new_rows(self, function: Definition) -> frozenset[str]:
+        """Is empty if the function may also be called in a way that the source does not show."""
+        references = self._sources.references(function)
+        known = {reference.caller for reference in references}
+        has_others = any(self._sources.around(frame) not in known for frame in self._all_callers(function))
+        if not references or has_others or function.is_hook or self._sources.dotted_path_of(function):
+            return frozenset()
+        return frozenset.intersection(*(reference.new_rows for reference in references))
 
     def _open_way(self, function: Definition, visited: set[Definition]) -> list[Frame] | None:
         """The callers through which it is reached without a lock, from the outside in."""

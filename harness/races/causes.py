@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
 from msgspec.structs import asdict
+from msgspec.structs import replace as replace_fields
 
 from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.serial.changes import Change
@@ -25,6 +27,7 @@ from stormcellar.harness.one_run.report.explanation.causes import (
     likeliest_first,
     place_of,
     stale_reads,
+    to_blame,
 )
 from stormcellar.harness.one_run.report.explanation.patterns import HALF_DONE
 from stormcellar.harness.one_run.report.explanation.rows import contradiction
@@ -40,6 +43,7 @@ from stormcellar.harness.statements.helpers import knows_statement
 from stormcellar.harness.statements.recording import Recording
 from stormcellar.harness.statements.step import Step
 
+ON_NEW_ROW: Final = "each of its callers has just created this row, so no two calls share it"
 TITLE_CHARS: Final = 60
 TIME_ZONES_S: Final = 15 * 3_600
 
@@ -59,6 +63,13 @@ class Played(NamedTuple):
     @property
     def has_helper(self) -> bool:
         return any(solo.operation.is_helper for solo in self.requests)
+
+    @property
+    def shares_new_row(self) -> bool:
+        """Whether the calls have only raced for a row that their callers always create first. In production,
+        each of them has a row of its own."""
+        models = frozenset.intersection(*(solo.operation.new_rows for solo in self.requests))
+        return any(only_race_for_row(self.steps, model) for model in models)
 
     @property
     def is_double_click(self) -> bool:
@@ -92,8 +103,9 @@ class Blamed:
             Name(as_line(f"{self.kind}: {error} in {function}"), f"{self.kind}: {subject} in {self.route}")
             for subject, error in self._errors()
         ]
+        self._shares_new_row = self.kind == "race" and played.shares_new_row
         self.symptom = Symptom(
-            "helper" if self.kind == "race" and played.has_helper else self.kind,
+            "helper" if self.kind == "race" and (played.has_helper or self._shares_new_row) else self.kind,
             tuple(name.text for name in names),
             self._cause(),
             self.route,
@@ -114,6 +126,8 @@ class Blamed:
             _party(solo, execution, step)
             for solo, execution, step in zip(played.requests, played.executions, steps, strict=True)
         ]
+        if self._shares_new_row:
+            parties = [replace_fields(party, callers=ON_NEW_ROW, is_helper=True) for party in parties]
         explanation = self._explanation()
         if played.derivation:
             lines = *explanation.assertion, f"Derived: {played.derivation}."
@@ -223,6 +237,35 @@ def write_of_same_row(steps: Sequence[Step], change: Access) -> Step | None:
     return None
 
 
+def only_race_for_row(steps: Sequence[Step], model: str) -> bool:
+    """Whether the steps name a single row of the class `model`, and all stale reads are of that row or of
+    rows that refer to it. A race for anything else, such as a stock, would also occur with two rows."""
+    scene = Scene(steps, ())
+    tables = {touch.access.name for touch in scene.touches if _is_table_of(touch.access.name, model)}
+
+    def ids_in(access: Access) -> set[str]:
+        own = access.rows.get("id", ()) if access.name in tables else ()
+        referring = [
+            values for name, values in access.rows.items() if _letters(name) == _letters(model) + "id"
+        ]
+        return set(own).union(*referring)
+
+    ids = {id for touch in scene.touches for id in ids_in(touch.access)}
+    reads = [stale.read.access for stale in stale_reads(scene)]
+    return len(tables) <= 1 and len(ids) == 1 and bool(reads) and all(map(ids_in, reads))
+
+
+def _is_table_of(table: str, model: str) -> bool:
+    """For example, `shop_orderline` and `order_lines` are tables of `OrderLine`."""
+    words = table.split("_")
+    endings = [_letters("".join(words[start:])) for start in range(len(words))]
+    return any(re.fullmatch(f"{_letters(model)}(e?s)?", ending) for ending in endings)
+
+
+def _letters(name: str) -> str:
+    return name.replace("_", "").lower()
+
+
 def _changed_tables(step: Step) -> set[str]:
     return {access.name for access in footprint(step).accesses if access.changes and not access.is_implied}
 
@@ -240,9 +283,9 @@ def _stale_read(finding: SerialAnomaly, played: Played) -> StaleRead | None:
         changes = played.requests[stale.change.step.operation or 0].changes
         return all(_only_renews_times(change) for change in changes if change.table == stale.read.access.name)
 
-    reads = stale_reads(Scene(played.steps, ()))
-    compared = [stale for stale in reads if stale.read.access.name not in played.facts.ignored]
-    return next(iter(likeliest_first(compared, finding.tables, only_missed_times)), None)
+    scene = Scene(played.steps, ())
+    compared = [stale for stale in stale_reads(scene) if stale.read.access.name not in played.facts.ignored]
+    return to_blame(scene, likeliest_first(compared, finding.tables, only_missed_times))
 
 
 def _timestamps(change: Change) -> Iterator[str]:

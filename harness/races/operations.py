@@ -129,6 +129,8 @@ class Operation:
     """Whether that function may rely on the lock of its `callers`. See `callers.py`."""
     callers: str = ""
     has_atomic_caller: bool = False
+    new_rows: frozenset[str] = frozenset()
+    """The classes of the rows that each of its callers has just created, and passes to it."""
 
     @property
     def writes(self) -> frozenset[str]:

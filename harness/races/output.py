@@ -28,7 +28,10 @@ SUMMARIES: Final[dict[Kind, str]] = {
     "error": "Server errors that only an overlap causes",
     "crash": "Left half done by a crash between two commits",
 }
-HELPERS: Final = "Functions that race unless their callers hold a lock (we could show no caller without one):"
+HELPERS: Final = (
+    "Functions that race unless their callers prevent it, as with a lock "
+    "(we could show no caller that does not):"
+)
 
 
 class Output:

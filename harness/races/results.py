@@ -22,7 +22,7 @@ from stormcellar.old_names import keep_attributes
 keep_attributes(__name__)
 
 Kind = Literal["race", "error", "crash", "lesser", "helper"]
-"""A `helper` is a race of a function that may rely on the lock of its callers."""
+"""A `helper` is a race of a function that may rely on its callers for a lock or for a new row."""
 Fate = Literal["covered", "needless", "apart", "begun", "postponed", "blocked", "waiting"]
 """What has become of a pair. A try is `needless` if the statements cannot form a cycle of conflicts. A pair
 is `waiting` until the search reaches it, and then `begun` until it has had all of its tries."""

@@ -118,16 +118,34 @@ class Definition:
         is_sibling = self.owner is not None and self.owner is caller.owner
         return bool(parameters - {"self"} if is_sibling else parameters)
 
+    def new_rows_in(self, call: ast.Call) -> frozenset[str]:
+        """The classes of the rows that this function has created, and then gives to a call of its own, as the
+        receiver or as an argument."""
+        given = [getattr(call.func, "value", None), *call.args, *(each.value for each in call.keywords)]
+        return frozenset(self._created_as(each.id) for each in given if isinstance(each, ast.Name)) - {""}
+
+    def _created_as(self, variable: str) -> str:
+        """The class of the new row that a variable holds, if it never holds anything else."""
+        nodes = list(ast.walk(self.node))
+        bindings = [node for node in nodes if _bound_name(node) == variable]
+        for node in nodes if len(bindings) == 1 else ():
+            if isinstance(node, ast.Assign) and node.targets == bindings:
+                value = node.value.value if isinstance(node.value, ast.Await) else node.value
+                return _created_class(value, is_added=any(_adds(other, variable) for other in nodes))
+        return ""
+
 
 class Reference(NamedTuple):
     """A place that leads to a function. Its `caller` is None outside of any function, and may make the call
-    as late as in its `last_line`. It `is_entry` if it lets a framework call the function without a lock."""
+    as late as in its `last_line`. It `is_entry` if it lets a framework call the function without a lock.
+    `new_rows` has the classes of the rows that the caller has just created for the call."""
 
     frame: Frame
     caller: Definition | None
     is_certain: bool
     last_line: int
     is_entry: bool = False
+    new_rows: frozenset[str] = frozenset()
 
 
 class _File:
@@ -183,9 +201,12 @@ class _File:
         line, parent = node.end_lineno or node.lineno, self.parents[node]
         if (caller := self.around(line)) is None:
             return Reference((self.path, line, "the module"), None, is_certain, line)
-        is_called = isinstance(parent, ast.Call) and node is parent.func
-        last_line = getattr(parent, "end_lineno", line) if is_called else caller.lines[-1]
-        return Reference((self.path, line, caller.name), caller, is_certain, last_line)
+        reference = Reference((self.path, line, caller.name), caller, is_certain, caller.lines[-1])
+        if isinstance(parent, ast.Call) and node is parent.func:
+            return reference._replace(
+                last_line=parent.end_lineno or line, new_rows=caller.new_rows_in(parent)
+            )
+        return reference
 
 
 class Sources:
@@ -220,6 +241,15 @@ class Sources:
             found += self._savers_of(function.owner) if function.owner and function.is_saver else ()
             self._references[function] = [each for each in found if each.caller is not function]
         return self._references[function]
+
+    def dotted_path_of(self, function: Definition) -> Frame | None:
+        """The place of a text that may name the function for a library, as the value of a setting does."""
+        path = re.compile(rf"\w+(\.\w+)*[.:]{function.name}")
+        for file in self._mentioning[function.name]:
+            for node in file.parents:
+                if isinstance(node, ast.Constant) and path.fullmatch(_word_of(node)):
+                    return file.path, node.lineno, ""
+        return None
 
     def may_lock(
         self, caller: Definition, line: int, callee: Definition | None, with_row_locks: bool = True
@@ -442,6 +472,31 @@ def _takes_from(parent: ast.AST, table: ast.AST) -> bool:
     if isinstance(parent, ast.Attribute):
         return parent.attr in ("get", "values", "items")
     return isinstance(parent, ast.Subscript) or getattr(parent, "func", None) is table
+
+
+def _bound_name(node: ast.AST) -> str:
+    """The variable to which it gives a value, if any."""
+    if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+        return node.id
+    return node.arg if isinstance(node, ast.arg) else ""
+
+
+def _created_class(value: ast.expr, is_added: bool) -> str:
+    """Is `Order` for `Order.objects.create(...)`, and for an `Order(...)` that `is_added` to a session."""
+    match value:
+        case ast.Call(func=ast.Attribute(ast.Attribute(model, "objects"), "create" | "acreate")):
+            return _last_name(model)
+        case ast.Call() if is_added and _last_name(value)[:1].isupper():
+            return _last_name(value)
+    return ""
+
+
+def _adds(node: ast.AST, variable: str) -> bool:
+    """Whether it adds the variable to a session of SQLAlchemy."""
+    match node:
+        case ast.Call(func=ast.Attribute(session, "add"), args=[ast.Name(name)]):
+            return name == variable and _last_name(session).endswith(("session", "db"))
+    return False
 
 
 def _is_main(condition: ast.If) -> bool:

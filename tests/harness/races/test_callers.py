@@ -116,3 +116,32 @@ def test_caller_lends_its_transaction(tmp_path):
     assert not described(
         tmp_path, "def grind():\n    with atomic(): log()\n    silo.take()"
     ).has_atomic_caller
+
+
+CREATING = "def build():\n    silo = Silo.objects.create()\n    silo.take()\n"
+
+
+@pytest.mark.parametrize(
+    ("source", "is_new"),
+    [
+        (CREATING, True),
+        ("async def build():\n    silo = await Silo.objects.acreate()\n    await silo.take()", True),
+        ("def build():\n    silo = Silo()\n    session.add(silo)\n    silo.take()", True),
+        ("def build():\n    silo = Silo(7)\n    silo.take()", False),
+        (CREATING + GRIND, False),
+        (CREATING + "STEP = 'models.Silo.take'", False),
+        (CREATING.replace("build()", "build(silo=None)"), False),
+        (CREATING.replace("create()", "get_or_create()"), False),
+        (CREATING.replace("silo.take()", "pool.map(silo.take, sacks)"), False),
+        (CREATING.replace("silo.take()", "for silo in silos: silo.take()"), False),
+    ],
+)
+def test_row_is_new_for_every_caller(tmp_path, source, is_new):
+    operation = described(tmp_path, source)
+    assert operation.new_rows == ({"Silo"} if is_new else set())
+    assert not operation.is_helper
+
+
+def test_setting_names_the_function(tmp_path):
+    assert "mill.py:1" in described(tmp_path, "ON_LOGIN = 'farm.Silo.take'").callers
+    assert "called by nothing" in described(tmp_path, "NOTE = 'What we take'").callers

@@ -7,14 +7,18 @@ then acts on what it has read.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from stormcellar.harness.one_run.analysis.node_errors import short_path
 from stormcellar.harness.one_run.report.explanation.scene import Scene, Touch
 from stormcellar.harness.statements.accesses import EVERYTHING, may_meet
 from stormcellar.harness.statements.footprints import footprint
 from stormcellar.harness.statements.step import Step
+from stormcellar.harness.statements.traces.recorder import CLIENTS
+
+UNIQUE_VIOLATION: Final = "23505"
 
 
 class RaceCause(NamedTuple):
@@ -37,6 +41,13 @@ class StaleRead(NamedTuple):
     def is_of_own_row(self) -> bool:
         """Whether the reader later writes the very row whose change it has missed."""
         return self.own is not None and self.own.is_same(self.change)
+
+    @property
+    def is_certain(self) -> bool:
+        """If not, the change may not have met a join or a condition that we cannot evaluate."""
+        if self.change.access.use == "insert":
+            return self.read.is_met_by(self.change)
+        return self.read.is_same(self.change)
 
     @property
     def cause(self) -> RaceCause:
@@ -132,6 +143,58 @@ def likeliest_first(
         return is_slight, own is None, not is_spoiled, is_first, (own or stale.read).step.sent_ns
 
     return sorted(reads, key=doubt)
+
+
+def to_blame(scene: Scene, ranked: Sequence[StaleRead]) -> StaleRead | None:
+    """Takes the result of `likeliest_first`. A read that only may have been out of date gives way to a
+    certain one that explains the failure as well: the check before an insert that a unique index has refused,
+    or the last read of its parent row, which both have then changed.
+
+    The reader stays the same, because the names that release 0.2 has accepted contain its route."""
+    if not ranked or (likeliest := ranked[0]).is_certain:
+        return next(iter(ranked), None)
+    reader = scene.actor(likeliest.read.step)
+    certain = [stale for stale in ranked if stale.is_certain and scene.actor(stale.read.step) == reader]
+    for stale in certain:
+        if stale.own and is_unhandled_duplicate(scene, stale.own):
+            return stale
+    of_parent = [stale for stale in certain if _is_of_parent(scene, stale, likeliest.read)]
+    return max(of_parent, key=lambda stale: stale.read.step.sent_ns, default=likeliest)
+
+
+def _is_of_parent(scene: Scene, stale: StaleRead, child: Touch) -> bool:
+    """Whether a lock at the stale read would also protect the later read of the `child`."""
+    ids = stale.change.access.rows.get("id")
+    is_named = any(
+        refers_to(column, stale.read.access.name) and values == ids
+        for column, values in child.access.rows.items()
+    )
+    return is_named and stale.is_of_own_row and scene.precedes(stale.read.step, child.step)
+
+
+def refers_to(column: str, table: str) -> bool:
+    parent = re.fullmatch(r"(\w+?)y?(_id|Id)", column)
+    return parent is not None and parent[1].lower() in table.lower()
+
+
+def is_unhandled_duplicate(scene: Scene, write: Touch) -> bool:
+    """Whether a unique index has refused it, and its request has neither used the table again nor got a
+    proper response, such as 409. Otherwise the bug is elsewhere."""
+    operation = write.step.operation
+    if write.step.error != UNIQUE_VIOLATION:
+        return False
+    if operation is None:
+        return True
+    has_continued = any(
+        touch.step.operation == operation and scene.precedes(write.step, touch.step)
+        for touch in scene.by_name[write.step.receiver, write.access.name]
+        if not touch.step.has_failed
+    )
+    has_responded = any(
+        (it.operation, it.sender, it.protocol) == (operation, CLIENTS, "http") and it.result[:1] in [*"234"]
+        for it in scene.steps
+    )
+    return not (has_continued or has_responded)
 
 
 def _outdates(scene: Scene, change: Touch, read: Touch, act: Step) -> bool:

@@ -17,21 +17,22 @@ from stormcellar.harness.one_run.report.explanation import remedies, remedy_choi
 from stormcellar.harness.one_run.report.explanation.causes import (
     Blame,
     StaleRead,
+    is_unhandled_duplicate,
     likeliest_first,
+    refers_to,
     stale_reads,
 )
 from stormcellar.harness.one_run.report.explanation.jobs import Job
 from stormcellar.harness.one_run.report.explanation.remedies import in_users_words
-from stormcellar.harness.one_run.report.explanation.rows import assigned, changed_columns
+from stormcellar.harness.one_run.report.explanation.rows import assigned, changed_columns, repeats
 from stormcellar.harness.one_run.report.explanation.scene import Scene, Touch, time_of
 from stormcellar.harness.one_run.report.explanation.value import Diagnosis, Suspect
 from stormcellar.harness.statements.accesses import EVERYTHING, may_meet
 from stormcellar.harness.statements.datastores.base import Role
 from stormcellar.harness.statements.footprints import footprint
 from stormcellar.harness.statements.step import Step
-from stormcellar.harness.statements.traces.recorder import CLIENTS
 
-DEADLOCK, UNIQUE_VIOLATION = "40P01", "23505"
+DEADLOCK: Final = "40P01"
 HALF_DONE: Final = Diagnosis(
     "half-done change",
     "A had committed a part of its changes when its process was killed.",
@@ -65,6 +66,7 @@ class Pattern(NamedTuple):
     order: Order | None = None
     is_repetition: bool = False
     is_whole_row: bool = False
+    is_same_change: bool = False
 
     @property
     def suspect(self) -> Suspect:
@@ -120,20 +122,17 @@ def _children_of(scene: Scene, read: Touch) -> set[str]:
         touch.access.name
         for touch in scene.touches
         if touch.access.use == "insert" and scene.actor(touch.step) == scene.actor(read.step)
-        if any(_refers_to(column, read.access.name) for column in touch.access.rows)
+        if any(refers_to(column, read.access.name) for column in touch.access.rows)
     }
 
 
-def _refers_to(column: str, table: str) -> bool:
-    parent = re.fullmatch(r"(\w+?)y?(_id|Id)", column)
-    return parent is not None and parent[1].lower() in table.lower()
-
-
 def pattern_of(scene: Scene, blame: Blame, spoiled: Collection[str]) -> Pattern:
-    """The well-known race in the table that was read too early, or else just that stale read."""
+    """The well-known race in the table that was read too early, or else just that stale read. If both have
+    made the same change, and the table is not `spoiled`, no update was lost."""
     read = blame.stale.read
     races = _races(scene, [scene.by_name[read.step.receiver, read.access.name]], ())
-    return next(races, None) or _stale_read(scene, blame, spoiled)
+    harmful = (race for race in races if race.table in spoiled or not race.is_same_change)
+    return next(harmful, None) or _stale_read(scene, blame, spoiled)
 
 
 def _races(scene: Scene, tables: Collection[Sequence[Touch]], jobs: Sequence[Job]) -> Iterator[Pattern]:
@@ -257,6 +256,7 @@ def _lost_update(scene: Scene, read: Touch, other: Touch, write: Touch) -> Patte
         write.access.name,
         _winner_first(scene, read, write, _read_before(scene, other), other),
         is_whole_row=is_whole_row,
+        is_same_change=is_sql and repeats(read.step, other.step, write.step),
     )
 
 
@@ -269,42 +269,25 @@ def _checks_then_inserts(scene: Scene, touches: Sequence[Touch]) -> Iterator[Pat
     ]
     for (read, write), (other_read, other_write) in permutations(pairs, 2):
         is_race = scene.actor(read.step) != scene.actor(other_read.step) and read.is_same(other_read)
-        is_unhandled = other_write.step.error == UNIQUE_VIOLATION and not _is_handled(scene, other_write)
+        is_unhandled = is_unhandled_duplicate(scene, other_write)
         is_done = is_unhandled or (other_write.changes and scene.commit(other_write.step))
         are_blind = scene.misses(other_read.step, write.step) and scene.misses(read.step, other_write.step)
         if is_race and is_done and are_blind and write.changes and scene.commit(write.step):
             yield _check_then_insert(scene, read, write, other_read, other_write)
 
 
-def _is_handled(scene: Scene, failed: Touch) -> bool:
-    """Whether the request has used the table again, or still got a proper response, such as 409, so that the
-    bug is elsewhere."""
-    operation = failed.step.operation
-    if operation is None:
-        return False
-    touches = scene.by_name[failed.step.receiver, failed.access.name]
-    later = [
-        touch.step
-        for touch in touches
-        if touch.step.operation == operation and scene.precedes(failed.step, touch.step)
-    ]
-    return any(not step.has_failed for step in later) or any(
-        (it.operation, it.sender, it.protocol) == (operation, CLIENTS, "http") and it.result[:1] in [*"234"]
-        for it in scene.steps
-    )
-
-
 def _check_then_insert(
     scene: Scene, read: Touch, write: Touch, other_read: Touch, other_write: Touch
 ) -> Pattern:
     subject, was_refused = read.describe(other_read), other_write.step.has_failed
+    row = "row" if read.access.is_exact and other_read.access.is_exact else "matching row"
     return Pattern(
         "check then insert",
         "two inserts of",
         subject,
         (read.step, other_read.step, write.step, other_write.step),
         lambda name: (
-            f"{_both(name, read.step, other_read.step)} each found no row in {subject}, and then each "
+            f"{_both(name, read.step, other_read.step)} each found no {row} in {subject}, and then each "
             f"of them {'tried to insert' if was_refused else 'inserted'} one."
         ),
         remedy_choice.for_second_insert(scene, other_read, other_write),
@@ -353,9 +336,8 @@ def _affects(write: Touch, read: Touch) -> bool:
     """Whether the read would certainly have had another result after the write."""
     if "LIMIT" in read.step.shape.upper():
         return False
-    meets_conditions = read.access.is_exact and read.rows_shared_with(write).keys() == read.access.rows.keys()
     if write.access.use == "insert":
-        return meets_conditions and may_meet(read.access, write.access)
+        return read.is_met_by(write)
     returned = set(re.findall(r"[\w@.-]+", read.step.result))
     was_returned = any(
         column in read.access.columns and returned.issuperset(values)
@@ -364,7 +346,7 @@ def _affects(write: Touch, read: Touch) -> bool:
     matters = write.access.use == "delete" or any(
         re.search(rf"\b{re.escape(column)}\b", read.step.shape) for column in write.access.columns
     )
-    return matters and (was_returned or (meets_conditions and may_meet(read.access, write.access)))
+    return matters and (was_returned or read.is_met_by(write))
 
 
 def _write_skew(scene: Scene, read: Touch, write: Touch, other_read: Touch, other_write: Touch) -> Pattern:

@@ -60,12 +60,24 @@ ADD_INDEX: Final[Remedy] = {
     "Sequelize": "Add a unique index on ({columns}). The second insert then throws UniqueConstraintError, "
     "which must be handled, as findOrCreate() does.",
 }
+INDEX_INSTEAD: Final[Remedy] = {
+    "": "If no two rows may ever have the same ({columns}), a unique index is simpler, but its violation "
+    "must be handled.",
+    "Django": "If no two rows may ever have the same ({columns}), a UniqueConstraint with get_or_create() is "
+    "simpler.",
+}
 HANDLE_DUPLICATE: Final[Remedy] = {
     "": "Handle the violation of the unique index, for example with INSERT ... ON CONFLICT.",
     "Django": "Use get_or_create(), or catch IntegrityError around transaction.atomic().",
     "SQLAlchemy": "Catch IntegrityError around begin_nested(), or use on_conflict_do_nothing().",
     "ActiveRecord": "Use create_or_find_by, or rescue RecordNotUnique.",
     "Sequelize": "Use findOrCreate(), or catch UniqueConstraintError.",
+}
+UNDO_WITH_DUPLICATE: Final[Remedy] = {
+    "": "Make the insert and the writes before it in one transaction, and handle the violation of the unique "
+    "index by rolling that back.",
+    "Django": "Make the insert and the writes before it in one transaction.atomic(), and catch "
+    "IntegrityError around that.",
 }
 LOCK_SHARED_ROW: Final[Remedy] = {
     "": "First of all, lock a row that both sides share, such as the parent, with SELECT ... FOR "

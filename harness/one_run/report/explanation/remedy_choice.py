@@ -55,17 +55,35 @@ def saves_whole_row(read: Touch, write: Touch) -> bool:
 
 
 def for_second_insert(scene: Scene, check: Touch, insert: Touch) -> str:
-    """Takes the later of two inserts, each of which has followed a check that found nothing."""
+    """Takes the later of two inserts, each of which has followed a check that found nothing.
+
+    Of several columns, one may only select a kind of row. An order has one event of the type `created`, but
+    an index on its id and the type would also forbid its second comment. The statements do not show whether
+    that is so, and so such an index is only offered together with its condition."""
     steps = _steps_of_actor(scene, check)
     if insert.step.has_failed:
-        return in_users_words(remedies.HANDLE_DUPLICATE, steps)
+        must_undo = _has_committed_between(scene, check, insert)
+        return in_users_words(remedies.UNDO_WITH_DUPLICATE if must_undo else remedies.HANDLE_DUPLICATE, steps)
     if not _is_check_of_equality(check, insert):
         return _of_shared_row(scene, check)
-    return in_users_words(remedies.ADD_INDEX, steps).format(columns=", ".join(sorted(check.access.rows)))
+    columns = ", ".join(sorted(check.access.rows))
+    if len(check.access.rows) == 1:
+        return in_users_words(remedies.ADD_INDEX, steps).format(columns=columns)
+    index = in_users_words(remedies.INDEX_INSTEAD, steps).format(columns=columns)
+    return f"{_of_shared_row(scene, check)} {index}"
+
+
+def _has_committed_between(scene: Scene, check: Touch, insert: Touch) -> bool:
+    """Whether the actor has made other changes after its check, which its failed insert has left behind."""
+    return any(
+        scene.precedes(check.step, touch.step) and scene.precedes(touch.step, insert.step)
+        for touch in _touches_of_actor(scene, check)
+        if touch.changes and scene.commit(touch.step)
+    )
 
 
 def _is_check_of_equality(check: Touch, insert: Touch) -> bool:
-    """Whether it asks if a row with the very values of the insert exists, so that these may only occur once.
+    """Whether it asks if a row with the very values of the insert exists.
 
     A count or the latest row may allow several. So may a check for any row of a parent, because other code
     may add further ones, such as an order's second payment. And so may a check for a state, because any

@@ -21,6 +21,7 @@ _RETURNING: Final = re.compile(r"INSERT .* RETURNING (.*)", re.IGNORECASE)
 _COLUMN: Final = re.compile(r'(?:[\w"]+\.)*"?(\w+)"?(?: AS \S+)?', re.IGNORECASE)
 _TOKEN: Final = re.compile(r"'(?:[^']|'')*'|[()]|[^\s(),][^(),]*")
 _ASSIGNMENT: Final = re.compile(r'"?(\w+)"? ?= ?(-?)(?:\$(\d+)|(true|false|null)\b)', re.IGNORECASE)
+_NUMBER: Final = re.compile(r"-?[\d.]+$")
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:")
 
 
@@ -57,6 +58,19 @@ def contradiction(read: Step, first: Step, second: Step) -> str:
         if earlier[column] != later[column] and not _TIME.match(later[column]):
             return f"{column} was set to both {brief(earlier[column])} and {brief(later[column])}"
     return ""
+
+
+def repeats(read: Step, first: Step, second: Step) -> bool:
+    """Whether the second update only makes the change of the first one again. Two equal numbers do not
+    count, because each may be one less than the number that was read."""
+    changed = changed_columns(read, first)
+    if not changed or changed != changed_columns(read, second):
+        return False
+    earlier, later = assigned(first), assigned(second)
+    return all(
+        _TIME.match(later[column]) or (earlier[column] == later[column] and not _NUMBER.match(later[column]))
+        for column in changed
+    )
 
 
 def assigned(update: Step) -> dict[str, str]:

@@ -73,6 +73,11 @@ class Touch(NamedTuple):
             return False
         return self.step.uses_keys or bool(self.rows_shared_with(other))
 
+    def is_met_by(self, write: Touch) -> bool:
+        """Whether the rows of the write certainly meet all conditions of this read."""
+        has_all_values = self.rows_shared_with(write).keys() == self.access.rows.keys()
+        return self.access.is_exact and has_all_values and may_meet(self.access, write.access)
+
     def describe(self, other: Touch) -> str:
         """What both use, such as `items (name = 'book')` or `the key visits`."""
         if self.step.uses_keys:

@@ -8,10 +8,12 @@ from stormcellar.harness.one_run.report.explanation.causes import (
     likeliest_first,
     race_cause,
     stale_reads,
+    to_blame,
 )
 from stormcellar.harness.one_run.report.explanation.scene import Scene
 from stormcellar.harness.one_run.report.explanation.value import Suspect
 from stormcellar.harness.statements.recording import Recording
+from stormcellar.harness.statements.sql.text import masked
 from tests.harness.one_run.report.explanation.test_build import (
     CHECK_THEN_INSERT,
     DEADLOCK,
@@ -227,3 +229,84 @@ def test_blame_changes_no_diagnosis(script):
     stale = likeliest_first(stale_reads(Scene(steps, ())), spoiled)[0]
     of_flag = explain("", Recording(steps), spoiled=spoiled, blame=Blame(stale))
     assert of_flag.diagnosis == explain("", Recording(steps), spoiled=spoiled).diagnosis is not None
+
+
+def test_index_on_several_columns_is_conditional():
+    """Other types of events may occur twice, so the index could break the application."""
+    check = "SELECT id FROM events WHERE order_id = 1 AND type = 'created' LIMIT 1 => no rows"
+    insert = "INSERT INTO events (order_id, type) VALUES (1, 'created') => 1 row"
+    remedy = explained(f"A {check}\nB {check}\nA {insert}\nB {insert}").diagnosis.remedy
+    assert remedy.startswith("First of all, lock a row")
+    assert "If no two rows may ever have the same (order_id, type)" in remedy
+
+
+def blamed(script, *spoiled):
+    """The diagnosis as `pytest --races` makes it."""
+    steps = play(script)
+    scene = Scene(steps, ())
+    stale = to_blame(scene, likeliest_first(stale_reads(scene), spoiled))
+    return explain("", Recording(steps), spoiled=spoiled, blame=Blame(stale)).diagnosis
+
+
+ORPHANED_USER = """
+A SELECT users.id FROM tokens JOIN users ON users.id = tokens.user_id WHERE tokens.key = 'k' => (1)
+A SELECT 1 FROM shops WHERE name = 'a' => no rows
+B SELECT 1 FROM shops WHERE name = 'a' => no rows
+B INSERT INTO users (mail) VALUES ('b') => 1 row
+B INSERT INTO shops (name) VALUES ('a') => 1 row
+A INSERT INTO users (mail) VALUES ('a') => 1 row
+A INSERT INTO shops (name) VALUES ('a') => ERROR: duplicate
+"""
+
+
+def test_refused_insert_outranks_doubtful_read():
+    diagnosis = blamed(ORPHANED_USER, "users")
+    assert (diagnosis.name, diagnosis.table) == ("check then insert", "shops")
+    assert blamed(ORPHANED_USER + "A SELECT 1 FROM shops WHERE name = 'a' => (1)", "users").table == "users"
+
+
+def test_left_writes_must_be_undone():
+    assert "the writes before it in one transaction" in blamed(ORPHANED_USER, "users").remedy
+    alone = ORPHANED_USER.replace("A INSERT INTO users (mail) VALUES ('a') => 1 row\n", "")
+    assert blamed(alone, "shops").remedy.startswith("Handle the violation")
+
+
+def linked_twice(check="order_id = 1 AND (type = 'a' OR type = 'b')", row=1, values=("'x'", "'x'")):
+    reads = [f"SELECT id, link FROM orders WHERE id = {row} => ({row}, NULL)"]
+    reads.append(f"SELECT 1 FROM events WHERE {check} => no rows")
+    lines = [f"{who} {read}" for who in "AB" for read in reads]
+    for who, value in zip("BA", values, strict=True):
+        lines.append(f"{who} UPDATE orders SET link = {value} WHERE id = {row} => 1 row")
+        lines.append(f"{who} INSERT INTO events (order_id, type) VALUES (1, 'c') => 1 row")
+    return "\n".join(lines)
+
+
+def test_parent_outranks_doubtful_read():
+    assert blamed(linked_twice(), "events").table == "orders"
+    assert blamed(linked_twice(check="order_id = 1 AND type = 'c'"), "events").table == "events"
+    of_other_order = blamed(linked_twice(row=2), "events")
+    assert "no matching row in events" in of_other_order.account
+
+
+@pytest.mark.parametrize(
+    ("values", "spoiled", "name"),
+    [
+        (("'x'", "'x'"), ["events"], "stale read"),
+        (("'x'", "'x'"), ["orders"], "lost update"),
+        (("'x'", "'y'"), ["events"], "lost update"),
+        (("5", "5"), ["events"], "lost update"),
+    ],
+)
+def test_repeated_change_loses_nothing(values, spoiled, name):
+    assert blamed(linked_twice(values=values), *spoiled).name == name
+
+
+@pytest.mark.parametrize(("written", "is_whole_row"), [("", True), ("other", False)])
+def test_empty_password_is_written_back(written, is_whole_row):
+    save = "UPDATE t SET name = '{}', password = '{}' WHERE id = 7"
+    found = explained(f"""
+    A SELECT id, name, password FROM t WHERE id = 7 => (7, 'a', '')
+    B {masked(save.format("a", "new"))} => 1 row
+    A {masked(save.format("b", written))} => 1 row
+    """)
+    assert found.diagnosis.is_whole_row == is_whole_row
