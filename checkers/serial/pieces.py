@@ -17,6 +17,8 @@ Value: TypeAlias = "str | list[Value] | dict[str, Value] | None"
 
 UUID: Final = re.compile(r"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _WHOLE: Final = rf"(?<![^\W_])(?:{UUID.pattern}|{TIME.pattern})(?![^\W_])"
+_WORD: Final = re.compile(rf"{UUID.pattern}|\w+")
+"""A UUID is one word, because among hundreds of rows, its short groups agree by chance."""
 _SEPARATORS: Final = (
     re.compile(r"(\n)"),
     re.compile(rf"""({_WHOLE}|[\s"'<>,;(){{}}\[\]]+)"""),
@@ -103,5 +105,5 @@ def _words(item: Value) -> frozenset[tuple[str, str]]:
     members = item if isinstance(item, dict) else {"": item}
     words: set[tuple[str, str]] = set()
     for name, member in members.items():
-        words.update((name, word) for word in re.findall(r"\w+", TIME.sub("", text_of(member))))
+        words.update((name, word) for word in _WORD.findall(TIME.sub("", text_of(member))))
     return frozenset(words)

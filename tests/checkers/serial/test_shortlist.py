@@ -3,6 +3,7 @@
 import json
 import random
 from dataclasses import replace
+from uuid import UUID
 
 import pytest
 
@@ -112,6 +113,12 @@ def test_index_changes_no_answer(monkeypatch, seed):
     with_index = answers()
     monkeypatch.setattr(shortlist, "MANY", 1_000)
     assert answers() == with_index
+
+
+def test_random_uuids_keep_their_order():
+    chance = random.Random(0)
+    first, other = ([str(UUID(int=chance.getrandbits(128), version=4)) for _ in range(300)] for _ in range(2))
+    assert pieces.counterparts(first, other) == list(range(300))
 
 
 def test_counterpart_shares_most_words():
