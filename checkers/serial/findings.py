@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from stormcellar.checkers.serial.facts import Experiment
 from stormcellar.checkers.serial.model import Difference
+from stormcellar.checkers.serial.pieces import opened
 from stormcellar.checkers.serial.times import NUMBER, TIME
 from stormcellar.checkers.serial.values import Mismatch
 from stormcellar.old_names import keep_attributes
@@ -163,7 +164,7 @@ def listed(differences: Sequence[Difference], generated: Collection[tuple[str, s
 def describe(found: Difference, generated: Collection[tuple[str, str]] = ()) -> str:
     """One line, such as `items (name = book): stock is 2 instead of 1`."""
     if found.kind == "other":
-        return f"{found.table} ({found.key or 'a new row'}): {describe_mismatches(found.mismatches)}"
+        return f"{found.table} ({found.key or 'a new row'}): {describe_mismatches(_whole_texts(found))}"
     telling = [
         f"{column} = {_short(value)}"
         for column, value in (found.got or found.expected).items()
@@ -172,6 +173,20 @@ def describe(found: Difference, generated: Collection[tuple[str, str]] = ()) -> 
     text = f"{found.table} has an extra row" if found.kind == "extra" else f"{found.table} lacks a row"
     which = found.key or ", ".join(telling[:SHOWN_MAX])
     return f"{text} ({which})" if which else text
+
+
+def _whole_texts(found: Difference) -> list[Mismatch]:
+    """Several pieces of one text tell less than the text itself, if its beginning shows the first of them."""
+    mismatches: list[Mismatch] = []
+    for column in found.columns:
+        own = [mismatch for mismatch in found.mismatches if mismatch.path[1] == column]
+        got, expected = found.got.get(column) or "", found.expected.get(column) or ""
+        is_text = isinstance(opened(got), str) and "\n" not in got
+        is_visible = own[0].got in _short(got) and _short(got) != _short(expected)
+        if len(own) > 1 and is_text and is_visible:
+            own = [Mismatch((found.table, column), got, expected)]
+        mismatches += own
+    return mismatches
 
 
 def describe_mismatches(mismatches: Sequence[Mismatch]) -> str:
