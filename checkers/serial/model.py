@@ -6,6 +6,7 @@ import dataclasses
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache, cached_property
+from itertools import chain
 from typing import Final, Literal, NamedTuple
 
 from stormcellar.checkers.serial import pieces
@@ -20,6 +21,10 @@ from stormcellar.old_names import keep_attributes
 keep_attributes(__name__)
 
 Row = Mapping[str, str | None]
+Groups = Sequence[Sequence[Change]]
+"""The changes of one play, in groups whose rows could take each other's place."""
+Ids = Mapping[str | None, str | None]
+"""For the id of each new row of one table in a shifted play, its id in the first play."""
 CHOICE: Final = "(which row)"
 
 
@@ -156,17 +161,12 @@ class Model:
         for at, sample in enumerate(self.samples):
             for change in sample.outcome.changes:
                 groups.setdefault(self._group(change), [[] for _ in self.samples])[at].append(change)
-        found: list[tuple[Change, ...]] = []
-        for first, *others in groups.values():
-            aligned = [first]
-            for other in others:
-                if len(other) != len(first):  # equal rows of a table without a key
-                    aligned.append(first)
-                    continue
-                positions = pieces.counterparts([*map(_written, first)], [*map(_written, other)])
-                aligned.append([other[position] for position in positions])
-            found += zip(*aligned, strict=True)
-        return found
+        first, *others = ([own[at] for own in groups.values()] for at in range(len(self.samples)))
+        aligned = [
+            _aligned(first, other, sample.experiment.manner == "shifted")
+            for other, sample in zip(others, self.samples[1:], strict=True)
+        ]
+        return list(zip(*map(chain.from_iterable, (first, *aligned)), strict=True))
 
     def _slots(self, rows: Sequence[Change], matcher: Matcher) -> list[Slot]:
         groups: dict[tuple[str, ...], list[int]] = {}
@@ -226,6 +226,58 @@ class Model:
         """Two such values, like durations, may also agree by chance."""
         played = zip(values, self.samples, strict=True)
         return len({value for value, sample in played if sample.experiment.manner != "shifted"}) > 1
+
+
+def _aligned(first: Groups, other: Groups, is_shifted: bool) -> Groups:
+    """Puts the changes of the `other` play into the order of their counterparts.
+
+    A row that only links others has nothing but ids, which all differ once the sequences are shifted. Its
+    position does not identify it either, because the order of a set may depend on those ids. So such rows are
+    aligned again by the counterparts of their parents, for as long as that moves further parents."""
+    aligned = [_in_order_of(own, theirs, ()) for own, theirs in zip(first, other, strict=True)]
+    earlier: list[Ids] = []
+    for _ in first if is_shifted else ():
+        ids = list(filter(None, map(_usual_ids, first, aligned)))
+        if ids == earlier:
+            break
+        aligned = [_in_order_of(own, theirs, ids) for own, theirs in zip(first, other, strict=True)]
+        earlier = ids
+    return aligned
+
+
+def _in_order_of(first: Sequence[Change], other: Sequence[Change], ids: Sequence[Ids]) -> Sequence[Change]:
+    if len(other) != len(first):  # equal rows of a table without a key
+        return first
+    own, theirs = [*map(_written, first)], [*map(_written, other)]
+    if ids and len(own) > 1:
+        for column in own[0].keys() - {_id_column(first[0])}:
+            usual = _ids_of_parent(column, first, other, ids)
+            for row, change in zip(theirs, other, strict=True):
+                if column in row and change.values[column] in usual:
+                    row[column] = usual[change.values[column]]
+    return [other[position] for position in pieces.counterparts(own, theirs)]
+
+
+def _ids_of_parent(column: str, first: Sequence[Change], other: Sequence[Change], ids: Sequence[Ids]) -> Ids:
+    """A column refers to the table whose `ids` turn its values into those of the `first` play."""
+    wanted = Counter(change.values.get(column) for change in first)
+    values = [change.values.get(column) for change in other]
+    for usual in ({}, *ids):
+        if Counter(usual.get(value, value) for value in values) == wanted:
+            return usual
+    return {}
+
+
+def _usual_ids(first: Sequence[Change], aligned: Sequence[Change]) -> Ids:
+    if not first or first[0].kind != "new" or (column := _id_column(first[0])) is None:
+        return {}
+    pairs = zip(first, aligned, strict=True)
+    return {theirs.values.get(column): own.values.get(column) for own, theirs in pairs}
+
+
+def _id_column(change: Change) -> str | None:
+    """Is None unless a single column is the key."""
+    return next((name for name, value in change.values.items() if change.key == f"{name} = {value}"), None)
 
 
 def _always_differ(one: Sequence[str | None], other: Sequence[str | None]) -> bool:

@@ -64,3 +64,37 @@ def test_numbers_of_receipts_differ(spelling, has_lock):
         return 201, ""
 
     assert failures(ModelService(handle).race(2)) == ([] if has_lock else ["race: receipts.value"])
+
+
+@pytest.mark.parametrize("seed", seeds(4))
+@pytest.mark.parametrize("has_lock", [False, True])
+def test_wrong_link_in_set_is_found(seed, has_lock):
+    """The order depends on the ids, so it changes when the sequences are shifted."""
+
+    def handle(db, user):
+        yield LOCK if has_lock else None
+        has_post = bool(db.rows("posts"))
+        yield
+        post = db.insert("posts", user, "")
+        tags = [db.insert("tags", user, name) for name in "abcd"]
+        for tag in sorted(tags[1:] if has_post else tags[:-1], key=lambda id: hash((id, seed))):
+            db.insert("links", str(post), str(tag))
+        return 201, ""
+
+    assert failures(ModelService(handle).race(2)) == ([] if has_lock else ["race: links.value"])
+
+
+@pytest.mark.parametrize("seed", seeds(4))
+def test_order_of_set_is_no_race(seed):
+    """The overlap gives the tags other ids, and so their links get yet another order."""
+
+    def handle(db, user):
+        tags = [db.insert("tags", user, "a")]
+        yield
+        tags += [db.insert("tags", user, name) for name in "bc"]
+        for post in [db.insert("posts", user, name) for name in "wxyz"]:
+            for tag in sorted(tags, key=lambda id: hash((id, post, seed))):
+                db.insert("links", str(post), str(tag))
+        return 201, ""
+
+    assert not judge(ModelService(handle).race(1)).findings
