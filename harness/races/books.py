@@ -55,7 +55,11 @@ OF_SENDERS: Final[dict[Sender, Entry]] = {
     "logging": Entry(
         "unsearched", "that code is a handler of logging, which replays do not run", "A journey runs it."
     ),
-    "schema": Entry("unsearched", "that call also changes the schema", CALL_IT),
+    "schema": Entry(
+        "unsearched",
+        "that call also changes the schema",
+        "A migration that runs alone cannot race. In other code, change the schema in a separate call.",
+    ),
 }
 SERVER_ERROR: Final = Entry(
     "unsearched", "the request ended with a server error", "Add a test in which that request succeeds."
