@@ -47,47 +47,13 @@ SELECT rolname::text, format('CREATE ROLE %I %s %s', rolname, CASE WHEN rolsuper
 FROM pg_roles WHERE rolname !~ '^pg_' AND (oid = 10 OR oid IN (
     SELECT refobjid FROM pg_shdepend JOIN pg_database d ON d.oid = dbid
     WHERE datname = current_database()))"""
-_UNKNOWN: Final = " ".join(
-    f"UNION ALL SELECT oid, pg_describe_object('{catalog}'::regclass, oid, 0), '' FROM {catalog}"
+_RARE_OBJECTS: Final = " UNION ALL ".join(
+    f"SELECT oid, pg_describe_object('{catalog}'::regclass, oid, 0) AS name FROM {catalog}"
     for catalog in ("pg_cast", "pg_event_trigger", "pg_foreign_server", "pg_opclass", "pg_operator")
 )
-_RARE_OBJECTS: Final = f"""{OWN},
-found (oid, name, creation) AS (
-    SELECT oid, oid::regcollation::text,
-        format('CREATE COLLATION %s (provider = %s, locale = %L, deterministic = %s)', oid::regcollation,
-            CASE collprovider WHEN 'i' THEN 'icu' WHEN 'b' THEN 'builtin' ELSE 'libc' END,
-            coalesce(to_jsonb(c) ->> 'colllocale', to_jsonb(c) ->> 'colliculocale', collcollate),
-            collisdeterministic::text)
-    FROM pg_collation c
-UNION ALL
-    SELECT oid, oid::regtype::text, concat_ws(' ', 'CREATE DOMAIN', oid::regtype, 'AS',
-        format_type(typbasetype, typtypmod), 'COLLATE ' || nullif(typcollation, 0)::regcollation,
-        'DEFAULT ' || pg_get_expr(typdefaultbin, 0), CASE WHEN typnotnull THEN 'NOT NULL' END,
-        (SELECT string_agg(format('CONSTRAINT %I %s', conname, pg_get_constraintdef(oid)), ' ')
-            FROM pg_constraint WHERE contypid = t.oid AND contype = 'c'))
-    FROM pg_type t WHERE typtype = 'd'
-UNION ALL
-    SELECT reltype, name, format('CREATE TYPE %s AS (%s)', name,
-        (SELECT string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', ' ORDER BY attnum)
-            FROM attributes WHERE attrelid = own.oid))
-    FROM own WHERE relkind = 'c'
-UNION ALL
-    SELECT d.oid, d.oid::regdictionary::text, format('CREATE TEXT SEARCH DICTIONARY %s (template = %s.%I%s)',
-        d.oid::regdictionary, tmplnamespace::regnamespace, tmplname, ', ' || dictinitoption)
-    FROM pg_ts_dict d JOIN pg_ts_template t ON t.oid = dicttemplate
-UNION ALL
-    SELECT c.oid, c.oid::regconfig::text, concat_ws('; ',
-        format('CREATE TEXT SEARCH CONFIGURATION %s (parser = %s.%I)', c.oid::regconfig,
-            prsnamespace::regnamespace, prsname),
-        (SELECT string_agg(format('ALTER TEXT SEARCH CONFIGURATION %s ADD MAPPING FOR %I WITH %s',
-                c.oid::regconfig, alias, dictionaries), '; ')
-            FROM ts_token_type(cfgparser), LATERAL (
-                SELECT string_agg(mapdict::regdictionary::text, ', ' ORDER BY mapseqno) AS dictionaries
-                FROM pg_ts_config_map WHERE (mapcfg, maptokentype) = (c.oid, tokid)) mapped
-            WHERE dictionaries IS NOT NULL))
-    FROM pg_ts_config c JOIN pg_ts_parser p ON p.oid = cfgparser
-{_UNKNOWN})
-SELECT name, creation FROM found WHERE oid >= {FIRST_OID} AND oid NOT IN (TABLE of_extensions) ORDER BY oid"""
+_UNKNOWN: Final = f"""{OWN}
+SELECT name FROM ({_RARE_OBJECTS}) found
+WHERE oid >= {FIRST_OID} AND oid NOT IN (TABLE of_extensions) ORDER BY oid"""
 _TABLES: Final = f"""{OWN}
 SELECT name, has_table_privilege(oid, 'SELECT') AND has_schema_privilege(relnamespace, 'USAGE'),
     (SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM attributes
@@ -122,12 +88,10 @@ def read_parts(ask: Ask) -> Iterator[Part]:
         alter = create.replace("CREATE", "ALTER", 1)
         body = f"BEGIN {create}; EXCEPTION WHEN duplicate_object THEN {alter}; END"
         yield Part(f"the role {name}", f"DO {quoted(body)}")
-    rare = dict(ask(_RARE_OBJECTS))
-    yield from (_object(name, create) for name, create in rare.items())
+    yield from (_object(name, "") for [name] in ask(_UNKNOWN))
     [[definitions]] = ask(f"SELECT ({QUERIES[-1]})::text")
     for name, create, _, _ in json.loads(definitions or "[]"):
-        if create or name not in rare:
-            yield _object(name, re.sub(r"^CREATE (SCHEMA|EXTENSION)", r"\g<0> IF NOT EXISTS", create))
+        yield _object(name, re.sub(r"^CREATE (SCHEMA|EXTENSION)", r"\g<0> IF NOT EXISTS", create))
     for table, is_readable, columns in ask(_TABLES):
         if is_readable:
             yield from _rows(ask, table, columns)

@@ -79,7 +79,8 @@ class Definition(NamedTuple):
 
 
 class Schema(NamedTuple):
-    """The `definitions` are in the order in which they were made, so each follows those that it needs."""
+    """The `definitions` are in the order in which they were made. One that was altered afterwards, such as a
+    table with a new column, may need a later one."""
 
     relations: tuple[Relation, ...] = ()
     sequences: Mapping[str, tuple[Bounds, tuple[str, ...]]] = {}
@@ -90,6 +91,8 @@ _IDS: Final = {
     "pg_attribute": "attrelid",
     "pg_inherits": "inhrelid",
     "pg_sequence": "seqrelid",
+    "pg_ts_config_map": "mapcfg",
+    **dict.fromkeys(("pg_collation", "pg_ts_config", "pg_ts_dict"), "oid"),
     **dict.fromkeys(("pg_attrdef", "pg_constraint", "pg_enum", "pg_extension", "pg_namespace"), "oid"),
     **dict.fromkeys(("pg_policy", "pg_proc", "pg_rewrite", "pg_trigger", "pg_type"), "oid"),
 }
@@ -162,11 +165,48 @@ UNION ALL
         format('DROP EXTENSION IF EXISTS %I CASCADE', extname), false
     FROM pg_extension
 UNION ALL
+    SELECT oid, oid::regcollation::text,
+        format('CREATE COLLATION %s (provider = %s, locale = %L, deterministic = %s)', oid::regcollation,
+            CASE collprovider WHEN 'i' THEN 'icu' WHEN 'b' THEN 'builtin' ELSE 'libc' END,
+            coalesce(to_jsonb(c) ->> 'colllocale', to_jsonb(c) ->> 'colliculocale', collcollate),
+            collisdeterministic::text),
+        format('DROP COLLATION IF EXISTS %s CASCADE', oid::regcollation), false
+    FROM pg_collation c WHERE oid >= {FIRST_OID}
+UNION ALL
+    SELECT d.oid, d.oid::regdictionary::text,
+        format('CREATE TEXT SEARCH DICTIONARY %s (template = %s.%I%s)', d.oid::regdictionary,
+            tmplnamespace::regnamespace, tmplname, ', ' || dictinitoption),
+        format('DROP TEXT SEARCH DICTIONARY IF EXISTS %s CASCADE', d.oid::regdictionary), false
+    FROM pg_ts_dict d JOIN pg_ts_template t ON t.oid = dicttemplate WHERE d.oid >= {FIRST_OID}
+UNION ALL
+    SELECT c.oid, c.oid::regconfig::text, concat_ws('; ',
+        format('CREATE TEXT SEARCH CONFIGURATION %s (parser = %s.%I)', c.oid::regconfig,
+            prsnamespace::regnamespace, prsname),
+        (SELECT string_agg(format('ALTER TEXT SEARCH CONFIGURATION %s ADD MAPPING FOR %I WITH %s',
+                c.oid::regconfig, alias, dictionaries), '; ')
+            FROM ts_token_type(cfgparser), LATERAL (
+                SELECT string_agg(mapdict::regdictionary::text, ', ' ORDER BY mapseqno) AS dictionaries
+                FROM pg_ts_config_map WHERE (mapcfg, maptokentype) = (c.oid, tokid)) mapped
+            WHERE dictionaries IS NOT NULL)),
+        format('DROP TEXT SEARCH CONFIGURATION IF EXISTS %s CASCADE', c.oid::regconfig), false
+    FROM pg_ts_config c JOIN pg_ts_parser p ON p.oid = cfgparser WHERE c.oid >= {FIRST_OID}
+UNION ALL
     SELECT oid, oid::regtype::text,
-        concat('CREATE TYPE ' || oid::regtype || ' AS ENUM (' ||
-            (SELECT string_agg(quote_literal(enumlabel), ', ' ORDER BY enumsortorder)
-                FROM pg_enum WHERE enumtypid = t.oid)
-            || format('); ALTER TYPE %s OWNER TO %s', oid::regtype, typowner::regrole)),
+        concat(CASE typtype
+            WHEN 'e' THEN format('CREATE TYPE %s AS ENUM (%s)', oid::regtype,
+                (SELECT string_agg(quote_literal(enumlabel), ', ' ORDER BY enumsortorder)
+                    FROM pg_enum WHERE enumtypid = t.oid))
+            WHEN 'c' THEN format('CREATE TYPE %s AS (%s)', oid::regtype,
+                (SELECT string_agg(concat_ws(' ', quote_ident(attname), format_type(atttypid, atttypmod),
+                        'COLLATE ' || nullif(attcollation, 0)::regcollation), ', ' ORDER BY attnum)
+                    FROM attributes WHERE attrelid = typrelid))
+            WHEN 'd' THEN concat_ws(' ', 'CREATE DOMAIN', oid::regtype, 'AS',
+                format_type(typbasetype, typtypmod), 'COLLATE ' || nullif(typcollation, 0)::regcollation,
+                'DEFAULT ' || pg_get_expr(typdefaultbin, 0), CASE WHEN typnotnull THEN 'NOT NULL' END,
+                (SELECT string_agg(format('; ALTER DOMAIN %s ADD CONSTRAINT %I %s', t.oid::regtype, conname,
+                        pg_get_constraintdef(oid)), '' ORDER BY conname)
+                    FROM pg_constraint WHERE contypid = t.oid AND contype = 'c'))
+            END || format('; ALTER TYPE %s OWNER TO %s', oid::regtype, typowner::regrole)),
         format('DROP TYPE IF EXISTS %s CASCADE', oid::regtype), false
     FROM pg_type t WHERE typnamespace IN (SELECT oid FROM spaces)
         AND (typtype IN ('d', 'e', 'r') OR typrelid IN (SELECT oid FROM own WHERE relkind = 'c'))

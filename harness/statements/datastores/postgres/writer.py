@@ -9,7 +9,12 @@ from typing import Final
 
 from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.harness.statements.datastores.postgres import tracking
-from stormcellar.harness.statements.datastores.postgres.client import identifier, quoted
+from stormcellar.harness.statements.datastores.postgres.client import (
+    PostgresClient,
+    ServerError,
+    identifier,
+    quoted,
+)
 from stormcellar.harness.statements.datastores.postgres.reader import Reader
 from stormcellar.harness.statements.datastores.postgres.rows import DatabaseContents, Table, fields_of
 from stormcellar.harness.statements.datastores.postgres.schema import Definition, Relation
@@ -108,16 +113,49 @@ def _lacking(contents: DatabaseContents, other: DatabaseContents) -> list[Defini
 
 def _reshape(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> DatabaseContents:
     """Drops each object that differs, with all that depends on it, and makes those that the rows need."""
-    extra = _lacking(wanted, now)
-    names = {definition.name for definition in extra}
-    for table in now.tables.values():
-        if names & {table.relation.name, table.relation.root}:
-            reader.all_rows(table)  # a later restore may want them back
-    now = reader.scan("; ".join(definition.drop for definition in reversed(extra)))
-    missing = _lacking(now, wanted)
+    missing = _lacking(_drop_extra(reader, now, wanted), wanted)
     if lost := [definition.name for definition in missing if not definition.create]:
         raise NotRestorable(f"the application has changed the schema, and {lost[0]} cannot be made again")
-    return reader.scan("; ".join(definition.create for definition in missing if not definition.needs_rows))
+    failed = _create(reader.client, [definition for definition in missing if not definition.needs_rows])
+    if failed:
+        # A view may rely on a primary key, for example, which we would otherwise make after the rows.
+        later = [definition for definition in missing if definition.needs_rows]
+        failed = _create(reader.client, [*failed, *later])
+    for definition, error in failed.items():
+        if not definition.needs_rows:
+            raise NotRestorable(
+                f"the application has changed the schema, and {definition.name} cannot be made again "
+                f"({error})"
+            )
+    return reader.scan()
+
+
+def _drop_extra(reader: Reader, now: DatabaseContents, wanted: DatabaseContents) -> DatabaseContents:
+    """It takes several rounds, because a type takes its columns with it, and then their tables differ."""
+    dropped: set[Definition] = set()
+    while extra := [definition for definition in _lacking(wanted, now) if definition not in dropped]:
+        names = {definition.name for definition in extra}
+        for table in now.tables.values():
+            if names & {table.relation.name, table.relation.root}:
+                reader.all_rows(table)  # a later restore may want them back
+        now = reader.scan("; ".join(definition.drop for definition in reversed(extra)))
+        dropped.update(extra)
+    return now
+
+
+def _create(client: PostgresClient, definitions: Sequence[Definition]) -> dict[Definition, ServerError]:
+    """Makes these objects, and returns those that the server refuses. An object may need a later one, so the
+    refused ones are tried again for as long as that helps."""
+    failed = {}
+    for definition in definitions:
+        try:
+            client.run(f"SAVEPOINT creation; {definition.create}; RELEASE creation")
+        except ServerError as error:
+            if error.is_contention:
+                raise
+            client.run("ROLLBACK TO creation; RELEASE creation")
+            failed[definition] = error
+    return _create(client, list(failed)) if 0 < len(failed) < len(definitions) else failed
 
 
 def _rewrite(reader: Reader, now: Table, wanted: Table, insert: Insert) -> Iterator[str]:

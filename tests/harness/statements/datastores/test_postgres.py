@@ -52,7 +52,25 @@ CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql
     AS 'BEGIN INSERT INTO log DEFAULT VALUES; RETURN NULL; END';
 CREATE TRIGGER f AFTER INSERT OR DELETE ON t EXECUTE FUNCTION f();"""
 VIEW = SMALL + "CREATE MATERIALIZED VIEW m AS SELECT sum(v) FROM t"
+MIGRATED = """
+CREATE SCHEMA app; SET search_path = app;
+CREATE TYPE first AS ENUM ('a'); CREATE TABLE t (id int PRIMARY KEY, first first);
+CREATE VIEW v AS SELECT * FROM t GROUP BY id;
+CREATE TYPE later AS ENUM ('b'); CREATE DOMAIN amount AS int DEFAULT 2 CHECK (VALUE >= 0);
+CREATE COLLATION plain (locale = 'C'); CREATE TYPE place AS (wing text COLLATE plain);
+CREATE EXTENSION citext; CREATE TEXT SEARCH DICTIONARY stems (template = simple);
+CREATE TEXT SEARCH CONFIGURATION words (COPY = simple);
+ALTER TEXT SEARCH CONFIGURATION words ALTER MAPPING FOR word WITH stems;
+CREATE FUNCTION twice(n int) RETURNS int IMMUTABLE RETURN 2 * n;
+ALTER TABLE t ADD later later, ADD beds amount, ADD at place, ADD code citext, ADD name text COLLATE plain,
+    ADD pillows int GENERATED ALWAYS AS (twice(id)) STORED;
+CREATE INDEX ON t USING gin (to_tsvector('words', name));
+CREATE SCHEMA other; ALTER TYPE later SET SCHEMA other; INSERT INTO t VALUES (1, 'a', 'b', 3, ROW('c'));
+"""
+"""As after migrations, the table is older than most of what it needs."""
 CASES = {
+    "teardown": (MIGRATED, "DROP SCHEMA app, other CASCADE", {"app.t"}),
+    "changed type": (MIGRATED, "ALTER TYPE first ADD VALUE 'z'; DELETE FROM t", {"app.t"}),
     "materialized view": (VIEW, "UPDATE t SET v = 5; REFRESH MATERIALIZED VIEW m; DELETE FROM t", {"m", "t"}),
     "first refresh": (VIEW + " WITH NO DATA", "REFRESH MATERIALIZED VIEW m", {"m"}),
     "large object": (
