@@ -99,7 +99,7 @@ class Replies:
         """The data are those of the `nearest` order."""
         if not any(self.distance(nearest)):
             has_notices = any(self._got[span].cookies or self._got[span].page for span in self._racing)
-            if not (has_notices and (found := self._of_winners(self._winners(nearest)))):
+            if not (has_notices and (found := self._of_winners(self._winners(nearest), nearest))):
                 return []
             self._rows.check_repeatable(nearest)
             return [found]
@@ -146,7 +146,8 @@ class Replies:
         return found
 
     def _of_statuses(self, nearest: Reference, spans: Sequence[Span]) -> SerialAnomaly:
-        if found := self._of_winners([span for span in spans if self._rows.commits.has_won(span, nearest)]):
+        winners = [span for span in spans if self._rows.commits.has_won(span, nearest)]
+        if found := self._of_winners(winners, nearest):
             return found
         routes, got, lines = self._rows.routes(self._racing), self._statuses(), self._serial_statuses()
         for span in spans:
@@ -189,17 +190,18 @@ class Replies:
         alike = (reference for reference in self._with_same_data() if not self._other_statuses(reference))
         return winners if all(map(winners_in, alike)) else []
 
-    def _of_winners(self, winners: Sequence[Span]) -> SerialAnomaly | None:
+    def _of_winners(self, winners: Sequence[Span], nearest: Reference) -> SerialAnomaly | None:
+        """In the `nearest` order, a winner is either refused, or has no work and gets another reply."""
         if not winners:
             return None
+        refused = [span for span in winners if nearest.replies_to(span)[0].has_failed]
         lines = self._serial_statuses()
         for span in winners:
             alone, lost = self._rows.overwritten(span)
             if lost:
                 own = status_words(self._got[span].status)
-                claim = (
-                    f"a {self._facts.noun_of(span)} got {own} instead of a refusal, and its change is lost"
-                )
+                how = "instead of a refusal" if span in refused else "as if it had done its work"
+                claim = f"a {self._facts.noun_of(span)} got {own} {how}, and its change is lost"
                 lines += [f"compared with {alone}:", *listed(lost)]
                 return about_rows("lost", claim, lost, lines, Harm.LOST_CHANGE)
         if any(_DELETION.search(self._rows.routes([span])) for span in self._racing):
@@ -210,7 +212,14 @@ class Replies:
             f"both {self._facts.plural} were told that they had succeeded, "
             "but one at a time, only the first is"
         )
-        if all(self._got[span].status in OF_CALLS for span in self._racing):
+        if not refused:
+            serially = "one of the two has nothing left to do, and gets another response"
+            sentence = f"{routes} got {got} at once, although one at a time, {serially}"
+            noun = self._facts.noun_of(winners[0])
+            difference = (
+                f"a {noun} got the response for doing its work, but one at a time, it has nothing left to do"
+            )
+        elif all(self._got[span].status in OF_CALLS for span in self._racing):
             sentence = f"{routes} returned twice at once, although one at a time, one of the two is refused"
             difference = "both calls have returned, but one at a time, the second raises an exception"
         return about_replies("status", routes, sentence, lines, Harm.DUPLICATE, [difference])
@@ -228,7 +237,7 @@ class Replies:
             if not self._other_statuses(reference):
                 paths = {mismatch.path for _, mismatch in self._mismatches(reference)}
                 wrong = [(span, mismatch) for span, mismatch in wrong if mismatch.path in paths]
-        if not wrong and (found := self._of_winners(self._winners(nearest))):
+        if not wrong and (found := self._of_winners(self._winners(nearest), nearest)):
             return found
         span = (wrong or own)[0][0]
         told = describe_mismatches([mismatch for other, mismatch in wrong or own if other == span])

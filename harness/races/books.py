@@ -14,7 +14,7 @@ from typing import Final
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.harness.one_run.report.books import Books, Entry, Write
 from stormcellar.harness.races.code import is_own_file
-from stormcellar.harness.races.operations import RequestId, SentWrite
+from stormcellar.harness.races.operations import ADMIN_LOG, RequestId, SentWrite
 from stormcellar.harness.races.replay.messages import Frame
 from stormcellar.harness.races.replay.redis_hook import KEYS
 from stormcellar.harness.races.results import PairResult
@@ -66,7 +66,7 @@ SERVER_ERROR: Final = Entry(
 )
 CONCURRENT: Final = Entry(
     "unsearched",
-    "the test sends several requests at once, whose statements cannot be told apart",
+    "several requests run at once there, whose statements cannot be told apart",
     "Add a test that sends them one after another.",
 )
 PROCEDURE: Final = Entry(
@@ -80,6 +80,8 @@ IN_FAKE_REDIS: Final = Entry(
 SESSION: Final = Entry(
     "unsearched", "sessions are not compared", "Keep what must not be lost in a table of its own."
 )
+CACHE: Final = Entry("unsearched", "caches are not compared", SESSION.remedy)
+LOG_OF_ADMIN: Final = Entry("unsearched", "the log of Django's admin is not compared", "Add --races-strict.")
 IGNORED: Final = Entry("unsearched", "--races-ignore names its table", "Remove the table from that option.")
 POSTPONED: Final = Entry(
     "unsearched", "its tries wait behind a race at the same lines", "Fix or accept that race."
@@ -112,7 +114,7 @@ def _writes(result: SuiteResult) -> Iterator[Write]:
     }
     postponed = result.postponed
     for write in result.suite.writes:
-        entry = _of_statement(write, result.options.ignored) or _of_request(write, alone, postponed)
+        entry = _of_statement(write, result) or _of_request(write, alone, postponed)
         if entry is LEFT and result.error:
             entry = NOT_COMPLETED
         elif entry is LEFT and result.ends_as_accepted:
@@ -129,8 +131,8 @@ def _place(frames: tuple[Frame, ...], shape: str) -> str:
     return f"{os.path.relpath(line.file)}:{line.line}" if line else ""
 
 
-def _of_statement(write: SentWrite, ignored: tuple[str, ...]) -> Entry | None:
-    """The reason why no command will ever search this write, if there is one."""
+def _of_statement(write: SentWrite, result: SuiteResult) -> Entry | None:
+    """The reason why no command with these options will search this write, if there is one."""
     if write.request is None:
         return OF_SENDERS[write.who]
     if write.status >= 500:
@@ -141,7 +143,11 @@ def _of_statement(write: SentWrite, ignored: tuple[str, ...]) -> Entry | None:
         return PROCEDURE
     if write.tables == {SESSIONS}:
         return SESSION
-    return IGNORED if write.tables <= set(ignored) else None
+    if write.tables <= result.suite.cache_tables:
+        return CACHE
+    if write.tables <= set(result.options.ignored):
+        return IGNORED
+    return LOG_OF_ADMIN if write.tables == {ADMIN_LOG} and not result.options.is_strict else None
 
 
 def _of_request(write: SentWrite, alone: Mapping[RequestId, PairResult], postponed: set[str]) -> Entry:

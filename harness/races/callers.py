@@ -5,13 +5,14 @@ task or a command to the helper on which nothing is locked: first among the stac
 the source. A function that nothing in the project calls is an entry of its own, and its test is its caller.
 
 A function may also rely on getting a row that its caller has just created, which no second call can have.
+Or it may rely on the lock that Django's admin takes by saving a row, but only after it has read that row.
 """
 
 from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -39,6 +40,7 @@ class _Use(NamedTuple):
     callers: str
     has_atomic_caller: bool = False
     new_rows: frozenset[str] = frozenset()
+    follows_admins_save: bool = False
 
 
 class Callers:
@@ -50,6 +52,7 @@ class Callers:
             for at, (file, _, name) in enumerate(reach.frames):
                 self._reaches[file, name].append((reach, at))
         self._uses: dict[Frame, _Use] = {}
+        self._admin_hooks = sources.hooks_after_admins_save()
 
     def described(self, operation: Operation) -> Operation:
         if operation.function is None:
@@ -63,10 +66,19 @@ class Callers:
     def _use_of(self, frame: Frame) -> _Use:
         if (function := self._sources.around(frame)) is None:
             return _Use(True, "its source could not be read")
-        if way := self._open_way(function, set()):
+        use = self._use_without_admin(function)
+        if use.is_helper or self._open_way(function, set(), self._admin_hooks) is not None:
+            return use
+        return use._replace(has_atomic_caller=True, follows_admins_save=True)
+
+    def _use_without_admin(self, function: Definition) -> _Use:
+        """Leaves aside the transaction and the lock of Django's admin."""
+        if way := self._open_way(function, set(), set()):
             places = " > ".join(map(_place, way))
             is_atomic = any(map(self._sources.is_atomic, way))
-            return _Use(False, f"reached without a lock from {places}", is_atomic, self._new_rows(function))
+            return _Use(
+                False, f"no lock was seen on its way from {places}", is_atomic, self._new_rows(function)
+            )
         callers = list(dict.fromkeys(self._all_callers(function)))
         if way is not None:
             return _Use(False, "" if function.is_entry or callers else self._without_callers(function))
@@ -77,8 +89,8 @@ class Callers:
 
     def _without_callers(self, function: Definition) -> str:
         if path := self._sources.dotted_path_of(function):
-            return f"named at {os.path.relpath(path[0])}:{path[1]}, and called by its test without a lock"
-        return "called by nothing in the project, and by its test without a lock"
+            return f"named at {os.path.relpath(path[0])}:{path[1]}, and no lock was seen in its test"
+        return "called by nothing in the project, and no lock was seen in its test"
 
     def _new_rows(self, function: Definition) -> frozenset[str]:
         """Is empty if the function may also be called in a way that the source does not show."""
@@ -89,16 +101,19 @@ class Callers:
             return frozenset()
         return frozenset.intersection(*(reference.new_rows for reference in references))
 
-    def _open_way(self, function: Definition, visited: set[Definition]) -> list[Frame] | None:
-        """The callers through which it is reached without a lock, from the outside in."""
-        if function in visited:
+    def _open_way(
+        self, function: Definition, visited: set[Definition], closed: Set[Definition]
+    ) -> list[Frame] | None:
+        """The callers through which it is reached without a lock, from the outside in. The way must not lead
+        through the `closed` functions."""
+        if function in visited or function in closed:
             return None
         visited.add(function)
         if function.is_entry:
             return []
         reaches = self._reaches_of(function)
         for reach, at in reaches:
-            if not reach.is_locked and (way := self._seen_way(reach, at, visited)) is not None:
+            if not reach.is_locked and (way := self._seen_way(reach, at, visited, closed)) is not None:
                 return way
         seen = {reach.frames[at - 1] for reach, at in reaches if at}
         for reference in self._sources.references(function):
@@ -108,24 +123,28 @@ class Callers:
             if caller is None or not reference.is_certain or reference.frame in seen:
                 continue
             is_open = not self._sources.may_lock(caller, reference.last_line, function)
-            if is_open and (way := self._open_way(caller, visited)) is not None:
+            if is_open and (way := self._open_way(caller, visited, closed)) is not None:
                 return [*way, reference.frame]
         is_called = function.is_hook or any(self._all_callers(function))
         return (
             None if is_called or (reaches and all(reach.is_under_test_lock for reach, _ in reaches)) else []
         )
 
-    def _seen_way(self, reach: Reach, at: int, visited: set[Definition]) -> list[Frame] | None:
+    def _seen_way(
+        self, reach: Reach, at: int, visited: set[Definition], closed: Set[Definition]
+    ) -> list[Frame] | None:
         """Takes a stack on which no lock was seen. The source may still show one that we cannot see."""
         above = reach.frames[:at]
         definitions = [self._sources.around(frame) for frame in reach.frames[: at + 1]]
         for frame, caller, callee in zip(above, definitions, definitions[1:], strict=False):
-            if caller is None or self._sources.may_lock(caller, frame[1], callee, with_row_locks=False):
+            if caller is None or caller in closed:
+                return None
+            if self._sources.may_lock(caller, frame[1], callee, with_row_locks=False):
                 return None
         if reach.is_of_entry:
             return list(above)
         outermost = next((each for each in definitions[:at] if each and not each.is_wrapper), None)
-        way = self._open_way(outermost, visited) if outermost else None
+        way = self._open_way(outermost, visited, closed) if outermost else None
         return None if way is None else [*way, *above]
 
     def _reaches_of(self, function: Definition) -> Sequence[tuple[Reach, int]]:

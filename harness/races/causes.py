@@ -13,7 +13,6 @@ from msgspec.structs import replace as replace_fields
 
 from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.serial.changes import Change
-from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.checkers.serial.facts import Facts
 from stormcellar.checkers.serial.findings import Harm, SerialAnomaly, table_of
 from stormcellar.checkers.serial.model import has_written
@@ -34,16 +33,19 @@ from stormcellar.harness.one_run.report.explanation.rows import contradiction
 from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene
 from stormcellar.harness.one_run.report.explanation.value import Explanation
 from stormcellar.harness.races.functions import deciding_function, short_stack, writing_functions
+from stormcellar.harness.races.operations import Operation
 from stormcellar.harness.races.replay.replays import Execution
 from stormcellar.harness.races.results import Finding, Kind, Party, Symptom
 from stormcellar.harness.races.setups import SoloRun
+from stormcellar.harness.races.sources import AFTER_ADMINS_SAVE
 from stormcellar.harness.statements.accesses import Access, common_rows
 from stormcellar.harness.statements.footprints import footprint
-from stormcellar.harness.statements.helpers import knows_statement
+from stormcellar.harness.statements.helpers import knows_statement, stack_of
 from stormcellar.harness.statements.recording import Recording
 from stormcellar.harness.statements.step import Step
 
 ON_NEW_ROW: Final = "each of its callers has just created this row, so no two calls share it"
+UNDER_ADMINS_LOCK: Final = "called by the admin, whose transaction has locked the edited row by saving it"
 TITLE_CHARS: Final = 60
 TIME_ZONES_S: Final = 15 * 3_600
 
@@ -95,7 +97,7 @@ class Blamed:
         if finding.tables:
             self._table = self._stale.read.access.name if self._stale else finding.tables[0]
         self._model = ""
-        if self._stale and self._stale.own and self._stale.is_of_own_row and self._table in finding.tables:
+        if self._stale and self._stale.own and has_spoiled_own_row(self._stale, finding):
             self._model = played.executions[self._at].models.get(self._stale.own.step, "")
         writes_what_it_read = self._stale is not None and self._stale.own is not None
         function = writing_functions(self._act(), self.route, with_view=not writes_what_it_read)
@@ -103,9 +105,9 @@ class Blamed:
             Name(as_line(f"{self.kind}: {error} in {function}"), f"{self.kind}: {subject} in {self.route}")
             for subject, error in self._errors()
         ]
-        self._shares_new_row = self.kind == "race" and played.shares_new_row
+        self._protection = self._protection_by_callers() if self.kind == "race" else ""
         self.symptom = Symptom(
-            "helper" if self.kind == "race" and (played.has_helper or self._shares_new_row) else self.kind,
+            "helper" if self.kind == "race" and (played.has_helper or self._protection) else self.kind,
             tuple(name.text for name in names),
             self._cause(),
             self.route,
@@ -126,8 +128,8 @@ class Blamed:
             _party(solo, execution, step)
             for solo, execution, step in zip(played.requests, played.executions, steps, strict=True)
         ]
-        if self._shares_new_row:
-            parties = [replace_fields(party, callers=ON_NEW_ROW, is_helper=True) for party in parties]
+        if self._protection:
+            parties = [replace_fields(party, callers=self._protection, is_helper=True) for party in parties]
         explanation = self._explanation()
         if played.derivation:
             lines = *explanation.assertion, f"Derived: {played.derivation}."
@@ -140,6 +142,13 @@ class Blamed:
             derivation=played.derivation,
         )
 
+    def _protection_by_callers(self) -> str:
+        """How the callers in production prevent the race of this try, if they do."""
+        operations = [solo.operation for solo in self._played.requests]
+        if self._stale and is_under_admins_lock(self._stale, operations):
+            return UNDER_ADMINS_LOCK
+        return ON_NEW_ROW if self._played.shares_new_row else ""
+
     def _act(self) -> Step | None:
         """The write by which the request that is to blame has acted on its stale read. It does not depend on
         where the request was held, so that one race always gets the same name."""
@@ -148,7 +157,8 @@ class Blamed:
             steps = steps[steps.index(self._stale.read.step) :]
         if self._stale and self._stale.own:
             return write_of_same_row(steps, self._stale.change.access) or self._stale.own.step
-        writes = [step for step in steps if _changed_tables(step) - {SESSIONS}]
+        uncompared = self._played.requests[self._at].uncompared_tables
+        writes = [step for step in steps if _changed_tables(step) - uncompared]
         telling = min(self._finding.tables, key=self._rank_of, default="")
         wrong = [step for step in writes if telling in _changed_tables(step)]
         return next(iter(wrong or writes), None)
@@ -227,6 +237,16 @@ class Blamed:
         return f"{stale.own.describe(stale.change)}: {what}" if what else ""
 
 
+def has_spoiled_own_row(stale: StaleRead, finding: SerialAnomaly) -> bool:
+    """Whether writing back the stale row can explain what is wrong with its table: a wrong value, or a row
+    that the other request had deleted. Any other extra row comes from a decision."""
+    table = stale.read.access.name
+    if not stale.is_of_own_row or table not in finding.tables:
+        return False
+    has_wrong_value = any(column.startswith(f"{table}.") for column in finding.columns)
+    return has_wrong_value or stale.change.access.use == "delete"
+
+
 def write_of_same_row(steps: Sequence[Step], change: Access) -> Step | None:
     """The first step that updates or deletes the row of the other request's update. An earlier write to
     another row of that table must not lend its name to the race, or it would hide its own races."""
@@ -235,6 +255,21 @@ def write_of_same_row(steps: Sequence[Step], change: Access) -> Step | None:
             if access.use in ("update", "delete") and common_rows(access, change):
                 return step
     return None
+
+
+def is_under_admins_lock(stale: StaleRead, operations: Sequence[Operation]) -> bool:
+    """Whether a direct call has only raced for lack of the lock that Django's admin holds after it has saved
+    a row. The admin reads that row earlier, so the read of an argument remains stale in production. Such a
+    read has the first line of the call's function."""
+
+    def is_after_save(step: Step) -> bool:
+        operation, names = operations[step.operation or 0], set(AFTER_ADMINS_SAVE)
+        if operation.function and operation.follows_admins_save:
+            names.add(operation.function[2])
+        return any(line.function in names and line != operation.function for line in stack_of(step))
+
+    lacks_lock = any(operation.follows_admins_save for operation in operations)
+    return lacks_lock and is_after_save(stale.read.step) and is_after_save(stale.change.step)
 
 
 def only_race_for_row(steps: Sequence[Step], model: str) -> bool:

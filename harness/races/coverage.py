@@ -13,6 +13,7 @@ from stormcellar.checkers.serial.statuses import CALL
 from stormcellar.escape import one_line
 from stormcellar.harness.races.books import OUTSIDE_THE_PAIRS, books_of
 from stormcellar.harness.races.code import unwatched_libraries
+from stormcellar.harness.races.operations import ADMIN_LOG
 from stormcellar.harness.races.options import FOLDER
 from stormcellar.harness.races.pairs import COPIES_MAX
 from stormcellar.harness.races.patience import SLOW_MIN_S
@@ -271,6 +272,9 @@ class Coverage:
         varying = [f"{some_of(columns, len(columns) if is_whole else NAMED_MAX)} (different each time)"]
         uses_redis = any(KEYS in each.reads | each.writes for each in result.suite.operations)
         expiring = ["expiring keys of Redis (unless no row changes)"] if uses_redis else []
+        uses_admin = any(ADMIN_LOG in each.writes for each in result.suite.operations)
+        if uses_admin and not result.options.is_strict and ADMIN_LOG not in ignored:
+            ignored.append(f"{ADMIN_LOG} (unless you add --races-strict)")
         parts = [*ignored, *(varying if columns else ()), *expiring, NEVER_COMPARED]
         yield f"Not compared: {', '.join(parts)}."
         if unknown:

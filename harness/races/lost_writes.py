@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from stormcellar.checkers.serial.changes import Change, bare_name
-from stormcellar.harness.races.operations import READS, SESSIONS, Operation
+from stormcellar.harness.races.operations import READS, Operation
 from stormcellar.harness.races.replay.messages import Executed
 from stormcellar.harness.races.replay.private_redis import is_expiring, is_of_redis
 from stormcellar.harness.races.replay.redis_hook import KEYS
@@ -40,7 +40,7 @@ def lost_tables(
         done = _committed(replayed)
     else:
         done = _named(step for step in replayed if not step.is_empty)
-    return (unsent | expected - done) - tables_among(changes) - {SESSIONS}
+    return (unsent | expected - done) - tables_among(changes)
 
 
 def tables_written(steps: Sequence[Step], changes: Sequence[Change]) -> set[str]:

@@ -9,8 +9,9 @@ import re
 import sys
 import time
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Final, NamedTuple
@@ -18,7 +19,7 @@ from typing import Final, NamedTuple
 from stormcellar.checkers.serial.statuses import CALL, RETURNED
 from stormcellar.harness.races.call_log import Attribution, CallLog, SeenCall
 from stormcellar.harness.races.code import digest_of, is_own_file
-from stormcellar.harness.races.replay import clients, hook, orm_hooks, redis_hook, views
+from stormcellar.harness.races.replay import clients, for_django, hook, orm_hooks, redis_hook, views
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.databases.originals import Originals
 from stormcellar.harness.races.replay.first_run import Copier
@@ -39,6 +40,9 @@ keep_attributes(__name__)
 
 READS: Final = ("GET", "HEAD", "OPTIONS")
 SESSIONS: Final = "django_session"
+ADMIN_LOG: Final = "django_admin_log"
+"""Is only compared in a strict search. Any form of the admin that is sent twice at once logs its change
+twice, so each one would fail the run."""
 _MAKES_TABLES: Final = re.compile(r"CREATE TABLE|create table|alembic_version")
 _EXPIRING: Final = re.compile(r"P?SETEX |SET .* (EX|PX)")
 _CALLS: Final = re.compile(r"(CALL|DO|SELECT)\b", re.IGNORECASE)
@@ -131,6 +135,8 @@ class Operation:
     has_atomic_caller: bool = False
     new_rows: frozenset[str] = frozenset()
     """The classes of the rows that each of its callers has just created, and passes to it."""
+    follows_admins_save: bool = False
+    """Whether it is only reached once Django's admin has read a row, and has then locked it by saving it."""
 
     @property
     def writes(self) -> frozenset[str]:
@@ -155,7 +161,10 @@ class Suite:
     has_called_views: bool = False
     requests: int = 0
     concurrent: int = 0
-    """The requests that began during another one, whose statements cannot be told apart."""
+    """The requests that began during another one, but not from it, so that their statements cannot be told
+    apart."""
+    cache_tables: set[str] = field(default_factory=set)
+    """Those of Django's `DatabaseCache`. Like the sessions, they are no part of an operation."""
     vendors: set[str] = field(default_factory=set)
     is_async: bool = False
     """Whether it uses an asynchronous engine of SQLAlchemy."""
@@ -179,6 +188,7 @@ class Suite:
         self.seconds += other.seconds
         self.requests += other.requests
         self.concurrent += other.concurrent
+        self.cache_tables |= other.cache_tables
         self.vendors |= other.vendors
         self.is_async |= other.is_async
         self.makes_tables |= other.makes_tables
@@ -245,6 +255,10 @@ class _Statements:
     stacks: set[tuple[tuple[Frame, ...], bool]] = field(default_factory=set)
     has_lock: bool = False
     is_under_test_lock: bool = False
+
+
+_handled = ContextVar[_Statements | None]("handled", default=None)
+"""Those of the request for which the present thread or task works."""
 
 
 class Observer(Numbering):
@@ -342,7 +356,7 @@ class Observer(Numbering):
 
     def _writes(self) -> Iterator[SentWrite]:
         for id, (route, status, sent) in self._requests.items():
-            for write in _writes_among(_beyond_caching(sent, id, status), route):
+            for write in _writes_among(_beyond_caching(sent, id, status, self.suite.cache_tables), route):
                 yield write._replace(request=id, status=status, is_concurrent=id in self._concurrent)
         for (test, sender), sent in self._of_tests.items():
             for write in _writes_among(sent, test):
@@ -353,16 +367,19 @@ class Observer(Numbering):
         if id not in self._requests:
             return None
         route, status, sent = self._requests[id]
-        statements = [
-            hook.Statement(sql.vendor, None, sql.text) for sql, _ in _beyond_caching(sent, id, status)
-        ]
-        operation = operation_of(id, route, status, statements)
+        sent = _beyond_caching(sent, id, status, self.suite.cache_tables)
+        statements = [hook.Statement(sql.vendor, None, sql.text) for sql, _ in sent]
+        operation = operation_of(id, route, status, statements, self.suite.cache_tables)
         if (call := self._seen_calls.get(id)) and call.function and call.kind == "function":
             operation = replace(operation, function=call.function.frame)
         return operation if operation.writes or id.method not in READS else None
 
     @contextmanager
     def during(self, call: Call) -> Iterator[None]:
+        """A request that the application sends to itself is a part of the present one, and of its replays."""
+        if self.is_in_request and _handled.get() is self._of_request:
+            yield
+            return
         self.suite.requests += 1
         if self.is_in_request:
             self.suite.concurrent += 1
@@ -372,9 +389,11 @@ class Observer(Numbering):
         concurrent = self.suite.concurrent
         with self.numbered(call) as id:
             self._statements[id] = statements
+            token = _handled.set(statements)
             try:
                 yield
             finally:
+                _handled.reset(token)
                 if self.test:
                     self._requests[id] = call.route, call.status, statements.sent
                 if self.suite.concurrent > concurrent:
@@ -383,6 +402,8 @@ class Observer(Numbering):
     def note(self, statement: hook.Statement) -> AbstractContextManager[None]:
         if not self.suite.makes_tables:
             self.suite.makes_tables = bool(_MAKES_TABLES.search(statement.sql))
+        if "cache_key" in statement.sql:  # a column of `DatabaseCache`, whose settings a test may override
+            self.suite.cache_tables |= for_django.cache_tables()
         is_of_operation = self._add(Sql(statement.vendor, sys.intern(str.__str__(statement.sql))))
         if self._copier:
             self._copier.note(statement, is_of_operation and not _DEFINES.match(statement.sql))
@@ -438,11 +459,13 @@ class Observer(Numbering):
         return self._statements[id]
 
 
-def _beyond_caching(statements: Counter[Sent], id: RequestId, status: int) -> Counter[Sent]:
+def _beyond_caching(
+    statements: Counter[Sent], id: RequestId, status: int, cache_tables: Set[str]
+) -> Counter[Sent]:
     """Setting a key that expires usually fills a cache or takes a lock. So it only counts as a write of a
     request that succeeds, is meant to write, and changes no rows."""
     in_sql = [access for sql, _ in statements if sql.vendor != REDIS for access in _read(sql)[1]]
-    changes_rows = any(access.changes and access.name != SESSIONS for access in in_sql)
+    changes_rows = any(access.changes and access.name not in (SESSIONS, *cache_tables) for access in in_sql)
     if status < 400 and id.method not in READS and not changes_rows:
         return statements
     caching = [sent for sent in statements if sent.sql.vendor == REDIS and _EXPIRING.match(sent.sql.text)]
@@ -457,14 +480,20 @@ def _writes_among(statements: Counter[Sent], sender: str) -> Iterator[SentWrite]
             yield SentWrite(frames, shape, tables, times, sender, is_procedure=is_procedure)
 
 
-def operation_of(id: RequestId, route: str, status: int, statements: list[hook.Statement]) -> Operation:
+def operation_of(
+    id: RequestId,
+    route: str,
+    status: int,
+    statements: list[hook.Statement],
+    cache_tables: Set[str] = frozenset(),
+) -> Operation:
     """The signature of a refusal consists of its reads, because a view may have several with one status."""
     reads, inserts, changes = set[str](), set[str](), set[str]()
     reading, writing = set[str](), set[str]()
     for statement in statements:
         shape, accesses = _read(Sql(statement.vendor, statement.sql))
         for access in accesses:
-            if access.name == SESSIONS:
+            if access.name == SESSIONS or access.name in cache_tables:
                 continue
             if not access.changes or access.name == EVERYTHING:
                 reads.add(access.name)

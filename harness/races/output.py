@@ -13,6 +13,7 @@ from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_
 from stormcellar.harness.one_run.analysis.notes import in_words
 from stormcellar.harness.one_run.report.html.findings import Listed, findings_page
 from stormcellar.harness.races.coverage import GAPS_MAX, NAMED_MAX, Coverage, some_of
+from stormcellar.harness.races.operations import ADMIN_LOG
 from stormcellar.harness.races.options import ACCEPTED, FOLDER
 from stormcellar.harness.races.results import Finding, Kind, Symptom
 from stormcellar.harness.races.verdict import SuiteResult
@@ -194,7 +195,7 @@ class Output:
         options = self._result.options
         own = {party.test for party in found.parties}
         words = [self._argument_for(test) for test in self._result.suite.tests if test in own]
-        if found.kind != "race":
+        if found.kind != "race" or any(ADMIN_LOG in name for name in found.names):
             words.append("--races-strict")
         if options.runs_once:
             words.append("--races-once")

@@ -186,6 +186,7 @@ class Capturer(Numbering):
             found = rows, caches, self._sources, self._redis.end_request()
             capture = Capture(address, call.request, call.route, call.status, *found, self._executed)
             bypasses_orm = self.rerun.site.relay_log.traffic() != traffic
+            capture = capture._replace(cache_tables=for_django.cache_tables())
             self._keep(id, capture._replace(facts=call.facts, clock=clock, bypasses_orm=bypasses_orm))
 
     def _keep(self, id: RequestId, capture: Capture) -> None:

@@ -52,7 +52,7 @@ class ScheduleRunner:
             stage,
             recording,
             experiments,
-            ignored=ignored,
+            ignored=(*ignored, *sorted(setup.host.uncompared_tables | setup.guest.uncompared_tables)),
             mails=(MAILS,),
             effects=CALLS,
             jitter_s=JITTER_S,

@@ -73,6 +73,10 @@ class SoloRun:
     changes: Sequence[Change]
     left: Contents
 
+    @property
+    def uncompared_tables(self) -> frozenset[str]:
+        return _uncompared_tables(self.execution.replay)
+
     @cached_property
     def observation(self) -> Observation:
         """The form in which the planner of holds takes it."""
@@ -81,7 +85,8 @@ class SoloRun:
             Seen(name, False, step, footprint(step), 0)
             for step, (_, name) in execution.names.of_requests.items()
         ]
-        steps = [seen for seen in steps if {access.name for access in seen.footprint.accesses} != {SESSIONS}]
+        uncompared = [{table} for table in self.uncompared_tables]
+        steps = [seen for seen in steps if {each.name for each in seen.footprint.accesses} not in uncompared]
         op = Op(process=0, f="request")
         return Observation(
             (), op, str(execution.status), 0, with_commits(steps), Pace(), self.operation.route
@@ -397,6 +402,7 @@ class Setups:
         mixing: Mixing = {
             table: "replace" if table in resized else "overwrite" for table in (*winner.tables, SESSIONS)
         }
+        mixing = {**mixing, **dict.fromkeys(winner.execution.replay.capture.cache_tables, "replace")}
         try:
             contents = self._load(
                 self._database.mixed(later, earlier, mixing), winner.execution.replay.capture
@@ -450,7 +456,8 @@ class Setups:
         for name, state in self.states.items():
             if state is not self.replays.effects:
                 changes += state.changes(contents[name], left[name])
-        solo = SoloRun(operation, execution, [change for change in changes if change.table != SESSIONS], left)
+        changes = [change for change in changes if change.table not in _uncompared_tables(replay)]
+        solo = SoloRun(operation, execution, changes, left)
         return solo.without_expiring_keys() if solo.changes_rows else solo
 
     def _observe(self, operation: Operation, replay: Replay) -> Execution:
@@ -465,6 +472,11 @@ class Setups:
             raise Slow(operation) from None
         finally:
             self.patience.note(time.monotonic() - began_s)
+
+
+def _uncompared_tables(replay: Replay) -> frozenset[str]:
+    """Those of Django's sessions and caches."""
+    return replay.capture.cache_tables | {SESSIONS}
 
 
 def _as_compared(setup: PairSetup) -> PairSetup:
@@ -482,6 +494,7 @@ def _flaw(solo: SoloRun) -> str:
         usual = status_words(operation.status)
         return f"its replay got {status_words(execution.status)} instead of {usual}{error}"
     lost = lost_tables(operation, execution.replay.capture.executed, execution.steps, solo.changes)
+    lost -= solo.uncompared_tables
     if not solo.shares_keys:
         lost.discard(KEYS)
     if lost:

@@ -41,6 +41,9 @@ _HANDLERS: Final = re.compile(
     r"get|post|put|patch|delete|create|update|partial_update|destroy|perform_\w+|form_valid|mutate|receive(_json)?"
     r"|(save|delete)_(model|formset|related|queryset)|response_\w+|on_(post|put|patch|delete)|__call__"
 )
+AFTER_ADMINS_SAVE: Final = ("response_change", "response_post_save_change")
+"""Django's admin calls these in the transaction in which it has updated an existing row. Its other hooks also
+run for a new row, whose lock keeps no two requests apart."""
 _SAVERS: Final = re.compile(r"\w*(Serializer|Form)\.(create|update|save)")
 """The methods that a framework calls for whoever saves an object of their class."""
 _BEFORE_HANDLERS: Final = ("dispatch", "setup", "initial", "get_object", "get_queryset", "__init__")
@@ -241,6 +244,16 @@ class Sources:
             found += self._savers_of(function.owner) if function.owner and function.is_saver else ()
             self._references[function] = [each for each in found if each.caller is not function]
         return self._references[function]
+
+    def hooks_after_admins_save(self) -> set[Definition]:
+        """Leaves out those that the project certainly calls from elsewhere, too."""
+        named = [each for name in AFTER_ADMINS_SAVE for each in self._definitions(name)]
+        hooks = {each for each in named if any(name.endswith("Admin") for name in _names_of(each.owner))}
+        return {
+            hook
+            for hook in hooks
+            if all(each.caller in hooks for each in self.references(hook) if each.is_certain)
+        }
 
     def dotted_path_of(self, function: Definition) -> Frame | None:
         """The place of a text that may name the function for a library, as the value of a setting does."""

@@ -6,12 +6,11 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.harness.races.causes import Played
 from stormcellar.harness.races.code import is_own_file, unit_of
 from stormcellar.harness.races.derived import derived_setups
 from stormcellar.harness.races.first_pass import has_first_tries
-from stormcellar.harness.races.operations import Operation
+from stormcellar.harness.races.operations import ADMIN_LOG, Operation
 from stormcellar.harness.races.pairs import Pair, key_of
 from stormcellar.harness.races.patience import Slow
 from stormcellar.harness.races.proofs import NotJudged, Prover, TooLarge
@@ -99,7 +98,9 @@ class PairSearch:
         self.result = assignment.begun.get(pair.digest) or PairResult(pair.digest)
         self.is_resuming = pair.digest in assignment.begun
         self._recency = assignment.recency.get(pair.digest, 0)
-        self._accepted, self._ignored = assignment.accepted, (SESSIONS, *assignment.ignored)
+        self._accepted, self._ignored = assignment.accepted, assignment.ignored
+        if not assignment.is_strict:
+            self._ignored += (ADMIN_LOG,)
         self._logs, self._is_timed = assignment.logs, assignment.is_timed
         self._setups, self._ranking, self._prover = setups, ranking, prover
         self._tries: list[Try] | None = None
@@ -364,7 +365,7 @@ class PairSearch:
             self._setups.code.setdefault(solo.operation.id, set()).update(units)
 
     def _unknown_names(self) -> set[str]:
-        unknown = set(self._ignored) - {SESSIONS}
+        unknown = set(self._ignored) - {ADMIN_LOG}
         for state in self._setups.states.values() if unknown else ():
             for table, columns in state.columns().items():
                 unknown -= {table, *(f"{table}.{column}" for column in columns)}

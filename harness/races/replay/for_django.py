@@ -9,7 +9,7 @@ import sys
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib import import_module
 from pathlib import Path
 from types import FrameType
@@ -48,8 +48,9 @@ def use_database(
     on_rename: Callable[[dict[str, str]], None] = lambda names: None,
 ) -> None:
     """Must be called before Django reads its databases. Caches move into memory, because the sandbox has no
-    Memcached. Those in Redis stay there if the sandbox `has_redis`. `on_rename` gets the new name for each
-    old one of a database on PostgreSQL."""
+    Memcached. Those in a table stay there, because a test expects them to be rolled back, and so do those in
+    Redis if the sandbox `has_redis`. `on_rename` gets the new name for each old one of a database on
+    PostgreSQL."""
 
     def redirect(module: Any) -> None:
         usual = module.ConnectionHandler.configure_settings
@@ -73,6 +74,10 @@ def use_database(
             backend = handler.settings[alias]["BACKEND"].lower()
             is_in_redis = has_redis and ("redis" in backend or "valkey" in backend)
             if is_in_redis or backend.endswith(("locmemcache", "dummycache")):
+                return usual(handler, alias)
+            with suppress(ImportError):
+                import_module(handler.settings[alias]["BACKEND"].rpartition(".")[0])
+            if _is_in_table(handler.settings[alias]):
                 return usual(handler, alias)
             return import_module(_LOCMEM).LocMemCache(alias, handler.settings[alias])
 
@@ -210,6 +215,20 @@ def saved_model(frame: FrameType | None) -> str:
             return "" if frame.f_locals["update_fields"] else str(frame.f_locals["cls"].__name__)
         frame = frame.f_back
     return ""
+
+
+def cache_tables() -> frozenset[str]:
+    """The tables of the caches whose backends have been loaded, also as a statement would name them."""
+    caches = sys.modules["django.conf"].settings.CACHES.values() if is_in_use() else ()
+    tables = [str(cache.get("LOCATION", "")) for cache in caches if _is_in_table(cache)]
+    return frozenset([*tables, *map(str.lower, tables)])
+
+
+def _is_in_table(cache: dict[str, Any]) -> bool:
+    """Takes the settings of a cache, and imports nothing."""
+    module, _, name = str(cache.get("BACKEND")).rpartition(".")
+    backend = getattr(sys.modules.get(module), name, None)
+    return any(base.__name__ == "BaseDatabaseCache" for base in getattr(backend, "__mro__", ()))
 
 
 def read_caches() -> bytes:

@@ -110,6 +110,7 @@ class Capture(NamedTuple):
     """Is None unless its test has set the time."""
     bypasses_orm: bool = False
     """Whether the relay had traffic while it ran."""
+    cache_tables: frozenset[str] = frozenset()
 
 
 class Order(NamedTuple):

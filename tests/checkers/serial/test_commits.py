@@ -207,3 +207,17 @@ def test_document_is_read_back(stored, was_true):
     mismatch = SimpleNamespace(path=("", "body", "result", "theme"))
     row = Change("settings", "changed", "id = 1", {"document": stored}, {"document": "{}"})
     assert _shows_document(body, mismatch, [row]) == was_true
+
+
+@pytest.mark.parametrize(("second_status", "is_refused"), [(200, False), (409, True)])
+def test_refusal_is_only_claimed_if_seen(second_status, is_refused):
+    def show_notice(db, user):
+        is_new = db.rows("ticket")[0][2] == "new"
+        yield
+        if is_new:
+            db.update("ticket", 1, "shown")
+        return (200 if is_new else second_status), "", "", 0.0, "", "A notice" if is_new else "Nothing"
+
+    [found] = judge(service(show_notice).race(1)).findings
+    assert (found.name, found.kind, found.harm) == ("status: POST /a", "response", Harm.DUPLICATE)
+    assert ("is refused" in found.sentence) == is_refused

@@ -229,3 +229,17 @@ def test_logging_is_not_replayed(tmp_path, observer, shop):
     suite = observer.finish()
     assert [operation.writes for operation in suite.operations] == [{"orders"}]
     assert states(tmp_path, suite, OUTCOMES[0]) == ["searched", "unsearched", "unsearched"]
+
+
+@pytest.mark.parametrize(("run", "reason"), [(lambda send: send(), ""), (in_thread, books.CONCURRENT.reason)])
+def test_nested_request_belongs_to_outer(tmp_path, observer, shop, run, reason):
+    @shop.app.post("/outer")
+    def outer():
+        run(lambda: shop.app.test_client().post("/1"))
+        return ""
+
+    shop.app.test_client().post("/outer")
+    result = result_of(tmp_path, observer.finish(), lambda pair: OUTCOMES[0])
+    assert [(write.sender, write.reason) for write in books.books_of(result).writes] == [
+        ("POST /outer", reason)
+    ]

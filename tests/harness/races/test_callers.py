@@ -145,3 +145,22 @@ def test_row_is_new_for_every_caller(tmp_path, source, is_new):
 def test_setting_names_the_function(tmp_path):
     assert "mill.py:1" in described(tmp_path, "ON_LOGIN = 'farm.Silo.take'").callers
     assert "called by nothing" in described(tmp_path, "NOTE = 'What we take'").callers
+
+
+AFTER_SAVE = "class SiloAdmin(Base):\n    def response_change(self):\n        silo.take()\n"
+
+
+@pytest.mark.parametrize(
+    ("source", "follows_save"),
+    [
+        (AFTER_SAVE, True),
+        (AFTER_SAVE + GRIND + FROM_VIEW, False),
+        (AFTER_SAVE + "    def grind(self):\n        self.response_change()", False),
+        (AFTER_SAVE.replace("response_change", "save_related"), False),
+        (AFTER_SAVE.replace("response_change", "response_add"), False),
+    ],
+)
+def test_admin_locks_by_saving(tmp_path, source, follows_save):
+    operation = described(tmp_path, source)
+    assert (operation.follows_admins_save, operation.has_atomic_caller) == (follows_save, follows_save)
+    assert not operation.is_helper

@@ -674,6 +674,17 @@ def test_direct_calls_of_django() -> None:
     assert_snapshot("direct_calls", output)
 
 
+def test_admin_only_fails_for_lost_update() -> None:
+    """Neither its log, nor a hook under its lock, nor a cache in a table gives a race or a gap."""
+    copy("library")
+    output = run("python manage.py test checks --testrunner stormcellar.django_runner.Races", 1)
+    [race] = re.findall(r"Found race: (.*) in ", output)
+    assert race == "shelf_book.edits too low"
+    assert re.search(r"AuthorAdmin.response_change: .*; called by the admin", output)
+    assert "Not compared: django_admin_log" in output
+    assert "Not searched completely" not in output
+
+
 def test_direct_calls_of_sqlalchemy() -> None:
     copy("accounts")
     output = run("python -m pytest checks.py --races-once", 1)

@@ -50,6 +50,13 @@ class StaleRead(NamedTuple):
         return self.read.is_same(self.change)
 
     @property
+    def is_check_for_insert(self) -> bool:
+        """Whether it has found nothing, and both actors have then inserted a row."""
+        has_found_nothing = self.read.step.is_empty or self.read.step.result in ("(0)", "(false)")
+        are_inserts = self.own is not None and self.own.access.use == self.change.access.use == "insert"
+        return has_found_nothing and are_inserts
+
+    @property
     def cause(self) -> RaceCause:
         columns = (self.own or self.change).access.columns
         return RaceCause(self.read.access.name, tuple(sorted(self.read.access.rows)), tuple(sorted(columns)))
@@ -133,14 +140,15 @@ def likeliest_first(
 ) -> list[StaleRead]:
     """The likeliest cause has missed more than a timestamp, its reader then writes that table, and the table
     is `spoiled`. Both requests of a lost update have read too early, but only the later write does the
-    harm."""
+    harm. Of several reads before one insert, the last that has found nothing is its check."""
 
     def doubt(stale: StaleRead) -> tuple[int, ...]:
         own, change = stale.own, stale.change
         is_first = own is not None and (own.step.answered_ns or 0) < (change.step.answered_ns or 0)
         is_spoiled = stale.read.access.name in spoiled
         is_slight = not is_spoiled and only_missed_times(stale)
-        return is_slight, own is None, not is_spoiled, is_first, (own or stale.read).step.sent_ns
+        as_check = -stale.read.step.sent_ns if stale.is_check_for_insert else 0
+        return is_slight, own is None, not is_spoiled, is_first, (own or stale.read).step.sent_ns, as_check
 
     return sorted(reads, key=doubt)
 
