@@ -23,6 +23,7 @@ from stormcellar.harness.one_run.report.explanation.build import Fault, explain
 from stormcellar.harness.one_run.report.explanation.causes import (
     Blame,
     StaleRead,
+    check_of_duplicate,
     likeliest_first,
     place_of,
     stale_reads,
@@ -165,7 +166,8 @@ class Blamed:
 
     def _explanation(self) -> Explanation:
         finding, played = self._finding, self._played
-        blame = Blame(self._stale, self._model) if self._stale else None
+        stale = _check_behind_error(played) if self.kind == "error" else self._stale
+        blame = Blame(stale, self._model) if stale else None
         first = played.executions[0]
         kill = Fault("the kill of app", "the kill of app", first.ended_ns, ["app"])
         recording, faults = Recording(played.steps, start_ns=first.began_ns), [] if first.ended else [kill]
@@ -321,6 +323,12 @@ def _stale_read(finding: SerialAnomaly, played: Played) -> StaleRead | None:
     scene = Scene(played.steps, ())
     compared = [stale for stale in stale_reads(scene) if stale.read.access.name not in played.facts.ignored]
     return to_blame(scene, likeliest_first(compared, finding.tables, only_missed_times))
+
+
+def _check_behind_error(played: Played) -> StaleRead | None:
+    """The data are right, so a refused insert explains a server error better than any lost update."""
+    scene = Scene(played.steps, ())
+    return check_of_duplicate(scene, stale_reads(scene))
 
 
 def _timestamps(change: Change) -> Iterator[str]:

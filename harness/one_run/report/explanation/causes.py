@@ -154,20 +154,30 @@ def likeliest_first(
 
 
 def to_blame(scene: Scene, ranked: Sequence[StaleRead]) -> StaleRead | None:
-    """Takes the result of `likeliest_first`. A read that only may have been out of date gives way to a
-    certain one that explains the failure as well: the check before an insert that a unique index has refused,
-    or the last read of its parent row, which both have then changed.
+    """Takes the result of `likeliest_first`. A doubtful read gives way to a certain one that explains the
+    failure as well: the check before an insert that a unique index has refused, or the last read of its
+    parent row, which both have then changed.
 
     The reader stays the same, because the names that release 0.2 has accepted contain its route."""
-    if not ranked or (likeliest := ranked[0]).is_certain:
+    if not ranked or not _is_doubtful(scene, likeliest := ranked[0]):
         return next(iter(ranked), None)
     reader = scene.actor(likeliest.read.step)
     certain = [stale for stale in ranked if stale.is_certain and scene.actor(stale.read.step) == reader]
-    for stale in certain:
-        if stale.own and is_unhandled_duplicate(scene, stale.own):
-            return stale
     of_parent = [stale for stale in certain if _is_of_parent(scene, stale, likeliest.read)]
-    return max(of_parent, key=lambda stale: stale.read.step.sent_ns, default=likeliest)
+    last_of_parent = max(of_parent, key=lambda stale: stale.read.step.sent_ns, default=None)
+    return check_of_duplicate(scene, certain) or last_of_parent or likeliest
+
+
+def check_of_duplicate(scene: Scene, reads: Iterable[StaleRead]) -> StaleRead | None:
+    """The first read after which a unique index has made its request fail."""
+    return next((stale for stale in reads if stale.own and is_unhandled_duplicate(scene, stale.own)), None)
+
+
+def _is_doubtful(scene: Scene, stale: StaleRead) -> bool:
+    """Whether it only may have been stale, or its reader has noticed that, as `get_or_create()` does."""
+    if stale.own and stale.own.step.error == UNIQUE_VIOLATION:
+        return not is_unhandled_duplicate(scene, stale.own)
+    return not stale.is_certain
 
 
 def _is_of_parent(scene: Scene, stale: StaleRead, child: Touch) -> bool:

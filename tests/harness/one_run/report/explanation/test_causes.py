@@ -5,6 +5,7 @@ import pytest
 from stormcellar.harness.one_run.report.explanation.build import Fault, explain
 from stormcellar.harness.one_run.report.explanation.causes import (
     Blame,
+    check_of_duplicate,
     likeliest_first,
     race_cause,
     stale_reads,
@@ -263,6 +264,18 @@ def test_refused_insert_outranks_doubtful_read():
     diagnosis = blamed(ORPHANED_USER, "users")
     assert (diagnosis.name, diagnosis.table) == ("check then insert", "shops")
     assert blamed(ORPHANED_USER + "A SELECT 1 FROM shops WHERE name = 'a' => (1)", "users").table == "users"
+
+
+def test_recovered_insert_is_innocent():
+    script = """
+    A SELECT id FROM tags WHERE name = 'a' => no rows
+    B INSERT INTO tags (name) VALUES ('a') => 1 row
+    A INSERT INTO tags (name) VALUES ('a') => ERROR: duplicate
+    A SELECT id FROM tags WHERE name = 'a' => (1)
+    """
+    scene = Scene(play(script), ())
+    assert check_of_duplicate(scene, stale_reads(scene)) is None
+    assert blamed(script.rstrip() + ORPHANED_USER, "events").table == "shops"
 
 
 def test_left_writes_must_be_undone():
