@@ -8,6 +8,7 @@ In the process of the tests, which run as usual, and may have none of our depend
 plugin      the hooks of pytest; `stormcellar.django_runner` is the same for `manage.py test`
 flags       its options on the command line
 lending     what `harness races` lends to a project that has not installed us, with `private_sqlglot`
+moved_bytecode   corrects the file names in the bytecode that pytest has cached in another folder
 operations  notes each request and each direct call with the tables that it uses
 senders     tells the tests' set-up from their direct calls, by their `stacks`; `call_log` numbers these calls
 handover    passes all that to the search, and waits for its summary

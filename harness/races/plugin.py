@@ -16,6 +16,7 @@ from _pytest.junitxml import LogXML, xml_key
 from stormcellar.errors import InvalidInput
 from stormcellar.harness.races import rerun
 from stormcellar.harness.races.handover import ReportedCase, Summary, hand_over
+from stormcellar.harness.races.moved_bytecode import correct_file_names
 from stormcellar.harness.races.operations import Numbering, Observer, Suite
 from stormcellar.harness.races.options import RaceOptions, options_of
 from stormcellar.harness.races.replay import pickles
@@ -39,6 +40,7 @@ _COLLECTED_AS: Final = pytest.StashKey[str]()
 def plugin_for(config: pytest.Config) -> object:
     """Must be called before any `conftest.py` is loaded, because that may already create an engine. With
     `--races-once`, it does the whole search and exits, so that this process loads nothing of the project."""
+    correct_file_names()
     if isinstance(rerun.capturer, rerun.WatchingCapturer):
         return RunningOnce(config, rerun.capturer)
     if rerun.capturer:
