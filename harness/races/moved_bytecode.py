@@ -14,11 +14,14 @@ from pathlib import Path
 from types import CodeType, FunctionType
 from typing import Any
 
+import pytest
 from _pytest.assertion import rewrite
 
 
 def correct_file_names() -> None:
     """Corrects the modules that pytest has loaded, and those that it will load. No file is changed."""
+    if pytest.version_tuple >= (9, 2):
+        return
     read_cached = rewrite._read_pyc
 
     def read_corrected(source: Path, *arguments: Any, **options: Any) -> CodeType | None:
@@ -45,4 +48,4 @@ def _correct_loaded_plugins() -> None:
 
 def _rename(code: CodeType, file: str) -> None:
     """Changes the code in place, with all the code that is nested in it, as Python's own import does."""
-    _imp._fix_co_filename(code, file)
+    _imp._fix_co_filename(code, file)  # type: ignore[attr-defined]

@@ -10,8 +10,10 @@ import pytest
 pytestmark = pytest.mark.real
 
 BEFORE_9_2 = """
+import pytest
 from _pytest.assertion import rewrite
 
+pytest.version_tuple = (9, 1, 0)
 rewrite._fix_code_filename = lambda code, file: code
 """
 PLACE = """
