@@ -146,7 +146,7 @@ def _change(old: Fingerprint | None, new: Fingerprint | None) -> str:
         first = Path(files[0]).name
         return f"{first} has changed" if len(files) == 1 else f"{first} and other files have changed"
     return (
-        "the options, the environment or the database's schema have changed"
+        "the command's arguments, the environment or the database's schema have changed"
         if new.settings != old.settings
         else ""
     )
