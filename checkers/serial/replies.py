@@ -222,6 +222,8 @@ class Replies:
         elif all(self._got[span].status in OF_CALLS for span in self._racing):
             sentence = f"{routes} returned twice at once, although one at a time, one of the two is refused"
             difference = "both calls have returned, but one at a time, the second raises an exception"
+        elif all(nearest.replies_to(span)[0].is_error for span in refused):
+            sentence = f"{routes} got {got} at once, although one at a time, one of the two ends in an error"
         return about_replies("status", routes, sentence, lines, Harm.DUPLICATE, [difference])
 
     # Bodies ------------------------------------------------------------------------------------------

@@ -60,7 +60,7 @@ class Coverage:
         lines = [*self._covered(), *self._left(), *self._not_compared(is_whole)] if result.tries else []
         lines += [*self._slow(is_whole), *self._single_run(is_whole)]
         gaps = result.gaps
-        routes = list(gaps)
+        routes = sorted(gaps, key=lambda route: set(route.split(" with ")).isdisjoint(result.doubts))
         shown = routes if is_whole else routes[:GAPS_MAX]
         lines += [f"Not searched completely: {route}, because {gaps[route]}" for route in shown]
         if rest := routes[len(shown) :]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Callable, Sequence
+from http import HTTPStatus
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -22,7 +23,7 @@ from stormcellar.harness.definitions.journey.session import Session, Setting
 from stormcellar.harness.definitions.journey.stage import Contents, Stage
 from stormcellar.harness.definitions.journey.survey import RecordedJourney, Survey
 from stormcellar.harness.races.causes import Played
-from stormcellar.harness.races.replay.replays import PATIENCE_S, Kill, OnEnd, Replays
+from stormcellar.harness.races.replay.replays import PATIENCE_S, Execution, Kill, OnEnd, Replays
 from stormcellar.harness.races.replay.side_effects import CALLS, MAILS
 from stormcellar.harness.races.setups import PairSetup, Setups, SoloRun, Unsteady
 from stormcellar.harness.search.aim.observations import Seen
@@ -90,6 +91,8 @@ class ScheduleRunner:
         replays = [solo.execution.replay for solo in requests]
         executions = self._replays.play([*replays, *faults], turns, on_start)
         session.settle(has_crashed=bool(faults))
+        for solo, execution in zip(requests, executions, strict=True):
+            _check_rate_limit(self._replays, solo, execution)
         self._comparison = session.comparison()
         return Played(self._comparison.facts, requests, executions, self._derivation)
 
@@ -110,6 +113,7 @@ class _ReplayTransport:
         assert execution.ended is not None
         if re.search(r"Stop(Async)?Iteration", execution.ended.error):
             raise Unsteady(solo.operation, "a mock of its test has run out of answers")
+        _check_rate_limit(self._replays, solo, execution)
         return execution.ended.response
 
 
@@ -139,6 +143,13 @@ class _SteadyExperiments(Experiments):
             return NEXT_SECOND_S if step else 0.0
         plain = self.kept.get(replace(experiment, manner="plain"))
         return max(0.0, plain.ended_s + NEXT_SECOND_S - time.time()) if plain else NEXT_SECOND_S
+
+
+def _check_rate_limit(replays: Replays, solo: SoloRun, execution: Execution) -> None:
+    """A limit in a worker's memory counts all of its replays, so a 429 only counts from a new worker."""
+    address = solo.execution.replay.capture.address
+    if execution.status == HTTPStatus.TOO_MANY_REQUESTS and address not in replays.always_fresh:
+        raise Unsteady(solo.operation, "its worker has used up a rate limit")
 
 
 def _turns_of_hold(step: StepName) -> list[Turn]:

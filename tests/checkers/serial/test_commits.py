@@ -209,7 +209,7 @@ def test_document_is_read_back(stored, was_true):
     assert _shows_document(body, mismatch, [row]) == was_true
 
 
-@pytest.mark.parametrize(("second_status", "is_refused"), [(200, False), (409, True)])
+@pytest.mark.parametrize(("second_status", "is_refused"), [(200, False), (409, True), (500, False)])
 def test_refusal_is_only_claimed_if_seen(second_status, is_refused):
     def show_notice(db, user):
         is_new = db.rows("ticket")[0][2] == "new"

@@ -105,6 +105,25 @@ def test_count(path):
     execute("DROP TABLE counts")
 """
 )
+WITH_RATE_LIMIT = (
+    WITH_EXECUTE
+    + """
+import itertools
+
+refusals = itertools.count(1)
+
+@apps.flask.post("/book")
+def book():
+    if execute("SELECT count(*) FROM bookings")[0]:
+        return "", 429 if next(refusals) > 2 else 403
+    return execute("INSERT INTO bookings VALUES (1)")
+
+def test_book():
+    execute("CREATE TABLE bookings (slot integer)")
+    apps.flask.test_client().post("/book")
+    execute("DROP TABLE bookings")
+"""
+)
 ONE_ROUTE = """
 import apps, flask, pytest
 
@@ -590,6 +609,14 @@ def test_time_must_reach_a_write() -> None:
     assert "ran out before a single write was searched" in output
     assert "No race was found" not in output
     assert "Of 3 writes, 2 were searched" in run(command, 0)
+
+
+def test_rate_limit_hides_no_race() -> None:
+    copy("counters")
+    Path("test_bookings.py").write_text(WITH_RATE_LIMIT)
+    output = run("python -m pytest --races-db sqlite", 1)
+    assert "result: bookings has an extra row" in output
+    assert "Not searched" not in output
 
 
 def test_runner_passes_correct_project() -> None:

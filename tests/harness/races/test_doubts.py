@@ -35,6 +35,13 @@ def test_undecided_overlap_cannot_pass(tmp_path, crash, exit_code):
     assert "Not compared: cards.secret" in "".join(Output(result, "pytest").lines())
 
 
+def test_reason_of_doubt_is_shown(tmp_path):
+    blocked = [TRIED | {"gaps": {route: f"{route} is broken"}} for route in "abcd"]
+    doubted = TRIED | {"gaps": {"e with a": "its outcome varies"}, "doubts": {"try": "e"}}
+    result = result_of_views(tmp_path, *blocked, doubted)
+    assert "because its outcome varies" in "".join(Output(result, "pytest").lines())
+
+
 def test_large_try_needs_no_proof(tmp_path):
     result = result_of_views(tmp_path, TRIED)
     answer = Undecided("it is large", ("users",), is_too_large=True)
