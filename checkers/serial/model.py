@@ -202,8 +202,27 @@ class Model:
             )
             if lacks_new_value and not match.mismatches:
                 match = Match([Mismatch(path, pieces.text_of(value), pieces.text_of(values[0]))])
+            match.bindings = [
+                binding._replace(source=None) if self._is_reference(got.table, binding.samples) else binding
+                for binding in match.bindings
+            ]
             found.add(match)
         return found
+
+    @cached_property
+    def _tables_of_new_ids(self) -> dict[tuple[str | None, ...], str]:
+        """The table of each new row, by its ids in the samples, unless these are all equal."""
+        ids = {
+            tuple(change.values.get(column) for change in own): own[0].table
+            for own in self._expected
+            if own[0].kind == "new" and (column := _id_column(own[0]))
+        }
+        return {samples: table for samples, table in ids.items() if len(set(samples)) > 1}
+
+    def _is_reference(self, table: str, samples: tuple[str | None, ...]) -> bool:
+        """Whether these are the ids of a new row of another table. One column may refer to several tables,
+        as a generic foreign key does, so such a value may equal any other one."""
+        return self._tables_of_new_ids.get(samples, table) != table
 
     def _clashes(self, rows: Mapping[int, Change]) -> dict[int, list[Mismatch]]:
         """Takes the try's row for each slot, and finds the values that two rows share although they differ in
@@ -214,6 +233,8 @@ class Model:
             for column, value in row.values.items():
                 samples = tuple([change.values.get(column) for change in self._expected[slot]])
                 if not value or TIME.fullmatch(value) or self._varies_by_chance(samples):
+                    continue
+                if self._is_reference(row.table, samples):
                     continue
                 others = earlier.setdefault((row.table, column, value), [])
                 if any(_always_differ(samples, other) for other in others):

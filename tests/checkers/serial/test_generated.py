@@ -101,3 +101,19 @@ def test_order_of_tries_is_irrelevant(seed):
         return {steps: failures(service.race(steps)) for steps in holds}
 
     assert verdicts(random.Random(seed).sample(HOLDS, len(HOLDS))) == verdicts(HOLDS)
+
+
+@pytest.mark.parametrize("links_last_product", [False, True])
+def test_generic_keys_may_be_equal(links_last_product):
+    """As in Django's `object_id`, one column has the ids of several tables."""
+
+    def create(db, user):
+        product = db.insert("products", user, "")
+        yield
+        linked = max(id for id, *_ in db.rows("products")) if links_last_product else product
+        owner = db.insert("owners", user, str(product))
+        for kind, id in (("product", linked), ("type", 1), ("owner", owner)):
+            db.insert("versions", kind, str(id))
+        return 201, ""
+
+    assert bool(failures(ModelService(create).race(1))) == links_last_product
