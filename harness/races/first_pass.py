@@ -28,7 +28,7 @@ class Visit(NamedTuple):
 
 def has_first_tries(pair: Pair, result: PairResult | None) -> bool:
     """Whether some may be left. Takes its result, if the search has reached it."""
-    gets_any = pair.kind == "itself" or (pair.has_refusal and not pair.is_late)
+    gets_any = pair.kind == "itself" or pair.may_undo or (pair.has_refusal and not pair.is_late)
     return gets_any and (result is None or result.has_first)
 
 

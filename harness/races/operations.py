@@ -97,6 +97,8 @@ class SentWrite(NamedTuple):
     is_concurrent: bool = False
     """Whether it may just as well belong to a request that began during its own."""
     is_procedure: bool = False
+    updates: tuple[tuple[str, frozenset[str]], ...] = ()
+    """Each table that it updates, with the columns that it sets."""
 
 
 class Reach(NamedTuple):
@@ -477,7 +479,8 @@ def _writes_among(statements: Counter[Sent], sender: str) -> Iterator[SentWrite]
         shape, accesses = _read(sql)
         if tables := frozenset(access.name for access in accesses if access.changes):
             is_procedure = EVERYTHING in tables and bool(_CALLS.match(shape))
-            yield SentWrite(frames, shape, tables, times, sender, is_procedure=is_procedure)
+            updates = tuple((each.name, each.columns) for each in accesses if each.use == "update")
+            yield SentWrite(frames, shape, tables, times, sender, is_procedure=is_procedure, updates=updates)
 
 
 def operation_of(

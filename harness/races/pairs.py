@@ -36,13 +36,15 @@ class Pair(Struct, frozen=True):
     `is_late` if it looks like an earlier one, or is unlikely to race.
 
     A request with itself has the `earlier` operations of its test, which a second user has to repeat. They
-    are None if there are too many."""
+    are None if there are too many. If a pair `may_undo`, it was chosen to show an update that writes back old
+    values (`write_backs.py`)."""
 
     kind: Literal["itself", "follower", "other"]
     first: Operation
     second: Operation
     is_late: bool = False
     earlier: tuple[Operation, ...] | None = None
+    may_undo: bool = False
 
     @property
     def has_refusal(self) -> bool:
@@ -118,6 +120,14 @@ def further_pairs(suite: Suite, chosen: Sequence[Pair]) -> Iterator[Pair]:
             if _ids(pair) not in taken and (not must_collide or _may_collide(pair.first, pair.second)):
                 taken.add(_ids(pair))
                 yield pair
+
+
+def distinct_pairs(suite: Suite) -> Iterator[Pair]:
+    """Any two distinct requests that change rows of a common table, the nearest ones first."""
+    distinct = [own[0] for own in _by_signature(_usable(suite)) if own[0].changes]
+    for one, two in _by_distance(len(distinct)):
+        if not distinct[one].changes.isdisjoint(distinct[two].changes):
+            yield Pair("other", distinct[one], distinct[two])
 
 
 def _ids(pair: Pair) -> tuple[RequestId, RequestId]:

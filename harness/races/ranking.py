@@ -21,6 +21,7 @@ from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.redis_hook import KEYS
 from stormcellar.harness.races.results import Assignment, Novelty, PairResult, Symptom
 from stormcellar.harness.races.setups import SoloRun
+from stormcellar.harness.races.write_backs import SITE_FRAMES, undone_columns
 from stormcellar.harness.search.aim.cycles import Hold, Risk, holds_of
 from stormcellar.harness.search.aim.observations import Seen
 
@@ -53,7 +54,10 @@ class Try(NamedTuple):
     - `lines`: the tries between the same two source lines;
     - `place`: the tries at those lines in the same view, during which the other request has the same effect;
     - `views`: the tries at that place during which the same other view runs;
-    - `kind`: the tries that would be equal if the rows did not matter."""
+    - `kind`: the tries that would be equal if the rows did not matter.
+
+    If its pair `may_undo`, it is also in one group for each column that its write would leave `undone`,
+    together with the other tries that undo this column at the same site."""
 
     position: int
     seen: Seen
@@ -66,6 +70,7 @@ class Try(NamedTuple):
     promise: Promise = Promise.ORDINARY
     derived: str = ""
     follows_lock: bool = False
+    undone: tuple[str, ...] = ()
 
     @property
     def is_crash(self) -> bool:
@@ -101,6 +106,17 @@ def tries_of(pair: Pair, requests: list[SoloRun]) -> list[Try]:
         last = _try_of(pair, 0, own, Hold(changes[-1], Risk.OTHER), own)
         tries = [last, *(each for each in tries if each.id != last.id)]
     return tries if own.operation.function else [*tries, *_crashes(own)]
+
+
+def with_undone(planned: Try, requests: list[SoloRun], is_set_up: bool) -> Try:
+    """Adds the columns that a hold of two requests would undo. They only share rows once they are set up."""
+    own, other, step = requests[planned.position], requests[1 - planned.position], planned.seen.step
+    columns = undone_columns(planned.seen.footprint.accesses, own.changes, other.changes, is_set_up)
+    if planned.risk > Risk.STALE_READ or not columns:
+        return planned
+    site = (step.origin, *step.callers)[:SITE_FRAMES]
+    undone = tuple(digest_of(site, column) for column in sorted(columns))
+    return planned._replace(risk=UNDOES, lines=digest_of("undoes", site), undone=undone)
 
 
 def derived_tries(pair: Pair, requests: list[SoloRun], derived: Derived) -> Iterator[Try]:
@@ -211,6 +227,10 @@ class Ranking:
         """Whether it comes between a read and a write without any lock, at lines that have had no try."""
         return planned.risk <= Risk.STALE_READ and not (planned.follows_lock or self.round(planned))
 
+    def undoes_more(self, planned: Try) -> bool:
+        """Whether it would undo the change of a column that no try at its site has undone."""
+        return not all(self._tried[group] for group in planned.undone)
+
     def is_new(self, planned: Try) -> bool:
         return planned.is_likely and not (self._tried[planned.kind] or self._tried[planned.views])
 
@@ -229,7 +249,7 @@ class Ranking:
         as it fails the command, so nothing can hide behind it in a command that passes. A partner that
         changes other columns may do worse harm, and so may another request after a double click. Their tries
         have another place."""
-        groups = [made.lines, made.kind]
+        groups = [made.lines, made.kind, *made.undone]
         if symptoms and all(symptom.kind in ("crash", "error") for symptom in symptoms):
             groups.append(made.views)  # more of these would only show the same again
         self._tried.update(groups)

@@ -43,6 +43,7 @@ from stormcellar.harness.races.phase import CHECKER, SuitePhase
 from stormcellar.harness.races.replay.databases.choice import choose
 from stormcellar.harness.races.results import CONTINUE, OF_EARLIER_FINDING, Assignment, Watch, Watched
 from stormcellar.harness.races.verdict import SuiteResult
+from stormcellar.harness.races.write_backs import with_write_backs_first
 from stormcellar.harness.search.accepted_names import append_names
 from stormcellar.harness.search.fingerprint import Fingerprint
 from stormcellar.harness.search.ledger import Entry, Ledger
@@ -96,6 +97,8 @@ def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None
     result = SuiteResult(options, suite, pairs_of(suite))
     if not result.pairs.chosen:
         return result
+    if options.is_timed:
+        result.pairs = with_write_backs_first(result.pairs, suite)
     try:
         result.database = choose(options.database, suite.vendors, suite.is_async, options.command.path)
     except InvalidInput as error:

@@ -14,7 +14,15 @@ from stormcellar.harness.races.operations import ADMIN_LOG, Operation
 from stormcellar.harness.races.pairs import Pair, key_of
 from stormcellar.harness.races.patience import Slow
 from stormcellar.harness.races.proofs import NotJudged, Prover, TooLarge
-from stormcellar.harness.races.ranking import Promise, Ranking, Try, derived_tries, promise_of, tries_of
+from stormcellar.harness.races.ranking import (
+    Promise,
+    Ranking,
+    Try,
+    derived_tries,
+    promise_of,
+    tries_of,
+    with_undone,
+)
 from stormcellar.harness.races.replay.replays import Stuck
 from stormcellar.harness.races.results import (
     OF_EARLIER_FINDING,
@@ -29,7 +37,7 @@ from stormcellar.harness.races.results import (
     Underway,
 )
 from stormcellar.harness.races.schedules import ScheduleRunner
-from stormcellar.harness.races.setups import NotReplayable, PairSetup, Setups, Unsteady
+from stormcellar.harness.races.setups import NotReplayable, PairSetup, Setups, SoloRun, Unsteady
 from stormcellar.harness.search.aim.cycles import Risk
 from stormcellar.harness.search.aim.queue import Priority, TryQueue
 from stormcellar.harness.statements.datastores.errors import NotRestorable
@@ -166,9 +174,11 @@ class PairSearch:
 
     def _is_first(self, planned: Try) -> bool:
         """The first tries of a request with itself are the holds before its writes. A success gets one with
-        its own refusal."""
+        its own refusal, and an update of a whole row gets one for each column that it would undo."""
         if planned.derived or self._ranking.is_postponed(planned):
             return False
+        if self._ranking.undoes_more(planned):
+            return True
         if self.pair.kind == "itself":
             made = len(self.result.done) - (DERIVATION in self.result.done)  # even if they were not judged
             return bool(planned.held_tables) and made < FIRST_TRIES_MAX
@@ -275,18 +285,18 @@ class PairSearch:
 
     def _observe(self) -> None:
         """Plans the tries from what each request does in its own test. A follower that was refused in its
-        test only shows its path on other rows."""
+        test only shows its path on other rows, and one that may undo a change only shows there which."""
         pair = self.pair
         one, two = (self._setups.at_home(operation).host for operation in (pair.first, pair.second))
         self.result.shares_keys = one.shares_keys and two.shares_keys
         is_begun = self.result.done or self.result.again
-        is_refused = pair.kind == "follower" and not two.commits
+        needs_rows = pair.kind == "follower" and (pair.may_undo or not two.commits)
         if not (one.commits or two.commits):
             self._tries = []
-        elif pair.kind == "itself" or is_begun or is_refused or self._setups.may_share_keys(one, two):
+        elif pair.kind == "itself" or is_begun or needs_rows or self._setups.may_share_keys(one, two):
             self._set_up()
         else:
-            self._tries = tries_of(pair, [one, two])
+            self._tries = self._plan([one, two], is_set_up=False)
             self._works_at_home = one.commits and two.commits
 
     def _set_up(self, due: Try | None = None) -> None:
@@ -296,7 +306,7 @@ class PairSearch:
                 self._ranking.note_turn(due)
             return
         self.result.is_apart = not setup.is_complete
-        planned = tries_of(self.pair, self._add_runner("", setup).requests)
+        planned = self._plan(self._add_runner("", setup).requests, is_set_up=True)
         self._tries = [each for each in planned if each.id not in self.result.done]
         if (self.pair.kind == "itself" and setup.host.works) or self._setups.may_have_further(
             self.pair, setup
@@ -305,6 +315,10 @@ class PairSearch:
             self._must_derive = DERIVATION not in self.result.done
             if self.result.again - {each.id for each in planned}:
                 self._derive()
+
+    def _plan(self, requests: list[SoloRun], is_set_up: bool) -> list[Try]:
+        planned = tries_of(self.pair, requests)
+        return [with_undone(each, requests, is_set_up) for each in planned] if self.pair.may_undo else planned
 
     def _derive(self) -> None:
         """A request that breaks down meanwhile still gets its other tries."""

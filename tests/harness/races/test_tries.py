@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from stormcellar.harness.races import tries
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.patience import SLOW_MIN_S, SLOWDOWN, Patience, Slow
-from stormcellar.harness.races.ranking import ROUNDS_IF_FAILING, Ranking, Try
+from stormcellar.harness.races.ranking import ROUNDS_IF_FAILING, UNDOES, Ranking, Try
 from stormcellar.harness.races.results import OF_EARLIER_FINDING, Novelty
 from stormcellar.harness.search.aim.cycles import Risk
 from stormcellar.harness.statements.accesses import Access
@@ -77,6 +77,22 @@ def test_unlocked_read_comes_first(monkeypatch):
         pair("unlocked"): [hold("unlocked")],
     }
     assert order_of(monkeypatch, planned) == ["unlocked", "locked", "blind"]
+
+
+def test_each_undone_column_comes_first_once(monkeypatch):
+    def undoing(name, *columns):
+        return hold(name, UNDOES)._replace(undone=columns)
+
+    def partner(route):
+        return replace(pair(route, "other"), may_undo=True)
+
+    planned = {
+        partner("close"): [hold("stale"), undoing("a and b", "a", "b")],
+        partner("open"): [undoing("a again", "a")],
+        partner("rate"): [undoing("c", "c")],
+        pair("save"): [hold("save"), hold("log", Risk.UNLIKELY)],
+    }
+    assert order_of(monkeypatch, planned) == ["a and b", "c", "save", "log", "a again", "stale"]
 
 
 @pytest.mark.parametrize("is_judged", [True, False])
