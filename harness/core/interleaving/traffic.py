@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from stormcellar.harness.core.interleaving.gate import Clock
+from stormcellar.harness.core.interleaving.polls import Polls
 from stormcellar.harness.statements.commits import committed_tables, logs_among, logs_of_deliveries
 from stormcellar.harness.statements.deadlines import delays_s, leases_s
 from stormcellar.harness.statements.fences import tokens_in
@@ -39,7 +40,7 @@ class Traffic:
         self._stores: Collection[str] = ()
         self._latest: dict[str, dict[int, Step]] = {}
         """For each node, the last step of each connection that is waiting or within a transaction."""
-        self._began_ns = self._rest_ns = self._held_until_ns = self._first_wait_ns = 0
+        self._began_ns = self._silence_ns = self._held_until_ns = self._first_wait_ns = 0
         self._held: list[Callable[[], None]] = []
         self._of_workers: dict[str, Step] = {}
         """The last step of each shape that a worker has sent since the try began."""
@@ -51,6 +52,7 @@ class Traffic:
         self._files_read: set[str] = set()
         self._tokens: set[tuple[str, str]] = set()
         self._idle_locks = IdleLocks()
+        self._polls = Polls()
         self._is_trying = self._has_tried = self._holds_threads = False
         self._request: Step | None = None
         self._waits: dict[str, int] = {}
@@ -73,6 +75,7 @@ class Traffic:
             self._workers = [name for name in self._workers if name != steps[0].receiver]
         if steps[0].sender in self._workers:
             self._of_workers.update((step.shape, step) for step in steps)
+            self._note_polls(steps)
         if self._is_trying:
             self._of_try += steps
         self._note_statements(steps)
@@ -111,8 +114,10 @@ class Traffic:
         return labels
 
     def longest_rest_s(self) -> float:
-        """The longest time for which a worker has neither sent nor awaited a step, as between two polls."""
-        return self._rest_ns / 1e9
+        """The longest time between two polls of a worker, or for which it has neither sent nor awaited any
+        step. The few steps around a poll, such as its commit, make no difference between the two."""
+        of_polls_ns = self._polls.longest_rest_ns()
+        return (of_polls_ns if of_polls_ns > self._silence_ns + WAITED_NS else self._silence_ns) / 1e9
 
     def hold_workers(self, limit_s: float, also_threads: bool = False) -> None:
         """A worker is never held within a transaction, because a request may need its locks. The limit is for
@@ -216,6 +221,12 @@ class Traffic:
         for step in steps:
             self._idle_locks.note(step, is_idle=is_quiet and not self._has_tried and step.operation is None)
 
+    def _note_polls(self, steps: Sequence[Step]) -> None:
+        """Ends with the first try, whose holds would count as rests."""
+        if not self._has_tried:
+            for step in steps:
+                self._polls.note(step, self._request.sent_ns if self._request else 0)
+
     def _note_statements(self, steps: Sequence[Step]) -> None:
         for step in steps:
             if step.uses_files and step.shape.startswith("read "):
@@ -231,7 +242,7 @@ class Traffic:
         latest = self._latest.get(step.sender, {})
         if step.sender in self._workers:
             times = [other.answered_ns or step.sent_ns for other in latest.values()]
-            self._rest_ns = max(self._rest_ns, step.sent_ns - max(times, default=self._began_ns))
+            self._silence_ns = max(self._silence_ns, step.sent_ns - max(times, default=self._began_ns))
         busy = {key: own for key, own in latest.items() if own.answered_ns is None or own.is_in_transaction}
         self._latest[step.sender] = busy | {step.connection: step}
         return step.connection not in busy and not step.is_chatter

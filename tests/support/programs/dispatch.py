@@ -10,6 +10,7 @@ bug:
 """
 
 import asyncio
+import itertools
 import os
 import queue
 import sys
@@ -79,6 +80,19 @@ def work_with_lock():
             poll()
 
 
+def work_with_heartbeat():
+    """Sends heartbeats between its polls. The first poll comes right after a journey's first request, whose
+    job therefore looks prompt."""
+    import redis
+
+    server = redis.from_url(REDIS)
+    for second in itertools.count():
+        server.set("alive", 1)
+        if second % int(os.environ["POLL_S"]) == 3:
+            poll()
+        time.sleep(1)
+
+
 if QUEUE == "celery":
     import celery
 
@@ -142,7 +156,7 @@ if __name__ == "__main__":
         with transaction() as db:
             db.execute(TABLES)
     elif sys.argv[1] == "work" and REDIS:
-        work_with_lock()
+        {"lock": work_with_lock, "heartbeat": work_with_heartbeat}[os.environ["TIMER"]]()
     elif sys.argv[1] == "work":
         while True:
             poll()

@@ -39,11 +39,12 @@ def only_order(node):
     post(node, "/order/lamp")
 
 
-def search(queue, bug, walk=order_and_cancel, workers=1, poll_s=1, job_s=0, has_lock=False, **options):
+def search(queue, bug, walk=order_and_cancel, workers=1, poll_s=1, job_s=0, timer="", **options):
     nodes = {"app": [sys.executable, "dispatch.py", "{host}", "{port}"], "db": Postgres()}
     nodes |= {f"worker{number}": [sys.executable, *WORKERS[queue]] for number in range(workers)}
     env = {"DB": "{db_url}", "QUEUE": queue, "BUG": bug, "POLL_S": str(poll_s), "JOB_S": str(job_s)}
-    if has_lock or queue not in ("table", "thread"):
+    env["TIMER"] = timer
+    if timer or queue not in ("table", "thread"):
         nodes["queue"], env["REDIS"] = Redis(), "{queue_url}"
     prepare = {"app": [sys.executable, "dispatch.py", "migrate"]}
     service = Service(nodes, env=env, prepare=prepare, cwd=Path(programs.__file__).parent)
@@ -91,9 +92,17 @@ def test_two_workers_share_a_job(bug):
 )
 def test_idle_worker_keeps_its_lock(bug, status):
     walk = journey(settle=5)((only_order if bug == "none" else order_and_cancel).function)
-    result = search("table", bug, walk, poll_s=0.7, has_lock=True, skip_aims=["steps", "twins"])
+    result = search("table", bug, walk, poll_s=0.7, timer="lock", skip_aims=["steps", "twins"])
     assert result.status == status, result.text
     assert "LockNotOwnedError" not in result.text
+
+
+def test_heartbeat_hides_no_job():
+    walk = journey(settle=12)(order_and_cancel.function)
+    options = {"skip_aims": ["steps", "twins"], "shrink": False}
+    result = search("table", "unlocked", walk, poll_s=6, timer="heartbeat", **options)
+    assert result.status == "invalid", result.text
+    assert result.cause.kinds == ("race: extra row in refunds",), result.text
 
 
 @pytest.mark.parametrize("bug", ["lost", "none"])
