@@ -119,6 +119,17 @@ def as_gap(entry: Entry) -> str:
     return f"{entry.reason}. {entry.remedy}".removesuffix(".")
 
 
+def gaps_in(books: Books, has_held: bool) -> list[str]:
+    """Why no write was searched, if some need a try. A write that was searched in part is enough: if the user
+    has skipped or limited its tries, or if the search `has_held` a step and only missed others."""
+    in_part = [SKIPPED, LEFT, UNREACHED] if has_held else [SKIPPED, LEFT]
+    entries = dict.fromkeys(Entry(own.state, own.reason, own.remedy) for own, _ in books.entries())
+    if any(entry in entries for entry in (SEARCHED, *in_part)):
+        return []
+    unsearched = [entry for entry in entries if entry.state == "unsearched" and entry != IGNORED]
+    return [f"no write was searched, because {as_gap(entry)}" for entry in unsearched]
+
+
 def notes_on(books: Books) -> dict[str, str]:
     """A sentence for each reason why writes were not searched, by that reason."""
     numbers = defaultdict[tuple[str, str], int](int)

@@ -80,6 +80,11 @@ class JourneyCoverage:
             if digest in self._planner.covered and untested.isdisjoint(_numbers(attempt))
         }
 
+    def has_held(self) -> bool:
+        """Whether any try has come to its hold."""
+        attempts, covered = self._planner.attempts, self._planner.covered
+        return any(_held_step(attempt) for digest, attempt in attempts.items() if digest in covered)
+
     def gaps(self) -> list[str]:
         requests, gaps = self._survey.requests, list(map(as_gap, dict.fromkeys(self._obstacles())))
         writing, refused = list(filter(means_to_write, requests)), only_refused(requests, self._alone)

@@ -41,6 +41,7 @@ from stormcellar.harness.search.aim.attempts import Attempt, FaultKind, Rank
 from stormcellar.harness.search.aim.cycles import Risk, holds_of
 from stormcellar.harness.search.aim.derived_pairs import DerivedTries, is_derived
 from stormcellar.harness.search.aim.faults import FaultPlanner
+from stormcellar.harness.search.aim.journey_books import gaps_in
 from stormcellar.harness.search.aim.journey_coverage import JourneyCoverage
 from stormcellar.harness.search.aim.observations import (
     SLACK_NS,
@@ -326,7 +327,7 @@ class JourneyPlanner(Planner):
         return self._coverage.counted()
 
     def gaps(self) -> list[str]:
-        return self._coverage.gaps()
+        return self._coverage.gaps() or gaps_in(self.books() or Books(), self._coverage.has_held())
 
     def books(self) -> Books | None:
         return self._coverage.books(self._routine.changes if self._routine else ()) if self.is_ready else None

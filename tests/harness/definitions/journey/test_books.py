@@ -17,6 +17,7 @@ from stormcellar.harness.definitions.journey.stage import Stage
 from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey, surveyed
 from stormcellar.harness.definitions.journey.workload import JourneyWorkload, Parts, number_of
 from stormcellar.harness.definitions.journey.writes import Period, noted_writes
+from stormcellar.harness.one_run.report.books import Books, Write
 from stormcellar.harness.search.aim import journey_books
 from stormcellar.harness.search.aim.attempts import PARTS
 from stormcellar.harness.search.aim.journeys import JourneyPlanner
@@ -181,6 +182,31 @@ def test_dropped_try_is_only_left(tmp_path):
 def test_short_search_leaves_writes(tmp_path):
     planner, _ = searched(tmp_path, {"/buy": always(CHECK, TAKE)}, ["/buy"] * 3, runs=1)
     assert reasons(planner) == {shape(TAKE): journey_books.LEFT.reason}
+
+
+def test_no_searched_write_is_a_gap(tmp_path):
+    """The only write that needs no try must not make up for the one that was not searched."""
+    planner, _ = searched(tmp_path, {"/buy": once("cart", [VISIT, TAKE], [TAKE])}, ["/buy"])
+    assert [write.state for write in planner.books().writes] == ["unsearched", "needless"]
+    [gap] = planner.gaps()
+    assert journey_books.NOT_REPLAYED.reason in gap
+
+
+@pytest.mark.parametrize(
+    ("entries", "has_held", "is_gap"),
+    [
+        ([journey_books.UNREACHED], False, True),
+        ([journey_books.UNREACHED], True, False),
+        ([journey_books.PERIODIC, journey_books.IGNORED], True, True),
+        ([journey_books.PERIODIC, journey_books.SEARCHED], True, False),
+        ([journey_books.PERIODIC, journey_books.SKIPPED], False, False),
+        ([journey_books.PERIODIC, journey_books.LEFT], False, False),
+        ([journey_books.NO_HOLD, journey_books.IGNORED], False, False),
+    ],
+)
+def test_partial_search_is_no_gap(entries, has_held, is_gap):
+    books = Books(Write("", TAKE, "request 1", *entry) for entry in entries)
+    assert bool(journey_books.gaps_in(books, has_held)) == is_gap
 
 
 @pytest.mark.parametrize(
