@@ -37,7 +37,7 @@ _SIGNALS: Final = {
     "blinker.base": ("send", "send_async"),
 }
 """The sending methods of the class `Signal` in each module."""
-_IDEMPOTENCY: Final = re.compile(r"idempoten|dedup|^(task|job)_id$", re.IGNORECASE)
+_IDEMPOTENCY: Final = re.compile(r"idempoten|dedup|^_?(task|job)_id$", re.IGNORECASE)
 _WRITE: Final = re.compile(r"\s*(INSERT|UPDATE|DELETE)\b", re.IGNORECASE)
 
 

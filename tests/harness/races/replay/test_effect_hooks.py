@@ -116,3 +116,10 @@ def test_signal_counts_without_real_receiver(project, log, usual):
 
     assert sent_to() == sent_to(project["receive"], fake) == ["renewal_due.send"]
     assert sent_to(project["receive"]) == []
+
+
+@pytest.mark.parametrize(
+    ("keyword", "key"), [("idempotency_key", "7"), ("job_id", "7"), ("_job_id", "7"), ("user_id", "")]
+)
+def test_keywords_that_prevent_duplicates(keyword, key):
+    assert effect_hooks._key_among({keyword: 7}) == key
