@@ -208,11 +208,14 @@ def is_unhandled_duplicate(scene: Scene, write: Touch) -> bool:
         for touch in scene.by_name[write.step.receiver, write.access.name]
         if not touch.step.has_failed
     )
-    has_responded = any(
-        (it.operation, it.sender, it.protocol) == (operation, CLIENTS, "http") and it.result[:1] in [*"234"]
-        for it in scene.steps
-    )
+    has_responded = any(_has_proper_response(step) for step in scene.steps if step.operation == operation)
     return not (has_continued or has_responded)
+
+
+def _has_proper_response(step: Step) -> bool:
+    """Whether it is a client's request that has got any response other than a server error."""
+    is_request = step.sender == CLIENTS and step.protocol == "http"
+    return is_request and step.result.startswith(("2", "3", "4"))
 
 
 def _outdates(scene: Scene, change: Touch, read: Touch, act: Step) -> bool:
