@@ -121,4 +121,5 @@ def _update_fields(module: Module) -> Iterator[Site]:
         for keyword in call.keywords:
             is_passed_on = is_override and ast.unparse(keyword.value) == "update_fields"
             if keyword.arg == "update_fields" and not is_passed_on:
-                yield Site("update_fields", keyword.lineno, call, partial(module.replace, keyword))
+                columns = frozenset(str(field.value) for field in nodes(keyword, ast.Constant))
+                yield Site("update_fields", keyword.lineno, call, partial(module.replace, keyword), columns)

@@ -12,6 +12,7 @@ from pathlib import Path, PurePath
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from benchmarks.guards import for_any, for_django, for_sqlalchemy
 from benchmarks.guards.syntax import Kind, Module, NotRemovable, Site
@@ -21,12 +22,15 @@ NOT_PRODUCTION: Final = {"tests", "test", "migrations", "alembic"}
 
 
 class Guard(Struct, frozen=True):
-    """`name` is the file and line, with a number if the line has several guards."""
+    """`name` is the file and line, with a number if the line has several guards. `function` is the one
+    around it, with its class. `columns` has the fields that an `update_fields` spells out."""
 
     name: str
     file: str
     kind: Kind
     why_not_removable: str = ""
+    function: str = ""
+    columns: frozenset[str] = frozenset()
 
 
 class Listing(Struct, frozen=True):
@@ -47,14 +51,14 @@ def guards_in(folder: Path) -> Listing:
 
 
 def guards_of(file: str, source: str | bytes) -> list[Guard]:
-    guards = []
-    for name, site in _named_sites(file, Module(source)).items():
+    guards, module = [], Module(source)
+    for name, site in _named_sites(file, module).items():
+        guard = Guard(name, file, site.kind, function=module.function_around(site.node), columns=site.columns)
         try:
-            without(Guard(name, file, site.kind), source)
+            without(guard, source)
         except NotRemovable as error:
-            guards.append(Guard(name, file, site.kind, str(error)))
-        else:
-            guards.append(Guard(name, file, site.kind))
+            guard = replace(guard, why_not_removable=str(error))
+        guards.append(guard)
     return guards
 
 

@@ -10,10 +10,12 @@ from msgspec import Struct
 
 from benchmarks.guards.listing import Guard
 from benchmarks.guards.project import Problem, Search
+from benchmarks.guards.relevance import concerns
 from benchmarks.guards.runners import TOO_LITTLE_TRIED
 from benchmarks.guards.selection import Selection
 
-FORMAT: Final = 1
+FORMAT: Final = 2
+"""Format 1 lacks the function and the columns of each guard."""
 Verdict = Literal["found", "probably found", "missed", "tests fail", "no test", "not removable", "waiting"]
 
 
@@ -94,22 +96,29 @@ def outcome_of(case: Case, version: Version) -> Outcome:
         return Outcome("missed", _why_nothing(removed))
     if unchanged is None:
         return Outcome("waiting")
-    new = _new_names(set(removed.names), set(unchanged.names))
+    new = sorted(set(removed.names) - set(unchanged.names))
     if not new:
         return Outcome("missed", f"the unchanged project has all its findings ({len(removed.names)})")
     if unchanged.has_broken_off or unchanged.failed_tests:
         return Outcome("missed", "the search of the unchanged project has failed, so nothing can be compared")
-    return Outcome("found" if unchanged.is_whole else "probably found", "; ".join(new))
+    if own := [name for name in new if _comes_from_removal(name, case.guard, removed, unchanged)]:
+        return Outcome("found" if unchanged.is_whole else "probably found", "; ".join(own))
+    return Outcome("missed", f"its new names have only moved, or are about other races: {'; '.join(new)}")
 
 
-def _new_names(removed: set[str], unchanged: set[str]) -> list[str]:
-    """A name that has only moved is not new, because two searches may blame different code for a race."""
+def _comes_from_removal(name: str, guard: Guard, removed: Search, unchanged: Search) -> bool:
+    """Takes a new name. A search with tries left may lack any name, so the new one must then concern the
+    guard. It has only moved if the same error has gone from another function, because two searches may blame
+    different code for a race. A name that concerns the guard counts unless that other one is surely gone."""
 
     def without_function(name: str) -> str:
         return name.rpartition(" in ")[0]
 
-    gone = set(map(without_function, unchanged - removed))
-    return sorted(name for name in removed - unchanged if without_function(name) not in gone)
+    lacking = set(unchanged.names) - set(removed.names)
+    may_have_moved = without_function(name) in map(without_function, lacking)
+    if concerns(name, guard):
+        return not (may_have_moved and removed.is_whole)
+    return unchanged.is_whole and not may_have_moved
 
 
 def _why_nothing(search: Search) -> str:
@@ -123,8 +132,8 @@ def read(path: Path) -> Results:
         results = msgspec.json.decode(path.read_bytes(), type=Results)
     except (OSError, msgspec.DecodeError) as error:
         raise Problem(f"{path} cannot be read as results: {error}") from None
-    if results.format != FORMAT:
-        raise Problem(f"{path} has format {results.format}, but this benchmark reads format {FORMAT}")
+    if not 1 <= results.format <= FORMAT:
+        raise Problem(f"{path} has format {results.format}, but this benchmark reads 1 to {FORMAT}")
     return results
 
 

@@ -25,6 +25,7 @@ class Site:
     line: int
     node: ast.AST
     remove: Callable[[], None]
+    columns: frozenset[str] = frozenset()
 
 
 def refusal(reason: str) -> Callable[[], None]:
@@ -67,6 +68,14 @@ class Module:
 
     def scope_of(self, node: ast.AST) -> Function | ast.Module:
         return next((outer for outer in self.ancestors(node) if isinstance(outer, Function)), self.tree)
+
+    def function_around(self, node: ast.AST) -> str:
+        """Its name, such as `Order.pay`. That of a nested function lacks the outer ones."""
+        scope = self.scope_of(node)
+        if isinstance(scope, ast.Module):
+            return ""
+        owner = self.parent(scope)
+        return f"{owner.name}.{scope.name}" if isinstance(owner, ast.ClassDef) else scope.name
 
     def values_of(self, name: ast.Name) -> list[ast.expr]:
         """Everything that the surrounding function assigns to this variable."""

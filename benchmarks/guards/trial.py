@@ -7,9 +7,11 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from benchmarks.guards.listing import Guard, sample
 from benchmarks.guards.project import Problem, Project
-from benchmarks.guards.results import Case, Results, Settings, Version, outcome_of, read, write
+from benchmarks.guards.results import FORMAT, Case, Results, Settings, Version, outcome_of, read, write
 from benchmarks.guards.selection import select
 
 
@@ -27,6 +29,9 @@ def plan(project: Project, guards: Sequence[Guard], settings: Settings, path: Pa
         names = Settings.__struct_fields__
         if changed := [name for name in names if getattr(settings, name) != getattr(results.settings, name)]:
             raise Problem(f"{path} was measured with other {', '.join(changed)}; name a new file")
+        if results.format < FORMAT:
+            results = _described_again(results, guards)
+            write(path, results)
         return results
     drawn = sample(guards, settings.sample, settings.seed)
     suite = project.trace(drawn, settings.tests)
@@ -43,6 +48,13 @@ def plan(project: Project, guards: Sequence[Guard], settings: Settings, path: Pa
     results = Results(project.folder.resolve().name, settings, len(guards), cases, unusable)
     write(path, results)
     return results
+
+
+def _described_again(results: Results, guards: Sequence[Guard]) -> Results:
+    """Adds what an older format lacks about each guard. The tests and the searches stay."""
+    by_name = {guard.name: guard for guard in guards}
+    cases = [Case(by_name[case.guard.name], case.selection) for case in results.cases]
+    return replace(results, cases=cases, format=FORMAT)
 
 
 def search(

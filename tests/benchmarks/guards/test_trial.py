@@ -4,17 +4,20 @@ import os
 import sys
 
 import pytest
+from msgspec.structs import replace
 
 from benchmarks.guards import table, trial
 from benchmarks.guards.__main__ import main
-from benchmarks.guards.listing import Guard
+from benchmarks.guards.listing import Guard, guards_of
 from benchmarks.guards.project import Project, Search
-from benchmarks.guards.results import Case, Results, Settings, Version, outcome_of, read
+from benchmarks.guards.relevance import concerns
+from benchmarks.guards.results import Case, Results, Settings, Version, outcome_of, read, write
 from benchmarks.guards.runners import runner_of
 from benchmarks.guards.selection import Change, Reach, Selection, Traced, select
 from benchmarks.project_copy import command_for_copy, fresh_copy, python_path_for_copy
 
-GUARD = Guard("app.py:1", "app.py", "update_fields")
+GUARD = Guard("app.py:1", "app.py", "update_fields", function="Seat.take", columns=frozenset({"owner"}))
+HARM, ELSEWHERE = (f"race: seats.price overwritten in app.{function}" for function in ("Seat.take", "free"))
 CASE = Case(GUARD, Selection(["test_a"], [], ["test_a"], runs_in_request=True))
 APP = """
 from flask import Flask
@@ -147,7 +150,11 @@ def test_one_long_test_is_enough():
         (searched("old"), searched("old", "other"), "missed"),
         (searched("race: a.n in GET /", "race: a.n in PUT /"), searched("race: a.n in GET /"), "found"),
         (searched("race: a.n in PUT /"), searched("race: a.n in GET /"), "missed"),
-        (searched("new"), searched(is_whole=False), "probably found"),
+        (searched(HARM), searched(is_whole=False), "probably found"),
+        (searched(ELSEWHERE), searched(is_whole=False), "missed"),
+        (searched(HARM), searched(ELSEWHERE), "missed"),
+        (searched(HARM, is_whole=False), searched(ELSEWHERE), "found"),
+        (searched(ELSEWHERE, is_whole=False), searched(HARM), "missed"),
         (searched(), None, "missed"),
         (searched(exit_code=3), None, "missed"),
         (searched("new"), searched(exit_code=3), "missed"),
@@ -158,6 +165,37 @@ def test_one_long_test_is_enough():
 )
 def test_only_new_findings_count(removed, unchanged, verdict):
     assert outcome_of(CASE, Version({GUARD.name: removed}, {CASE.baseline: unchanged})).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "is_concerned"),
+    [
+        ("update_fields", "race: seats.price too low in shop.app.buy > Seat.take > base.Row.save", True),
+        ("update_fields", "race: seats.price too low in shop.app.Seat.take for POST /take", True),
+        ("update_fields", "race: seats.price too low in shop.app.Seat.take > log", False),
+        ("update_fields", "race: seats.price too low in app.buy > other.sell > Seat.take", False),
+        ("update_fields", "race: seats.owner_id overwritten in app.Seat.take", False),
+        ("update_fields", "race: extra row in tickets in app.Seat.take", False),
+        ("row lock", "race: extra row in tickets in app.Seat.take > log", True),
+        ("row lock", "race: extra row in tickets in app.LoveSeat.take", False),
+        ("except IntegrityError", "error: IntegrityError in app.Seat.take > log", True),
+        ("except IntegrityError", "crash: half-done change in app.Seat.take", False),
+    ],
+)
+def test_name_must_concern_guard(kind, name, is_concerned):
+    assert concerns(name, replace(GUARD, kind=kind)) == is_concerned
+
+
+def test_older_file_learns_functions(tmp_path):
+    path, settings = tmp_path / "shop.json", Settings("", [], 1, 1, 3, 2)
+    older = Case(Guard(GUARD.name, GUARD.file, GUARD.kind), CASE.selection)
+    write(path, Results("shop", settings, 1, [older], format=1))
+    assert concerns(ELSEWHERE, read(path).cases[0].guard)
+
+    source = "class Seat:\n    def take(self):\n        self.save(update_fields=['owner'])"
+    [guard] = guards_of("app.py", source)
+    trial.plan(Project(tmp_path, ["pytest"]), [replace(guard, name=GUARD.name)], settings, path)
+    assert read(path).cases == [CASE]
 
 
 def test_table_compares_versions():
