@@ -34,6 +34,13 @@ _ACTING: Final = """
     defer schedule charge capture pay payout refund transfer withdraw debit ship provision purchase
 """
 """The verbs of calls that do something, even if their result is used."""
+_WRAPPED_SENDING: Final = re.compile(
+    r"(?!(should|shall|may|must|might|will|would|needs?|wants?|allows?|skip|last|next|first|max|auto) )\w+ "
+    r"(send|publish|emit|dispatch|deliver|enqueue|notify)( (wrapper|impl|async|sync|message|event|e?mail))?"
+)
+"""The words of a name such as `kafka_publish_wrapper`, whose verb comes second, unless it asks a question."""
+_PREPARING: Final = ("setup", "init", "initialize", "configure")
+"""The methods that make a library ready, which its own functions may call each time."""
 _MADE: Final = "charge payment intent refund payout transfer invoice order customer subscription shipment"
 """What a call of `create` may make in another service."""
 _NOTICES: Final = """
@@ -66,11 +73,15 @@ def is_acting(path: str, discards_result: bool) -> bool:
     """Takes a name such as `stripe.Charge.create`."""
     owner, _, method = path.rpartition(".")
     of_owner, words = _words(owner), _words(method)
-    if not words or _is_among([*of_owner, words[-1]], _HARMLESS):
+    if not words or method in _PREPARING or _is_among([*of_owner, words[-1]], _HARMLESS):
         return False
     if _is_among([words[0], words[0].removeprefix("a")], _REPEATABLE):  # `aclose` is the asynchronous `close`
         return False
-    if _is_among(words[:1], _ACTING) or method == "apply_async":
+    if (
+        _is_among(words[:1], _ACTING)
+        or method == "apply_async"
+        or _WRAPPED_SENDING.fullmatch(" ".join(words))
+    ):
         return True
     if words[0] in ("create", "make", "issue"):
         nouns = [word.removesuffix("s") for word in (*of_owner, *words)]
