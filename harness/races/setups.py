@@ -499,8 +499,8 @@ def _flaw(solo: SoloRun) -> str:
         lost.discard(KEYS)
     if lost:
         return (
-            f"its replay does not change {', '.join(sorted(lost))}, as it did in its test, so a "
-            "session, a file or a background task is probably missing, or a token has expired"
+            f"its replay does not change {', '.join(sorted(lost))}, although it wrote there in its test "
+            "(we do not know why; it may depend on the time, on a file or on a background task)"
         )
     return ""
 

@@ -396,5 +396,5 @@ def _play(planned: Try, runner: ScheduleRunner) -> Played:
     if played.executions[0].held is None:
         operation = played.requests[0].operation
         reason = "a later replay sent other statements, so it could not be held"
-        raise Unsteady(operation, f"{reason}; perhaps a token of its test has expired")
+        raise Unsteady(operation, f"{reason} (we do not know why; it may depend on chance or on the time)")
     return played
