@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from functools import cached_property
+from itertools import product
 from typing import Final
 
 from msgspec.structs import replace
@@ -246,12 +247,35 @@ class Replies:
         difference = f"the response to {self._facts.noun_of(span)} {span.position + 1}: {told}"
         lines = [f"compared with {nearest}:", f"  {difference}"]
         route = self._rows.routes([span])
+        if self._have_all_missed_cache():
+            sentence = f"{route} responded as if it had come first, as reads do that miss a cache together"
+            return about_replies("glimpse", route, sentence, lines, Harm.LESSER, [difference])
         if wrong:
             sentence = f"the response to {route} has a value that no order of the {self._facts.plural} gives"
             return about_replies("response", route, sentence, lines, Harm.WRONG_RESPONSE, [difference])
         other = self._facts.plural.removesuffix("s")
         sentence = f"the response to {route} shows data from the middle of another {other}"
         return about_replies("glimpse", route, sentence, lines, Harm.LESSER, [difference])
+
+    def _have_all_missed_cache(self) -> bool:
+        """Whether the requests are reads that change no compared data, and each has got the response that it
+        gets when it comes first. One at a time, the second may repeat the first one's random token, or say
+        that it comes from a cache."""
+        references = self._references
+        if not all(self._facts.requests[span.position].is_read for span in self._facts.spans):
+            return False
+        if references.got.changes or references.usual_changes:
+            return False
+        return all(map(self._responds_as_first, self._facts.spans))
+
+    def _responds_as_first(self, span: Span) -> bool:
+        orders = [candidate for candidate in self._references.whole if candidate.spans[0] == span]
+        for depth, candidate in product((QUICK, THOROUGH), orders):
+            for reference in self._references.of(candidate, depth):
+                match = self._match(self._got[span], reference.replies_to(span), reference.model.samples)
+                if not match.mismatches:
+                    return True
+        return False
 
     def _was_true(self, span: Span, mismatch: Mismatch, nearest: Reference) -> bool:
         """Whether a read came between two commits of another request or of a job, or a change has answered

@@ -136,6 +136,24 @@ def test_cache_that_stays_stale(clears, found):
     assert failures(service(show, refill, routes=("GET /", "POST /")).race(1)) == found
 
 
+@pytest.mark.parametrize("checks_key", [True, False])
+def test_reads_that_miss_together(checks_key):
+    """A check for the key after a miss takes the other read's entry for a cached None."""
+
+    def show(db, user):
+        if entry := db.cache.get("lamp"):
+            return 200, json.dumps({**entry, "cached": True})
+        yield
+        if checks_key and "lamp" in db.cache:
+            return 200, json.dumps({"left": None, "token": db.token(), "cached": False})
+        db.cache["lamp"] = entry = {"left": stock(db), "token": db.token()}
+        return 200, json.dumps({**entry, "cached": False})
+
+    facts = service(show, show, routes=("GET /", "GET /")).race(1)
+    found = (["response: GET /"], []) if checks_key else ([], ["glimpse: GET /"])
+    assert (failures(facts), lesser(facts)) == found
+
+
 @pytest.mark.parametrize(("is_throttled", "found"), [(True, []), (False, ["race: users.value"])])
 def test_timestamp_that_is_written_rarely(is_throttled, found):
     """The application keeps the time of its last write in memory, so a restore does not undo that."""
