@@ -54,7 +54,7 @@ from stormcellar.harness.search.aim.overlap import Overlap
 from stormcellar.harness.search.aim.planner import Allowed, Look, Planner
 from stormcellar.harness.search.aim.reach import Reach
 from stormcellar.harness.search.aim.request_stops import RequestStops
-from stormcellar.harness.search.aim.routes import may_write
+from stormcellar.harness.search.aim.routes import fills_cache, may_write
 from stormcellar.harness.search.aim.routine import Routine
 
 LEAD_NS: Final = {True: 2_500_000_000, False: 1_200_000_000}
@@ -131,7 +131,7 @@ class JourneyPlanner(Planner):
     def begin(self) -> None:
         for number, request in enumerate(self._survey.requests, 1):
             if request.repeats:
-                self.add(_look(number, [], [number, number] if self._may_write(number) else [number]))
+                self.add(_look(number, [], [number, number] if self._may_race(number, number) else [number]))
         self._derived.begin()
 
     def add(self, task: Task, place: int = 0) -> None:
@@ -177,7 +177,7 @@ class JourneyPlanner(Planner):
             one, other = self._alone[first], self._alone[second]
             requests = self._request(first), self._request(second)
             theirs = [*other.own, *other.of_jobs]
-            if not (self._may_write(first) or self._may_write(second)):
+            if not self._may_race(first, second):
                 continue
             shares_file = journey_files.share_unseen_file(self._survey, first, second)
             if shares_file or any(step.meets(theirs) for step in (*one.own, *one.of_jobs)):
@@ -253,6 +253,8 @@ class JourneyPlanner(Planner):
                 rank = max(look.rank, Rank.LIKELY) if is_early else LATE[is_twin]
             ranked.append(attempt._replace(rank=rank, lines=hold.lines))
         self._add_each(look, ranked)
+        if not any(self._may_write(number_of(seen.op)) for seen in (first, second)):
+            return  # reads that only fill a cache have no data to spoil, in a stall or in other contents
         self._faults.learn_pair(first, second)
         if second.op.f == "request":
             self._add_waiting_job(look, first, second)
@@ -311,6 +313,13 @@ class JourneyPlanner(Planner):
         if self._survey.has_workers and crash.is_likely:
             return crash.rank
         return Rank.OTHER_STEP if crash.is_likely else Rank.LONG_HOLD
+
+    def _may_race(self, *numbers: int) -> bool:
+        """Whether one of these requests may write compared data, or all are reads and one fills a cache."""
+        if any(map(self._may_write, numbers)):
+            return True
+        are_reads = all(self._request(number).is_read for number in numbers)
+        return are_reads and any(fills_cache(self._survey, number) for number in numbers)
 
     def _may_write(self, number: int) -> bool:
         return may_write(self._survey, number, self._compared)

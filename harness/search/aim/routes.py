@@ -59,3 +59,11 @@ def may_write(survey: Survey, number: int, compared: Collection[str]) -> bool:
         write.request == number and write.is_own and write.receiver in compared and not write.is_empty
         for write in survey.writes
     )
+
+
+def fills_cache(survey: Survey, number: int) -> bool:
+    """Whether a request is a read that writes all the same. Even if nobody compares what it writes, another
+    read may find that half done, and respond wrongly."""
+    return survey.requests[number - 1].is_read and any(
+        write.request == number and write.is_own and not write.is_empty for write in survey.writes
+    )

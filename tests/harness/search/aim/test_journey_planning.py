@@ -6,6 +6,7 @@ from stormcellar import journey
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.definitions.journey.survey import RequestSummary, Survey
 from stormcellar.harness.definitions.journey.workload import JourneyWorkload, Parts, number_of
+from stormcellar.harness.definitions.journey.writes import JourneyWrite
 from stormcellar.harness.one_run.draft import Draft
 from stormcellar.harness.search.aim.attempts import PARTS, Attempt, Rank
 from stormcellar.harness.search.aim.journeys import JourneyPlanner
@@ -24,11 +25,11 @@ def request(route, *statements, status=200, repeats=True, tables=()):
     return RequestSummary(route, status, works, repeats, route, works, tables=tables), statements
 
 
-def planned(*requests, runs=None, workers=()):
+def planned(*requests, runs=None, workers=(), writes=()):
     workload = JourneyWorkload(journey(lambda node: None), Parts(workers=workers), 2, ["app"])
     planner = JourneyPlanner(workload, Allowed(PARTS, ["kill"], 2))
     planner.watch = lambda play, tries: iter(())
-    planner.use(Survey([summary for summary, _ in requests], 0.0, bool(workers), [], []))
+    planner.use(Survey([summary for summary, _ in requests], 0.0, bool(workers), [], [], writes=list(writes)))
     tries = ScriptedTries(
         statements=lambda case, op: requests[number_of(op) - 1][1] if op.f == "request" else ()
     )
@@ -49,6 +50,16 @@ def test_equal_statements_remove_no_try():
     planner = planned(*[request(f"POST /{name}", CHECK, TAKE) for name in "abc"])
     assert pairs(planner) == {"11", "22", "33", "12", "13", "23"}
     assert not planner.gaps()
+
+
+def test_reads_that_fill_a_cache():
+    """Only the first request fills it, and the third is a query that is sent as a POST."""
+    hit = "redis: GET stock", "redis: TTL stock"
+    sent = {"GET /a": ("redis: GET stock", CHECK, "redis: SET stock 1"), "GET /b": hit, "POST /c": hit}
+    requests = [(RequestSummary(route, 200, False, True, route), own) for route, own in sent.items()]
+    fill = JourneyWrite(1, True, "app", "cache", "SET ?", "SET ?")
+    assert pairs(planned(*requests, writes=[fill])) == {"11", "12"}
+    assert not pairs(planned(*requests))
 
 
 @pytest.mark.parametrize(("tables", "is_paired"), [(("log",), False), (("log", "items"), True)])
