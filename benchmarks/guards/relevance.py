@@ -24,7 +24,7 @@ def concerns(name: str, guard: Guard) -> bool:
 
 def _is_its_harm(subject: str, guard: Guard) -> bool:
     """No guard prevents the harm of a crash, and `update_fields` only protects the columns that it omits."""
-    if not subject.startswith(("race: ", "error: ", "helper: ")):
+    if not subject.startswith(("race: ", "error: ", "twice: ", "helper: ")):
         return False
     if guard.kind != "update_fields":
         return True

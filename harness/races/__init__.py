@@ -42,6 +42,7 @@ lost_writes tells whether a replay does all the work of its original
 ranking     says where to hold and kill them, and how promising each of these tries is
 tries       makes the tries of all pairs in that order
 proofs      asks the judge about each
+sent_twice  reports the server error of a repeated request, which the judge excuses
 schedules   plays each try and each serial order
 causes      names the statement that is to blame, and its `functions`
 replay/     the copies of the tests' processes, the private database, and the sandbox itself

@@ -24,6 +24,7 @@ from stormcellar.harness.one_run.report.explanation.causes import (
     Blame,
     StaleRead,
     check_of_duplicate,
+    is_unhandled_duplicate,
     likeliest_first,
     place_of,
     stale_reads,
@@ -31,7 +32,7 @@ from stormcellar.harness.one_run.report.explanation.causes import (
 )
 from stormcellar.harness.one_run.report.explanation.patterns import HALF_DONE
 from stormcellar.harness.one_run.report.explanation.rows import contradiction
-from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene
+from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene, Touch
 from stormcellar.harness.one_run.report.explanation.value import Explanation
 from stormcellar.harness.races.functions import deciding_function, short_stack, writing_functions
 from stormcellar.harness.races.operations import Operation
@@ -154,6 +155,8 @@ class Blamed:
         """The write by which the request that is to blame has acted on its stale read. It does not depend on
         where the request was held, so that one race always gets the same name."""
         steps = self._played.executions[self._at].steps
+        if self.kind == "error" and (refused := unhandled_duplicate(steps)):
+            return refused.step
         if self._stale:
             steps = steps[steps.index(self._stale.read.step) :]
         if self._stale and self._stale.own:
@@ -247,6 +250,13 @@ def has_spoiled_own_row(stale: StaleRead, finding: SerialAnomaly) -> bool:
         return False
     has_wrong_value = any(column.startswith(f"{table}.") for column in finding.columns)
     return has_wrong_value or stale.change.access.use == "delete"
+
+
+def unhandled_duplicate(steps: Sequence[Step]) -> Touch | None:
+    """The last write of a request that a unique index has refused, unless the request has coped with that."""
+    scene = Scene(steps, ())
+    writes = [touch for touch in scene.touches if touch.access.changes and not touch.access.is_implied]
+    return next((write for write in reversed(writes) if is_unhandled_duplicate(scene, write)), None)
 
 
 def write_of_same_row(steps: Sequence[Step], change: Access) -> Step | None:

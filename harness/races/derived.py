@@ -9,7 +9,7 @@ from itertools import count
 
 from stormcellar.checkers.serial.statuses import CALL
 from stormcellar.harness.definitions.journey.derivation.belongings import Stored
-from stormcellar.harness.definitions.journey.derivation.deriver import Derived, Login, derive
+from stormcellar.harness.definitions.journey.derivation.deriver import Derived, Login, derive, other_paths
 from stormcellar.harness.definitions.journey.derivation.mentions import login_of
 from stormcellar.harness.definitions.journey.derivation.newcomers import Sent
 from stormcellar.harness.definitions.journey.derivation.plays import Play
@@ -27,6 +27,11 @@ def derived_setups(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tup
     return _of_one_request(setups, pair) if pair.kind == "itself" else _of_two_requests(setups, pair, usual)
 
 
+def setups_of_other_paths(setups: Setups, pair: Pair) -> Iterator[tuple[Derived, PairSetup]]:
+    """The cheap ones among the `derived_setups` of a request with itself."""
+    return _of_one_request(setups, pair, only_other_paths=True)
+
+
 def _of_two_requests(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tuple[Derived, PairSetup]]:
     if swapped := setups.on_rows_of_guest(usual):
         account = f"{swapped.guest.operation.route} was sent to the rows of the other one's test"
@@ -42,16 +47,22 @@ def _as_derived(setup: PairSetup, subject: str, account: str) -> tuple[Derived, 
     return derived, setup._replace(derivation=account)
 
 
-def _of_one_request(setups: Setups, pair: Pair) -> Iterator[tuple[Derived, PairSetup]]:
+def _of_one_request(
+    setups: Setups, pair: Pair, only_other_paths: bool = False
+) -> Iterator[tuple[Derived, PairSetup]]:
     """Each request is replayed once more, because it may only have worked or failed through what its worker
     remembered."""
     home = setups.at_home(pair.first)
     player, original = _ReplayPlayer(setups, home.host), _as_play(home.host, home.contents)
     past = None if pair.earlier is None else _ReplayPast(setups, player, home.host, pair.earlier)
-    for derived in derive(player, original, setups.usage(home.host), past):
+    usage = setups.usage(home.host)
+    found = (
+        other_paths(player, original, usage) if only_other_paths else derive(player, original, usage, past)
+    )
+    for derived in found:
         requests = dict.fromkeys([derived.first, derived.second])
         solos = [player.run(request, derived.contents) for request in requests]
-        if all(_as_play(solo, derived.contents).works_like(original) for solo in solos):
+        if all(_as_play(solo, derived.contents).works_like(derived.model or original) for solo in solos):
             yield derived, PairSetup(derived.contents, solos[0], solos[-1], derivation=derived.account)
 
 

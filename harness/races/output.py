@@ -27,6 +27,7 @@ HEADLINES_MIN: Final = 12
 STATUSES: Final = {0: "valid", 1: "invalid", 3: "failed", 5: "vacuous"}
 SUMMARIES: Final[dict[Kind, str]] = {
     "error": "Server errors that only an overlap causes",
+    "twice": "Server errors if a request is sent twice, even without an overlap",
     "crash": "Left half done by a crash between two commits",
 }
 HELPERS: Final = (
@@ -55,10 +56,11 @@ class Output:
                 lines.append(f"The page has {later + 1} more.")
                 break
             has_room = has_room and len(lines) + len(rest) + min(later, HEADLINES_MIN) < BLOCK_LINES_MAX
+            label = "ERROR" if alike[0].kind == "twice" else "RACE"
             if has_room:
-                lines += [f"RACE {number}: {head}", *rest]
+                lines += [f"{label} {number}: {head}", *rest]
             else:
-                lines.append(f"RACE {number}: {head}; result: {one_line(alike[0].difference)}")
+                lines.append(f"{label} {number}: {head}; result: {one_line(alike[0].difference)}")
         lines += self._newly_accepted()
         if lines:
             lines.append("")
@@ -183,7 +185,8 @@ class Output:
         elif accepted:
             yield f"{ACCEPTED} accepts {counted(accepted, 'finding')} of this search."
         if self.causes:
-            yield "To accept these races, so that only new ones fail, run this command with --races-accept."
+            what = "findings" if any(alike[0].kind == "twice" for alike in self.causes) else "races"
+            yield f"To accept these {what}, so that only new ones fail, run this command with --races-accept."
         elif result.tries and not (
             accepted or result.doubts or result.unchecked or result.ends_before_any_write
         ):

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from weakref import WeakSet
 
 from stormcellar.checkers.serial.findings import Judged, Undecided
+from stormcellar.harness.races import sent_twice
 from stormcellar.harness.races.causes import Blamed, Played
 from stormcellar.harness.races.replay.private_redis import NOT_INSTALLED
 from stormcellar.harness.races.results import Finding, Message, PairResult, Proof, Symptom, Underway
@@ -25,6 +27,7 @@ class Prover:
     def __init__(self, tell: Callable[[Message], bool], is_strict: bool) -> None:
         self._tell = tell
         self._is_strict = is_strict
+        self._sent_twice = WeakSet[ScheduleRunner]()
 
     def symptoms(self, runner: ScheduleRunner, played: Played, result: PairResult, id: str) -> list[Symptom]:
         """What is wrong with the runner's last try, which has this `id`. Each symptom is a `Finding` if it
@@ -54,6 +57,19 @@ class Prover:
             self._tell(Proof(found))
         result.doubts.pop(id, None)
         return [*found]
+
+    def without_overlap(self, runner: ScheduleRunner, played: Played, known: list[Symptom]) -> list[Symptom]:
+        """The server error of a request that is merely sent twice, if this try with its `known` symptoms is
+        the runner's first to suggest one. The try cannot be judged any more afterwards."""
+        if runner in self._sent_twice or not sent_twice.may_fail_twice(played, known):
+            return []
+        self._sent_twice.add(runner)
+        if (found := sent_twice.finding_of(runner.one_after_another())) is None:
+            return []
+        if not self._tell(found.symptom):
+            return [found.symptom]
+        self._tell(Proof([found]))
+        return [found]
 
     def _proved(self, runner: ScheduleRunner, played: Played, result: PairResult) -> list[Finding]:
         if isinstance(answer := runner.prove(), Undecided):

@@ -21,8 +21,9 @@ from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
-Kind = Literal["race", "error", "crash", "lesser", "helper"]
-"""A `helper` is a race of a function that may rely on its callers for a lock or for a new row."""
+Kind = Literal["race", "error", "crash", "lesser", "helper", "twice"]
+"""A `helper` is a race of a function that may rely on its callers for a lock or for a new row. `twice` is the
+server error of a request that is sent twice, even without an overlap."""
 Fate = Literal["covered", "needless", "apart", "begun", "postponed", "blocked", "waiting"]
 """What has become of a pair. A try is `needless` if the statements cannot form a cycle of conflicts. A pair
 is `waiting` until the search reaches it, and then `begun` until it has had all of its tries."""
@@ -122,6 +123,10 @@ class Finding(Symptom, frozen=True):
     difference: str
     explanation: Explanation
     derivation: str = ""
+
+    @property
+    def symptom(self) -> Symptom:
+        return Symptom(**{name: getattr(self, name) for name in Symptom.__struct_fields__})
 
     @property
     def headline(self) -> str:

@@ -69,6 +69,11 @@ class ScheduleRunner:
         """Kills the first request before a statement."""
         return self._try([0], _turns_of_hold(before.name), Kill())
 
+    def one_after_another(self) -> Played:
+        """Sends the first request twice without an overlap."""
+        end = Turn("end", 0, wait_ns=round(2 * PATIENCE_S * 1e9))
+        return self._try([0, 0], [Turn("start", 0), end, Turn("start", 1)])
+
     def guess(self) -> Judged | Undecided:
         """Judges the last try with few serial plays. That is no proof of a finding."""
         assert self._comparison is not None

@@ -11,6 +11,7 @@ from __future__ import annotations
 import os
 import pickle
 import sys
+from collections import Counter
 from contextlib import suppress
 from functools import partial
 
@@ -28,7 +29,8 @@ def summary_of(result: SuiteResult) -> Summary:
     """Also writes the page."""
     command, tests = result.options.command, result.suite.tests
     output = Output(result, program_for(result.options, tests), partial(argument_for, command, tests))
-    races = {"race" if len(output.causes) == 1 else "races": len(output.causes)}
+    nouns = Counter("server error" if alike[0].kind == "twice" else "race" for alike in output.causes)
+    races = {noun if number == 1 else f"{noun}s": number for noun, number in nouns.items()}
     counts = races | output.shortfalls() | output.tally()
     return Summary(output.lines(), result.exit_code, result.was_interrupted, counts, _cases(result, output))
 

@@ -353,6 +353,7 @@ class Setups:
                 solo.catalog.are_linked,
                 used_in_redis=in_redis,
                 stored_in_redis=[key.decode(errors="replace") for _, key in stored],
+                unique_indexes=solo.catalog.unique_indexes,
             )
         return self._usages[solo.operation.id]
 

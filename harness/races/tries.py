@@ -6,9 +6,10 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from stormcellar.harness.definitions.journey.derivation.deriver import Derived
 from stormcellar.harness.races.causes import Played
 from stormcellar.harness.races.code import is_own_file, unit_of
-from stormcellar.harness.races.derived import derived_setups
+from stormcellar.harness.races.derived import derived_setups, setups_of_other_paths
 from stormcellar.harness.races.first_pass import has_first_tries
 from stormcellar.harness.races.operations import ADMIN_LOG, Operation
 from stormcellar.harness.races.pairs import Pair, key_of
@@ -47,6 +48,8 @@ DERIVATION: Final = "derivation"
 that are done once all of them are."""
 FIRST_TRIES_MAX: Final = 8
 """A request with more writes than this gets its other holds later, so that a loop cannot delay the others."""
+OTHER_PATH_TRIES_MAX: Final = 4
+"""With a time limit, it has this many further first tries on the paths that its test does not take."""
 LOOK_ALIKE_ROUND: Final = 2
 """With a time limit, the look-alikes get their first tries after this round of the new tries."""
 
@@ -114,6 +117,7 @@ class PairSearch:
         self._tries: list[Try] | None = None
         self._runners: dict[str, ScheduleRunner] = {}
         """By the names of the derived setups. The pair's own has an empty name."""
+        self._first_of_other_paths: set[str] = set()
         self._derives_from: PairSetup | None = None
         self._must_derive = False
         self._may_have_new = not pair.is_late and (self.result.has_new or not self.is_resuming)
@@ -175,8 +179,10 @@ class PairSearch:
     def _is_first(self, planned: Try) -> bool:
         """The first tries of a request with itself are the holds before its writes. A success gets one with
         its own refusal, and an update of a whole row gets one for each column that it would undo."""
-        if planned.derived or self._ranking.is_postponed(planned):
+        if self._ranking.is_postponed(planned):
             return False
+        if planned.derived:
+            return planned.id in self._first_of_other_paths
         if self._ranking.undoes_more(planned):
             return True
         if self.pair.kind == "itself":
@@ -315,24 +321,42 @@ class PairSearch:
             self._must_derive = DERIVATION not in self.result.done
             if self.result.again - {each.id for each in planned}:
                 self._derive()
+            elif (
+                self._must_derive and self._is_timed and self.pair.kind == "itself" and not self.pair.is_late
+            ):
+                self._derive_other_paths()
 
     def _plan(self, requests: list[SoloRun], is_set_up: bool) -> list[Try]:
         planned = tries_of(self.pair, requests)
         return [with_undone(each, requests, is_set_up) for each in planned] if self.pair.may_undo else planned
 
     def _derive(self) -> None:
-        """A request that breaks down meanwhile still gets its other tries."""
-        assert self._tries is not None
         assert self._derives_from is not None
         self._must_derive = False
+        self._add_derived(derived_setups(self._setups, self.pair, self._derives_from))
+
+    def _derive_other_paths(self) -> None:
+        """These take few replays, and the command might never get to the whole derivation."""
+        planned = self._add_derived(setups_of_other_paths(self._setups, self.pair))
+        of_writes = sorted((each for each in planned if each.held_tables), key=lambda each: each.risk)
+        self._first_of_other_paths = {each.id for each in of_writes[:OTHER_PATH_TRIES_MAX]}
+
+    def _add_derived(self, setups: Iterator[tuple[Derived, PairSetup]]) -> list[Try]:
+        """Returns all tries of the new setups. A request that breaks down meanwhile still gets its others."""
+        assert self._tries is not None
+        planned: list[Try] = []
         try:
-            for derived, setup in derived_setups(self._setups, self.pair, self._derives_from):
-                planned = derived_tries(self.pair, self._add_runner(derived.name, setup).requests, derived)
-                self._tries += [each for each in planned if each.id not in self.result.done]
+            for derived, setup in setups:
+                if derived.name not in self._runners:
+                    planned += derived_tries(
+                        self.pair, self._add_runner(derived.name, setup).requests, derived
+                    )
         except (Stuck, NotRestorable) as error:
             self._setups.replays.abandon()
             self._setups.replays.retire()
             self.result.gaps[self.pair.first.route] = f"{error}, when it was repeated or varied"
+        self._tries += [each for each in planned if each.id not in self.result.done]
+        return planned
 
     def _add_runner(self, name: str, setup: PairSetup) -> ScheduleRunner:
         self._runners[name] = ScheduleRunner(self._setups, setup, self._ignored, self._logs)
@@ -344,6 +368,7 @@ class PairSearch:
         self._note_code(played)
         try:
             symptoms = self._prover.symptoms(runner, played, result, planned.id)
+            symptoms += self._prover.without_overlap(runner, played, symptoms)
         except NotJudged as error:
             result.gaps[route] = str(error)
             self._ranking.note_turn(planned)

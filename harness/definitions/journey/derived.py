@@ -75,7 +75,7 @@ class _StagePlayer:
         for derived in derive(self, original.play, self._usage(original)):
             requests = dict.fromkeys([derived.first, derived.second])
             pair = [self._send(request, derived.contents) for request in requests]
-            if all(sent.play.works_like(original.play) for sent in pair):
+            if all(sent.play.works_like(derived.model or original.play) for sent in pair):
                 yield self._journey(derived, *pair)
 
     def play(self, request: RecordedRequest, contents: Contents) -> Play:

@@ -82,6 +82,10 @@ class Catalog:
         """Whether one of them has a foreign key to the other."""
         return frozenset((table, other)) in self._links
 
+    def unique_indexes(self, table: str) -> list[Sequence[str]]:
+        """The columns of each."""
+        return [columns for facts in self.databases for name, columns in facts.unique if name == table]
+
     def may_share_sequence(self, table: str, other: str) -> bool:
         if self._sequences is None:
             return True

@@ -5,6 +5,7 @@ Read `deriver.py` first.
 deriver     plays a request up to its limit, as its mirror image and for another actor, and keeps what works
 plays       what a request has done by itself, and whether another one can notice that
 variants    the other forms that a request may have
+optional_keys   gives a request the fields of a unique index that it leaves empty
 newcomers   adds a second user to a test that has only one
 belongings  which rows belong to such a user
 usage       which keys a request has, and which rows they stand for

@@ -12,7 +12,7 @@ from itertools import chain, islice, repeat
 from typing import Final, Literal, NamedTuple, Protocol
 
 from stormcellar.checkers.operations import counted
-from stormcellar.harness.definitions.journey.derivation import variants
+from stormcellar.harness.definitions.journey.derivation import optional_keys, variants
 from stormcellar.harness.definitions.journey.derivation.mentions import login_of, with_login
 from stormcellar.harness.definitions.journey.derivation.newcomers import Actor, Newcomers, Past, Sent
 from stormcellar.harness.definitions.journey.derivation.plays import Play
@@ -33,7 +33,8 @@ Kind = Literal["limit", "mirror", "actor"]
 
 class Derived(NamedTuple):
     """Each of the two requests works by itself on these `contents`. They may be equal. `account` tells the
-    user how they were derived, and `subject` tells the pairs of one kind apart."""
+    user how they were derived, and `subject` tells the pairs of one kind apart. Both work like the original,
+    or like their `model` if they have one."""
 
     kind: Kind
     subject: str
@@ -41,6 +42,7 @@ class Derived(NamedTuple):
     first: RecordedRequest
     second: RecordedRequest
     account: str
+    model: Play | None = None
 
     @property
     def name(self) -> str:
@@ -73,10 +75,17 @@ def derive(player: Player, original: Play, usage: Usage, past: Past | None = Non
         return []
     deriver = _Deriver(player, original, usage)
     distinct: dict[object, Derived] = {}
-    for derived in chain(deriver.mirror_images(), deriver.limits(), deriver.second_times(), deriver.actors()):
+    kinds = deriver.mirror_images(), deriver.limits(), deriver.second_times(), deriver.actors()
+    for derived in chain(*kinds, deriver.other_paths()):
         distinct.setdefault((id(derived.contents), derived.first, derived.second), derived)
     found = list(distinct.values())
     return [*found, *deriver.with_newcomers(past, found)] if past else found
+
+
+def other_paths(player: Player, original: Play, usage: Usage) -> list[Derived]:
+    """The pairs of `derive` in which the request meets a unique index in another way than in its test. They
+    only take a few plays."""
+    return list(_Deriver(player, original, usage).other_paths())
 
 
 class _Deriver:
@@ -135,6 +144,41 @@ class _Deriver:
             elif (skipped := skipped + 1) == GUESSES_MAX:
                 break
         return None
+
+    # Other paths -------------------------------------------------------------------------------------
+
+    def other_paths(self) -> Iterator[Derived]:
+        return chain(self._with_found_row(), self._with_filled_columns())
+
+    def _with_found_row(self) -> Iterator[Derived]:
+        """A request may create a row if that is missing, such as a tag. Its unique index then makes the other
+        request wait, which hides every later race until the row exists."""
+        original = self._original
+        inserted = {change.table for change in original.work if change.kind == "new"}
+        if not (created := inserted & original.checked_tables):
+            return
+        again = self._play(original.request, original.after)
+        found = created - again.tables
+        if found and again.status == original.status and again.builds_on(original):
+            account = f"the {self._player.noun} first ran once, so that its row of {min(found)} exists"
+            yield Derived("actor", "found row", original.after, again.request, again.request, account, again)
+
+    def _with_filled_columns(self) -> Iterator[Derived]:
+        """Two rows may not collide as long as an optional column of their unique index is empty."""
+        original = self._original
+        for table, values in islice(optional_keys.empty_in_index(self._usage), GUESSES_MAX):
+            request = optional_keys.with_fields(original.request, values)
+            if request is None or table not in self._play(original.request, original.after).tables:
+                continue
+            filled = self._play(request, original.before)
+            rows = [change.values for change in filled.changes if change.table == table]
+            stored = [column for column in values if any(row.get(column) == values[column] for row in rows)]
+            if stored and filled.works_like(original):
+                columns = ", ".join(stored)
+                account = f"both {self._player.noun}s have the same {columns}, which the test leaves empty"
+                yield Derived(
+                    "actor", f"filled {table}.{columns}", original.before, request, request, account
+                )
 
     # Mirror images and other actors ------------------------------------------------------------------
 

@@ -59,6 +59,12 @@ class Play(NamedTuple):
         reads = [access for access in self.accesses if _may_read(access)]
         return any(_may_use(read, change) for read in reads for change in other.work)
 
+    def builds_on(self, other: Play) -> bool:
+        """Whether it uses a row that the other one has written, in a table that it changes itself."""
+        accesses = [access for access in self.accesses if access.use != "insert"]
+        changes = [change for change in other.work if change.table in self.tables]
+        return any(_may_use(access, change) for access in accesses for change in changes)
+
     def competes_with(self, other: Play) -> bool:
         """Whether each uses a row that the other one changes."""
         return self._uses_work_of(other) and other._uses_work_of(self)

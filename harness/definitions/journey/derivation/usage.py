@@ -57,7 +57,7 @@ class Row(NamedTuple):
 @dataclass
 class Usage:
     """How a request uses the rows of its own test. `read_table` takes one of the `tables`, and `are_linked`
-    says whether there is a foreign key between two. The last two fields have names of keys."""
+    says whether there is a foreign key between two. The fields about Redis have names of keys."""
 
     request: RecordedRequest
     route: str
@@ -68,6 +68,7 @@ class Usage:
     are_linked: Callable[[str, str], bool] = lambda table, other: False
     used_in_redis: Sequence[str] = ()
     stored_in_redis: Sequence[str] = ()
+    unique_indexes: Callable[[str], Sequence[Sequence[str]]] = lambda table: ()
     _rows: dict[str, list[Row]] = field(default_factory=dict)
 
     @cached_property

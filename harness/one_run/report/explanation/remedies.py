@@ -73,6 +73,11 @@ HANDLE_DUPLICATE: Final[Remedy] = {
     "ActiveRecord": "Use create_or_find_by, or rescue RecordNotUnique.",
     "Sequelize": "Use findOrCreate(), or catch UniqueConstraintError.",
 }
+REFUSE_DUPLICATE: Final[Remedy] = {
+    "": "Handle the violation of the unique index, and respond with a refusal, such as 409.",
+    "Django": "Catch IntegrityError around transaction.atomic(), and respond with a refusal, such as 409.",
+    "SQLAlchemy": "Catch IntegrityError, roll back, and respond with a refusal, such as 409.",
+}
 UNDO_WITH_DUPLICATE: Final[Remedy] = {
     "": "Make the insert and the writes before it in one transaction, and handle the violation of the unique "
     "index by rolling that back.",

@@ -9,6 +9,7 @@ from uuid import UUID
 import pytest
 
 from stormcellar.harness.definitions.journey.derivation.deriver import REPETITIONS_MAX, Login, derive
+from stormcellar.harness.definitions.journey.derivation.optional_keys import with_fields
 from stormcellar.harness.definitions.journey.derivation.plays import Play
 from stormcellar.harness.definitions.journey.derivation.usage import Query, Usage
 from stormcellar.harness.definitions.journey.derivation.variants import new_value, reversal
@@ -42,6 +43,7 @@ class Club:
         usage = Usage(
             request, "", queries, original.changes, tables, lambda name: self.state.rows(before, name)
         )
+        usage.unique_indexes = self.state.catalog().unique_indexes
         return {derived.name: derived for derived in derive(self, original, usage)}
 
     def play(self, request, contents):
@@ -103,6 +105,54 @@ def test_second_time_updates_the_row(player):
     player.views["/count"] = count
     [derived] = player.derive(post("/count")).values()
     assert player.column(derived, "tills", "sales") == ["0", "1"]
+
+
+@pytest.mark.parametrize("replaces", [True, False])
+def test_second_time_finds_the_row(player, replaces):
+    """A note that is only appended cannot race with another."""
+
+    def note(db, user, body):
+        if not db.execute("SELECT id FROM keys WHERE label = 'ci'").fetchall():
+            db.execute("INSERT INTO keys (label) VALUES ('ci')")
+        if replaces:
+            db.execute("DELETE FROM notes WHERE text = 'green'")
+        db.execute("INSERT INTO notes (id, text) VALUES (?, 'green')", [player.plays])
+        return 200
+
+    player.views["/note"] = note
+    derived = player.derive(post("/note")).values()
+    assert [player.column(each, "keys", "label") for each in derived] == ([["ci"]] if replaces else [])
+
+
+@pytest.mark.parametrize(("field", "is_filled"), [("label", True), ("name", False)])
+def test_empty_unique_column_is_filled(player, field, is_filled):
+    def add_key(db, user, body):
+        db.execute("INSERT INTO keys (label) VALUES (?)", [body.get(field)])
+        return 200
+
+    player.views["/add_key"] = add_key
+    pairs = [(derived.first, derived.second) for derived in player.derive(post("/add_key")).values()]
+    assert pairs == ([(post("/add_key", label="7001"),) * 2] if is_filled else [])
+
+
+def part(name, value):
+    return f'--B\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n{value}\r\n'
+
+
+@pytest.mark.parametrize(
+    ("body", "filled"),
+    [
+        ('{"code": null, "n": 1}', '{"code": "7", "n": 1}'),
+        ("code=&name=%C3%A4+b", "name=%C3%A4+b&code=7"),
+        (part("n", 1) + part("code", "") + "--B--\r\n", part("code", 7) + part("n", 1) + "--B--\r\n"),
+        ("{broken", None),
+        ("[1]", None),
+        ("", None),
+    ],
+)
+def test_field_is_added_to_body(body, filled):
+    request = with_fields(post("/")._replace(body=body.encode()), {"code": "7"})
+    assert (request and request.body.decode()) == filled
 
 
 def test_duplicate_gets_new_keys(player):
