@@ -9,6 +9,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
+from stormcellar import passwords
 from stormcellar.checkers.serial.facts import Experiment
 from stormcellar.checkers.serial.model import Difference
 from stormcellar.checkers.serial.pieces import opened
@@ -23,6 +24,8 @@ SHOWN_MAX: Final = 3
 VALUE_CHARS: Final = 32
 _NO_AMOUNT: Final = re.compile(r"^(is|has)_|((^|_)(id|status|state)|Id|\(which row\))$")
 """Columns that may hold numbers although they count nothing. Some databases store a truth value as one."""
+_NAMED_SECRET: Final = re.compile(rf"({passwords.SECRET_NAME})(: | = )([^,}}]+)", re.IGNORECASE)
+"""A secret in the key of a row, or in the text of an object."""
 
 
 class Harm(IntEnum):
@@ -52,7 +55,7 @@ class SerialAnomaly(Struct, frozen=True):
 
     The `name` consists of the `family`, such as `race`, and of the `columns` or the routes concerned. It has
     nothing that depends on a run or on a line of the code. `lines` have the details, and `tables` are those
-    with wrong data, beginning with extra and missing rows. The `differences` are those among the lines.
+    with wrong data, beginning with extra and missing rows. The `differences` have each of those tables.
     `errors` has each of the `columns` with the way in which it is wrong, such as `items.stock too high`."""
 
     kind: Literal["data", "response", "error", "other"]
@@ -122,11 +125,21 @@ def about_rows(
     what = ", ".join(columns)
     whole_rows_first = sorted(differences, key=lambda difference: difference.kind == "other")
     tables = list(dict.fromkeys(difference.table for difference in whole_rows_first))
-    shown = [Discrepancy(each.table, describe(each, generated)) for each in differences[:LINES_MAX]]
+    telling = differences if len(differences) <= LINES_MAX else _of_each_table(whole_rows_first)
+    shown = [Discrepancy(each.table, describe(each, generated)) for each in telling]
     kind: Literal["other", "data"] = "other" if harm is Harm.LESSER else "data"
     name, sentence = f"{family}: {what}", f"{claim}: {what}"
     errors = sorted({error for difference in differences for error in _errors_of(difference)})
     return SerialAnomaly(kind, name, sentence, lines, tables, family, columns, harm, shown, errors)
+
+
+def _of_each_table(differences: Sequence[Difference]) -> list[Difference]:
+    """The first few, and the first one of each further table."""
+    chosen = list(differences[:LINES_MAX])
+    for difference in differences:
+        if all(difference.table != earlier.table for earlier in chosen):
+            chosen.append(difference)
+    return chosen
 
 
 def _errors_of(difference: Difference) -> Iterator[tuple[str, str]]:
@@ -163,15 +176,17 @@ def listed(differences: Sequence[Difference], generated: Collection[tuple[str, s
 
 def describe(found: Difference, generated: Collection[tuple[str, str]] = ()) -> str:
     """One line, such as `items (name = book): stock is 2 instead of 1`."""
+    key = _masked(found.key)
     if found.kind == "other":
-        return f"{found.table} ({found.key or 'a new row'}): {describe_mismatches(_whole_texts(found))}"
+        return f"{found.table} ({key or 'a new row'}): {describe_mismatches(_whole_texts(found))}"
     telling = [
         f"{column} = {_short(value)}"
         for column, value in (found.got or found.expected).items()
         if value and (found.table, column) not in generated and not TIME.fullmatch(value)
+        if not passwords.is_secret(column, value)
     ]
     text = f"{found.table} has an extra row" if found.kind == "extra" else f"{found.table} lacks a row"
-    which = found.key or ", ".join(telling[:SHOWN_MAX])
+    which = key or ", ".join(telling[:SHOWN_MAX])
     return f"{text} ({which})" if which else text
 
 
@@ -192,15 +207,33 @@ def _whole_texts(found: Difference) -> list[Mismatch]:
 def describe_mismatches(mismatches: Sequence[Mismatch]) -> str:
     """A timestamp that only differs tells least, so it comes last."""
     mismatches = sorted(mismatches, key=lambda each: all(map(TIME.fullmatch, (each.got, each.expected))))
-    told = [
-        f"{'.'.join(mismatch.path[1:])} is {_short(mismatch.got)} instead of {_short(mismatch.expected)}"
-        for mismatch in mismatches[:SHOWN_MAX]
-    ]
+    told = list(dict.fromkeys(map(_describe_mismatch, mismatches[:SHOWN_MAX])))
     if (more := len(mismatches) - SHOWN_MAX) > 0:
         told.append("and one more value differs" if more == 1 else f"and {more} more values differ")
     return ", ".join(told)
 
 
+def _describe_mismatch(mismatch: Mismatch) -> str:
+    """Leaves out secrets, because CI servers keep their logs. A piece of a secret is secret, too."""
+    names = mismatch.path[1:]
+
+    def shown(value: str) -> str:
+        return passwords.MASK if any(passwords.is_secret(name, value) for name in names) else _short(value)
+
+    got, expected = shown(mismatch.got), shown(mismatch.expected)
+    if got == expected and passwords.MASK in got:
+        return f"{'.'.join(names)} differs"
+    return f"{'.'.join(names)} is {got} instead of {expected}"
+
+
+def _masked(text: str) -> str:
+    def without_secret(found: re.Match[str]) -> str:
+        name, separator, value = found.groups()
+        return name + separator + passwords.MASK if passwords.is_secret(name, value) else found[0]
+
+    return _NAMED_SECRET.sub(without_secret, passwords.masked(text))
+
+
 def _short(value: str) -> str:
-    text = " ".join(value.split()) or "empty"
+    text = _masked(" ".join(value.split())) or "empty"
     return text if len(text) <= VALUE_CHARS else f"{text[: VALUE_CHARS - 1]}…"

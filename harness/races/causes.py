@@ -14,7 +14,7 @@ from msgspec.structs import replace as replace_fields
 from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Facts
-from stormcellar.checkers.serial.findings import Harm, SerialAnomaly, table_of
+from stormcellar.checkers.serial.findings import Discrepancy, Harm, SerialAnomaly, table_of
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.statuses import OF_CALLS, RETURNED
 from stormcellar.checkers.serial.times import TIME, seconds_of
@@ -27,10 +27,11 @@ from stormcellar.harness.one_run.report.explanation.causes import (
     is_unhandled_duplicate,
     likeliest_first,
     place_of,
+    reads_behind,
     stale_reads,
     to_blame,
 )
-from stormcellar.harness.one_run.report.explanation.patterns import HALF_DONE
+from stormcellar.harness.one_run.report.explanation.patterns import HALF_DONE, pattern_of
 from stormcellar.harness.one_run.report.explanation.rows import contradiction
 from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene, Touch
 from stormcellar.harness.one_run.report.explanation.value import Explanation
@@ -170,7 +171,7 @@ class Blamed:
     def _explanation(self) -> Explanation:
         finding, played = self._finding, self._played
         stale = _check_behind_error(played) if self.kind == "error" else self._stale
-        blame = Blame(stale, self._model) if stale else None
+        blame = Blame(stale, self._model, finding.columns) if stale else None
         first = played.executions[0]
         kill = Fault("the kill of app", "the kill of app", first.ended_ns, ["app"])
         recording, faults = Recording(played.steps, start_ns=first.began_ns), [] if first.ended else [kill]
@@ -179,9 +180,18 @@ class Blamed:
         )
         made = replace(made, assertion=tuple(finding.lines), has_statements_file=False)
         if blame and finding.tables:
-            lines = sentence(finding.sentence), *finding.lines
-            return replace(made, headline=blame.headline(self.route), assertion=lines)
+            scene = Scene(played.steps, ())
+            reads = reads_behind(scene, blame.stale, pattern_of(scene, blame, finding.tables).steps)
+            lines = sentence(finding.sentence), *self._lines()
+            return replace(made, headline=blame.headline(self.route, reads), assertion=lines)
         return replace(made, diagnosis=HALF_DONE) if self.kind == "crash" else made
+
+    def _lines(self) -> list[str]:
+        """The judge only lists the first few differences, which may lack the most telling one."""
+        lines, telling = list(self._finding.lines), f"  {self._telling().description}"
+        if telling not in lines:
+            lines.insert(next(at for at, line in enumerate(lines) if line.startswith(" ")), telling)
+        return lines
 
     def _errors(self) -> list[tuple[str, str]]:
         """What is wrong, as `SerialAnomaly.errors`. A timestamp is only named if nothing else is, because it
@@ -220,18 +230,25 @@ class Blamed:
         return f"stale read of {self._table} at {place_of(read)} for {function}"
 
     def _difference(self) -> str:
-        """The most telling one."""
         ended = self._played.executions[self._at].ended
         if self.kind == "error" and ended and ended.error:
             return ended.error
         differences = self._finding.differences
         if not differences:
             return "; ".join(self._finding.lines)
-        telling = min(differences, key=lambda difference: self._rank_of(difference.table))
+        telling = self._telling()
         text = f"{telling.description}, among other differences" if differences[1:] else telling.description
         if telling.table != self._table and (both := self._contradiction()):
             return f"{both}; {text}"
         return text
+
+    def _telling(self) -> Discrepancy:
+        """The difference in the table after which the finding is named."""
+        named = table_of(self._errors()[0][0])
+        return min(
+            self._finding.differences,
+            key=lambda difference: (difference.table != named, self._rank_of(difference.table)),
+        )
 
     def _contradiction(self) -> str:
         """Of an order that is both cancelled and shipped, the row only shows the later decision."""

@@ -7,7 +7,7 @@ from collections import deque
 from functools import cached_property
 from typing import Final
 
-from stormcellar.harness.statements import passwords
+from stormcellar import passwords
 from stormcellar.harness.statements.wire import Content, Wire
 
 STARTUP: Final = re.compile(rb"(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) [!-~]")

@@ -6,7 +6,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from stormcellar.harness.statements import passwords
+from stormcellar import passwords
 from stormcellar.harness.statements.wire import Content, Wire
 
 KEPT_BYTES: Final = 2_000

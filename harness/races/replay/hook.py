@@ -16,7 +16,7 @@ from itertools import count, islice
 from typing import Any, Final
 from weakref import WeakSet
 
-from stormcellar.harness.statements import passwords
+from stormcellar import passwords
 from stormcellar.harness.statements.datastores.mysql.store import MYSQL
 from stormcellar.harness.statements.datastores.postgres.store import POSTGRES
 from stormcellar.harness.statements.datastores.sql_store import SqlStore

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final
 
-from stormcellar.harness.statements import passwords
+from stormcellar import passwords
 from stormcellar.harness.statements.sql import comments as sql_comments
 from stormcellar.harness.statements.sql import text as sql_text
 from stormcellar.harness.statements.wire import Content

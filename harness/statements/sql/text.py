@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from typing import Final, Literal, cast
 
-from stormcellar.harness.statements import passwords
+from stormcellar import passwords
 
 CACHED: Final = 4_096
 

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from stormcellar.harness.statements import passwords
+from stormcellar import passwords
 from stormcellar.harness.statements.traces.recorder import OpenSpan, TraceRecorder
 from stormcellar.trace_context import parse
 

@@ -19,6 +19,7 @@ from stormcellar.harness.statements.step import Step
 from stormcellar.harness.statements.traces.recorder import CLIENTS
 
 UNIQUE_VIOLATION: Final = "23505"
+PLACES_MAX: Final = 3
 
 
 class RaceCause(NamedTuple):
@@ -64,17 +65,22 @@ class StaleRead(NamedTuple):
 
 class Blame(NamedTuple):
     """The stale read that a caller holds responsible for a failure. `model` is set if the reader's own write
-    is known to be Django's `save()` of a whole row."""
+    is known to be Django's `save()` of a whole row. `wrong` says which data are wrong, if that is known, as
+    in `items.stock` or `extra row in orders`."""
 
     stale: StaleRead
     model: str = ""
+    wrong: Collection[str] = ()
 
-    def headline(self, request: str) -> str:
-        """Says what the reader, which is called `request`, does wrong."""
+    def headline(self, request: str, reads: Sequence[Touch] = ()) -> str:
+        """Says what the reader, which is called `request`, does wrong with one of the `reads`."""
         read = self.stale.read
         if self.model:
             return f"{self.model}.save() writes a whole row of {read.access.name} that is out of date"
-        where = f" at {place_of(read.step)}" if read.step.origin else ""
+        places = list(dict.fromkeys(place_of(each.step) for each in reads or [read] if each.step.origin))
+        if len(places) > PLACES_MAX:
+            places[1:-1] = [f"one of {len(places) - 2} later lines"]
+        where = f" at {' or '.join(places)}" if places else ""
         return f"{request} acts on a read of {read.access.name}{where} that is out of date"
 
 
@@ -166,6 +172,25 @@ def to_blame(scene: Scene, ranked: Sequence[StaleRead]) -> StaleRead | None:
     of_parent = [stale for stale in certain if _is_of_parent(scene, stale, likeliest.read)]
     last_of_parent = max(of_parent, key=lambda stale: stale.read.step.sent_ns, default=None)
     return check_of_duplicate(scene, certain) or last_of_parent or likeliest
+
+
+def reads_behind(scene: Scene, stale: StaleRead, shown: Collection[Step]) -> list[Touch]:
+    """The reads on which the reader may have acted, given the steps that are `shown` as the bug. If it has
+    read the changed columns of one row several times, the statements do not say which values it has used."""
+    reader, change = scene.actor(stale.read.step), stale.change
+    touches = scene.by_name[stale.read.step.receiver, stale.read.access.name]
+    own = [touch for touch in touches if touch.access.use == "read" and scene.actor(touch.step) == reader]
+    main = next((read for read in own if read.step in shown), stale.read)
+    if change.access.use != "update":
+        return [main]
+
+    def has_old_values(read: Touch) -> bool:
+        has_columns = not read.access.columns.isdisjoint({EVERYTHING, *change.access.columns})
+        is_in_time = stale.own is not None and scene.precedes(read.step, stale.own.step)
+        is_stale = read.is_same(change) and scene.misses(read.step, change.step)
+        return has_columns and is_in_time and is_stale and not read.step.is_empty
+
+    return [read for read in own if read == main or has_old_values(read)]
 
 
 def check_of_duplicate(scene: Scene, reads: Iterable[StaleRead]) -> StaleRead | None:

@@ -128,10 +128,20 @@ def _children_of(scene: Scene, read: Touch) -> set[str]:
 
 def pattern_of(scene: Scene, blame: Blame, spoiled: Collection[str]) -> Pattern:
     """The well-known race in the table that was read too early, or else just that stale read. If both have
-    made the same change, and the table is not `spoiled`, no update was lost."""
+    made the same change, and nothing that they have written is wrong, no update was lost."""
     read = blame.stale.read
+
+    def is_spoiled(race: Pattern) -> bool:
+        written = {
+            f"{access.name}.{column}"
+            for step in race.steps
+            for access in footprint(step).writes
+            for column in access.columns
+        }
+        return race.table in spoiled and (not blame.wrong or not written.isdisjoint(blame.wrong))
+
     races = _races(scene, [scene.by_name[read.step.receiver, read.access.name]], ())
-    harmful = (race for race in races if race.table in spoiled or not race.is_same_change)
+    harmful = (race for race in races if not race.is_same_change or is_spoiled(race))
     return next(harmful, None) or _stale_read(scene, blame, spoiled)
 
 
@@ -233,6 +243,12 @@ def _only_writes_back(read: Touch, other: Touch, write: Touch) -> bool:
     return own.isdisjoint(of_other)
 
 
+def _repeats(read: Touch, other: Touch, write: Touch) -> bool:
+    """A constant that replaces a computed value, as that of `n = n + 1`, repeats nothing."""
+    computed = other.access.columns - assigned(other.step).keys()
+    return computed.isdisjoint(assigned(write.step)) and repeats(read.step, other.step, write.step)
+
+
 def _lost_update(scene: Scene, read: Touch, other: Touch, write: Touch) -> Pattern:
     subject, is_sql = read.describe(write), read.step.uses_tables
     is_whole_row = is_sql and _only_writes_back(read, other, write)
@@ -256,7 +272,7 @@ def _lost_update(scene: Scene, read: Touch, other: Touch, write: Touch) -> Patte
         write.access.name,
         _winner_first(scene, read, write, _read_before(scene, other), other),
         is_whole_row=is_whole_row,
-        is_same_change=is_sql and repeats(read.step, other.step, write.step),
+        is_same_change=is_sql and _repeats(read, other, write),
     )
 
 

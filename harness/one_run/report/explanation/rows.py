@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Final
 
+from stormcellar import passwords
 from stormcellar.escape import brief
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
 from stormcellar.harness.statements.sql import text as sql_text
@@ -22,6 +23,7 @@ _COLUMN: Final = re.compile(r'(?:[\w"]+\.)*"?(\w+)"?(?: AS \S+)?', re.IGNORECASE
 _TOKEN: Final = re.compile(r"'(?:[^']|'')*'|[()]|[^\s(),][^(),]*")
 _ASSIGNMENT: Final = re.compile(r'"?(\w+)"? ?= ?(-?)(?:\$(\d+)|(true|false|null)\b)', re.IGNORECASE)
 _NUMBER: Final = re.compile(r"-?[\d.]+$")
+_ID: Final = re.compile(r"(^|_)id$|[a-z]Id$")
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:")
 
 
@@ -56,21 +58,33 @@ def contradiction(read: Step, first: Step, second: Step) -> str:
     earlier, later = assigned(first), assigned(second)
     for column in sorted((changed_columns(read, first) or set()) & (changed_columns(read, second) or set())):
         if earlier[column] != later[column] and not _TIME.match(later[column]):
+            if any(passwords.is_secret(column, values[column]) for values in (earlier, later)):
+                return f"{column} was set to two different values"
             return f"{column} was set to both {brief(earlier[column])} and {brief(later[column])}"
     return ""
 
 
 def repeats(read: Step, first: Step, second: Step) -> bool:
-    """Whether the second update only makes the change of the first one again. Two equal numbers do not
-    count, because each may be one less than the number that was read."""
-    changed = changed_columns(read, first)
-    if not changed or changed != changed_columns(read, second):
-        return False
+    """Whether the second update only makes the change of the first one again. Two equal amounts do not
+    count, because each may be one less than the amount that was read."""
     earlier, later = assigned(first), assigned(second)
-    return all(
-        _TIME.match(later[column]) or (earlier[column] == later[column] and not _NUMBER.match(later[column]))
-        for column in changed
-    )
+    changed = _possibly_changed(read, first)
+    if not changed or changed != _possibly_changed(read, second):
+        return False
+
+    def is_repeated(column: str) -> bool:
+        is_amount = _NUMBER.match(later[column]) and not _ID.search(column)
+        return bool(_TIME.match(later[column])) or (earlier[column] == later[column] and not is_amount)
+
+    return all(map(is_repeated, changed))
+
+
+def _possibly_changed(read: Step, write: Step) -> set[str]:
+    """As `changed_columns`, but a join or a read of several rows may show several old values, or none."""
+    if (changed := changed_columns(read, write)) is not None:
+        return changed
+    before = _by_column(read.shape, read.result)
+    return {column for column, value in assigned(write).items() if set(before.get(column, ())) != {value}}
 
 
 def assigned(update: Step) -> dict[str, str]:

@@ -12,7 +12,7 @@ from collections.abc import Generator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from stormcellar.harness.statements import passwords
+from stormcellar import passwords
 from stormcellar.harness.statements.datastores.mysql import packets
 from stormcellar.harness.statements.datastores.mysql.dialect import Mode, standard
 from stormcellar.harness.statements.datastores.mysql.packets import Column, Payload

@@ -14,7 +14,7 @@ from functools import cached_property
 from hashlib import sha1
 from typing import Final
 
-from stormcellar.harness.statements import passwords
+from stormcellar import passwords
 from stormcellar.harness.statements.wire import Content, Wire
 
 STARTUP: Final = re.compile(rb"\*\d+\r\n\$\d+\r\n")

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from stormcellar.harness.statements import passwords
+from stormcellar import passwords
 from stormcellar.harness.statements.sql.statement import CHANGES, Outcome, Statement
 from stormcellar.harness.statements.sql.text import plain_comment
 from stormcellar.harness.statements.wire import Content, Wire

@@ -8,9 +8,11 @@ from stormcellar.harness.one_run.report.explanation.causes import (
     check_of_duplicate,
     likeliest_first,
     race_cause,
+    reads_behind,
     stale_reads,
     to_blame,
 )
+from stormcellar.harness.one_run.report.explanation.patterns import pattern_of
 from stormcellar.harness.one_run.report.explanation.scene import Scene
 from stormcellar.harness.one_run.report.explanation.value import Suspect
 from stormcellar.harness.statements.recording import Recording
@@ -323,3 +325,50 @@ def test_empty_password_is_written_back(written, is_whole_row):
     A {masked(save.format("b", written))} => 1 row
     """)
     assert found.diagnosis.is_whole_row == is_whole_row
+
+
+def saved_twice(*reads, sets=("state = 'on'", "state = 'on'"), wrong="extra row in mails"):
+    """Returns the name of the pattern and the headline. The line of each statement is its position."""
+    updates = [
+        f"{who} UPDATE t SET {each} WHERE id = 1 => 1 row" for who, each in zip("BA", sets, strict=True)
+    ]
+    scene, spoiled = Scene(play("\n".join([*(f"A {read}" for read in reads), *updates])), ()), ["t"]
+    blame = Blame(to_blame(scene, likeliest_first(stale_reads(scene), spoiled)), wrong=[wrong])
+    pattern = pattern_of(scene, blame, spoiled)
+    return pattern.name, blame.headline("it", reads_behind(scene, blame.stale, pattern.steps))
+
+
+SEVERAL_ROWS = (
+    "SELECT id, state, n, owner_id FROM t WHERE state = 'off' => (1, 'off', 3, 7), (2, 'off', 3, 8)"
+)
+ONE_ROW = "SELECT id, state FROM t WHERE id = 1 => (1, 'off')"
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "wrong", "name"),
+    [
+        ("state = 'on'", "state = 'on'", "extra row in mails", "stale read"),
+        ("state = 'on', n = 3, owner_id = 7", "state = 'on', n = 3, owner_id = 7", "t.note", "stale read"),
+        ("state = 'on'", "state = 'on'", "t.state", "lost update"),
+        ("state = 'on'", "state = 'gone'", "extra row in mails", "lost update"),
+        ("state = 'on', n = 2", "state = 'on', n = 2", "extra row in mails", "lost update"),
+        ("state = 'on', n = n + 1", "state = 'on', n = 3", "extra row in mails", "lost update"),
+    ],
+)
+def test_equal_writes_of_several_rows(first, second, wrong, name):
+    assert saved_twice(SEVERAL_ROWS, sets=(first, second), wrong=wrong)[0] == name
+
+
+@pytest.mark.parametrize(
+    ("reads", "places"),
+    [
+        (["SELECT id, state FROM t WHERE n = 5 => no rows", ONE_ROW], "shop.py:2"),
+        ([ONE_ROW, "SELECT 1 FROM t WHERE id = 1 AND state = 'off' => (1)"], "shop.py:1"),
+        ([SEVERAL_ROWS, ONE_ROW], "shop.py:1 or shop.py:2"),
+        ([ONE_ROW] * 4, "shop.py:1 or one of 2 later lines or shop.py:4"),
+    ],
+)
+def test_headline_names_reads_of_row(reads, places):
+    assert (
+        saved_twice(*reads, wrong="t.state")[1] == f"it acts on a read of t at {places} that is out of date"
+    )

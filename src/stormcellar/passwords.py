@@ -11,6 +11,11 @@ NAME: Final = (
 )
 """The end of the name of a column or field that holds a password. `password_changed_at` holds none."""
 _NAMED: Final = re.compile(rf"{NAME}$", re.IGNORECASE)
+SECRET_NAME: Final = (
+    rf"(?:{NAME}|(?:token|(?:api|access|private|secret|session|signing)_?key)(?:_?(?:hash|digest))?)"
+)
+"""Also has tokens and keys. Statements keep those, because a request finds its rows by them."""
+_SECRET: Final = re.compile(rf"{SECRET_NAME}$", re.IGNORECASE)
 _WITHIN: Final = re.compile(
     rf"""(?P<json>{NAME}(?P<quote>\\?["'])\s*:\s*(?P=quote))(?:(?!(?P=quote))\\?.)*
     | (?P<form>{NAME}=)[^&\s;'"]+
@@ -23,6 +28,14 @@ _WITHIN: Final = re.compile(
 def is_password(name: str) -> bool:
     """Whether a column, a field or a key of this name holds a password."""
     return _NAMED.search(name) is not None
+
+
+def is_secret(name: str, value: str) -> bool:
+    """Whether the words for a difference must leave out this value. A token that is a number only counts
+    something, as a fencing token does."""
+    if value in ("", "NULL"):
+        return False
+    return is_password(name) or (_SECRET.search(name) is not None and not value.isdecimal())
 
 
 def masked(text: str) -> str:
