@@ -78,15 +78,27 @@ class SerialAnomaly(Struct, frozen=True):
         return self.harm is Harm.BOOKKEEPING and not has_whole_rows
 
 
+class WrongValue(Struct, frozen=True):
+    """A value in the response to the try's span with this `number`. If it `is_generated`, as an id is, it is
+    only wrong because it belongs elsewhere."""
+
+    number: int
+    got: str
+    expected: str
+    is_generated: bool
+
+
 class Judged(Struct, frozen=True):
     """The try equals a serial order, apart from these `findings`, the worst first. `uncompared` has the old
     rows' columns that overlapping requests have overwritten with values that we cannot check.
 
-    Usually, further plays can only remove findings. An answer `needs_proof` if they could also add one."""
+    Usually, further plays can only remove findings. An answer `needs_proof` if they could also add one.
+    If a finding has the family `response`, `wrong_values` has all that differs in the responses."""
 
     findings: tuple[SerialAnomaly, ...] = ()
     uncompared: tuple[str, ...] = ()
     needs_proof: bool = False
+    wrong_values: tuple[WrongValue, ...] = ()
 
 
 class Undecided(Struct, frozen=True):

@@ -78,7 +78,9 @@ def _judged(facts: Facts, play: Callable[[Experiment], Outcome] | None) -> Judge
             nearest, findings = paused, _of_overlap(paused, rows, replies)
     findings = [with_circumstances(finding, facts) for finding in findings]
     findings.sort(key=lambda finding: finding.harm)
-    return Judged(tuple(findings), tuple(rows.uncompared(nearest)), rows.commits.needs_proof)
+    has_wrong_response = any(finding.family == "response" for finding in findings)
+    values = tuple(replies.wrong_values(nearest)) if has_wrong_response else ()
+    return Judged(tuple(findings), tuple(rows.uncompared(nearest)), rows.commits.needs_proof, values)
 
 
 def _paused(stall: Stall, references: References, rows: Rows) -> Iterator[Reference]:

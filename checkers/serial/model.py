@@ -215,7 +215,7 @@ class Model:
         ids = {
             tuple(change.values.get(column) for change in own): own[0].table
             for own in self._expected
-            if own[0].kind == "new" and (column := _id_column(own[0]))
+            if own[0].kind == "new" and (column := id_column(own[0]))
         }
         return {samples: table for samples, table in ids.items() if len(set(samples)) > 1}
 
@@ -271,7 +271,7 @@ def _in_order_of(first: Sequence[Change], other: Sequence[Change], ids: Sequence
         return first
     own, theirs = [*map(_written, first)], [*map(_written, other)]
     if ids and len(own) > 1:
-        for column in own[0].keys() - {_id_column(first[0])}:
+        for column in own[0].keys() - {id_column(first[0])}:
             usual = _ids_of_parent(column, first, other, ids)
             for row, change in zip(theirs, other, strict=True):
                 if column in row and change.values[column] in usual:
@@ -290,13 +290,13 @@ def _ids_of_parent(column: str, first: Sequence[Change], other: Sequence[Change]
 
 
 def _usual_ids(first: Sequence[Change], aligned: Sequence[Change]) -> Ids:
-    if not first or first[0].kind != "new" or (column := _id_column(first[0])) is None:
+    if not first or first[0].kind != "new" or (column := id_column(first[0])) is None:
         return {}
     pairs = zip(first, aligned, strict=True)
     return {theirs.values.get(column): own.values.get(column) for own, theirs in pairs}
 
 
-def _id_column(change: Change) -> str | None:
+def id_column(change: Change) -> str | None:
     """Is None unless a single column is the key."""
     return next((name for name, value in change.values.items() if change.key == f"{name} = {value}"), None)
 

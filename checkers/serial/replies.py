@@ -15,6 +15,7 @@ from stormcellar.checkers.serial.facts import Facts, Reply, Span
 from stormcellar.checkers.serial.findings import (
     Harm,
     SerialAnomaly,
+    WrongValue,
     about_replies,
     about_rows,
     describe_mismatches,
@@ -108,6 +109,16 @@ class Replies:
         if spans := self._other_statuses(nearest):
             return [self._of_statuses(nearest, spans)]
         return [self._of_bodies(nearest)]
+
+    def wrong_values(self, nearest: Reference) -> Iterator[WrongValue]:
+        """This asks for no plays."""
+        by_themselves = {
+            span: self._match(self._got[span], nearest.replies_to(span), nearest.model.samples).mismatches
+            for span in dict(self._mismatches(nearest))
+        }
+        for span, mismatch in self._mismatches(nearest):
+            is_generated = mismatch not in by_themselves[span]
+            yield WrongValue(self._facts.spans.index(span), mismatch.got, mismatch.expected, is_generated)
 
     def stale_reads(self, nearest: Reference) -> Iterator[SerialAnomaly]:
         """A read may differ from those after the serial orders just because two new rows have swapped their

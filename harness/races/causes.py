@@ -14,7 +14,7 @@ from msgspec.structs import replace as replace_fields
 from stormcellar.checkers.linear.draw.text import sentence
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Facts
-from stormcellar.checkers.serial.findings import Discrepancy, Harm, SerialAnomaly, table_of
+from stormcellar.checkers.serial.findings import Discrepancy, Harm, SerialAnomaly, WrongValue, table_of
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.checkers.serial.statuses import OF_CALLS, RETURNED
 from stormcellar.checkers.serial.times import TIME, seconds_of
@@ -35,6 +35,7 @@ from stormcellar.harness.one_run.report.explanation.patterns import HALF_DONE, p
 from stormcellar.harness.one_run.report.explanation.rows import contradiction
 from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene, Touch
 from stormcellar.harness.one_run.report.explanation.value import Explanation
+from stormcellar.harness.races.caveats import OtherExplanations, about_posts
 from stormcellar.harness.races.functions import deciding_function, short_stack, writing_functions
 from stormcellar.harness.races.operations import Operation
 from stormcellar.harness.races.replay.replays import Execution
@@ -85,7 +86,7 @@ class Played(NamedTuple):
 class Blamed:
     """Its `symptom` is cheap, because most findings repeat an earlier one. Only `explained` does the rest."""
 
-    def __init__(self, finding: SerialAnomaly, played: Played) -> None:
+    def __init__(self, finding: SerialAnomaly, played: Played, values: Sequence[WrongValue] = ()) -> None:
         self.harm, self.kind = finding.harm, _kind_of(finding, played.facts)
         self._finding, self._played = finding, played
         self._stale = _stale_read(finding, played) if self.kind == "race" else None
@@ -109,8 +110,9 @@ class Blamed:
             for subject, error in self._errors()
         ]
         self._protection = self._protection_by_callers() if self.kind == "race" else ""
+        self._doubt = _other_explanation(values, played) if finding.family == "response" else ""
         self.symptom = Symptom(
-            "helper" if self.kind == "race" and (played.has_helper or self._protection) else self.kind,
+            self._listed_kind(),
             tuple(name.text for name in names),
             self._cause(),
             self.route,
@@ -137,13 +139,26 @@ class Blamed:
         if played.derivation:
             lines = *explanation.assertion, f"Derived: {played.derivation}."
             explanation = replace(explanation, assertion=lines)
+        if caveat := self._caveat():
+            explanation = replace(explanation, assertion=(*explanation.assertion, f"Caveat: {caveat}."))
         return Finding(
             **asdict(self.symptom),
             parties=tuple(parties),
             difference=self._difference(),
             explanation=explanation,
             derivation=played.derivation,
+            caveat=caveat,
         )
+
+    def _listed_kind(self) -> Kind:
+        """A race that we cannot be sure of keeps its names, so that it stays accepted."""
+        if self.kind == "race" and (self._played.has_helper or self._protection):
+            return "helper"
+        return "unsure" if self._doubt else self.kind
+
+    def _caveat(self) -> str:
+        posts = [execution.ended.posts for execution in self._played.executions if execution.ended]
+        return self._doubt or about_posts(posts)
 
     def _protection_by_callers(self) -> str:
         """How the callers in production prevent the race of this try, if they do."""
@@ -184,6 +199,8 @@ class Blamed:
             reads = reads_behind(scene, blame.stale, pattern_of(scene, blame, finding.tables).steps)
             lines = sentence(finding.sentence), *self._lines()
             return replace(made, headline=blame.headline(self.route, reads), assertion=lines)
+        if self._doubt:
+            return replace(made, diagnosis=None)
         return replace(made, diagnosis=HALF_DONE) if self.kind == "crash" else made
 
     def _lines(self) -> list[str]:
@@ -350,6 +367,20 @@ def _stale_read(finding: SerialAnomaly, played: Played) -> StaleRead | None:
     scene = Scene(played.steps, ())
     compared = [stale for stale in stale_reads(scene) if stale.read.access.name not in played.facts.ignored]
     return to_blame(scene, likeliest_first(compared, finding.tables, only_missed_times))
+
+
+def _other_explanation(values: Sequence[WrongValue], played: Played) -> str:
+    """Is empty unless each of the wrong values has one."""
+    explanations = [
+        OtherExplanations(own.steps, solo.execution.steps, own.replay.request.body, played.facts.got.changes)
+        for solo, own in zip(played.requests, played.executions, strict=True)
+    ]
+    reasons = []
+    for value in values:
+        if not (reason := explanations[value.number].of(value)):
+            return ""
+        reasons.append(reason)
+    return "; ".join(dict.fromkeys(reasons))
 
 
 def _check_behind_error(played: Played) -> StaleRead | None:

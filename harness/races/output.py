@@ -34,6 +34,7 @@ HELPERS: Final = (
     "Functions that race unless their callers prevent it, as with a lock "
     "(we could show no caller that does not):"
 )
+UNSURE: Final = "Responses that differ from those of every serial order, but perhaps not because of a race:"
 
 
 class Output:
@@ -88,6 +89,8 @@ class Output:
         if worst.derivation:
             lines.append(f"derived: {worst.derivation}")
         lines.append(f"result: {worst.difference}")
+        if worst.caveat:
+            lines.append(f"caveat: {worst.caveat}")
         if 0 < len(new := worst.unaccepted(self._result.accepted)) < len(worst.names):
             lines.append(f"not accepted: {some_of(new, NAMED_MAX)}")
         if new and (callers := self._other_views(alike)):
@@ -162,6 +165,10 @@ class Output:
             if routes := list(dict.fromkeys(found.route for found in result.new if found.kind == kind)):
                 yield one_line(f"{title}: {some_of(routes, NAMED_MAX)}")
         yield from self._helpers()
+        unsure = [found for found in result.new if found.kind == "unsure"]
+        yield from _listed(
+            UNSURE, [f"  {found.route}: {found.difference}; {found.caveat}" for found in unsure]
+        )
 
     def _helpers(self) -> Iterator[str]:
         lines: dict[str, str] = {}
@@ -169,11 +176,7 @@ class Output:
             for party in found.parties if found.kind == "helper" else ():
                 if party.is_helper:
                     lines.setdefault(party.title, f"  {party.title}: {found.difference}; {party.callers}")
-        if lines:
-            yield HELPERS
-            yield from map(one_line, list(lines.values())[:NAMED_MAX])
-        if len(lines) > NAMED_MAX:
-            yield f"  The page has {len(lines) - NAMED_MAX} more."
+        return _listed(HELPERS, list(lines.values()))
 
     def _acceptance(self) -> Iterator[str]:
         result = self._result
@@ -190,7 +193,8 @@ class Output:
         elif result.tries and not (
             accepted or result.doubts or result.unchecked or result.ends_before_any_write
         ):
-            race = "other race" if any(found.kind == "helper" for found in result.new) else "race"
+            has_listed = any(found.kind in ("helper", "unsure") for found in result.new)
+            race = "other race" if has_listed else "race"
             where = " in the part that was searched" if self._coverage.is_partial else ""
             yield f"No {race} was found{where}."
 
@@ -234,6 +238,14 @@ class Output:
             yield f"The page could not be written: {error}"
         else:
             yield f"Details: {os.path.relpath(path)}"
+
+
+def _listed(title: str, lines: Sequence[str]) -> Iterator[str]:
+    if lines:
+        yield title
+        yield from map(one_line, lines[:NAMED_MAX])
+    if len(lines) > NAMED_MAX:
+        yield f"  The page has {len(lines) - NAMED_MAX} more."
 
 
 def by_cause(findings: Sequence[Finding]) -> list[list[Finding]]:

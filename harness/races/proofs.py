@@ -84,7 +84,7 @@ class Prover:
         return found
 
     def _blamed(self, answer: Judged, played: Played) -> list[Blamed]:
-        found = [Blamed(finding, played) for finding in answer.findings]
+        found = [Blamed(finding, played, answer.wrong_values) for finding in answer.findings]
         return [blamed for blamed in found if blamed.kind != "lesser" or self._is_strict]
 
 

@@ -21,9 +21,10 @@ from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
-Kind = Literal["race", "error", "crash", "lesser", "helper", "twice"]
+Kind = Literal["race", "error", "crash", "lesser", "helper", "twice", "unsure"]
 """A `helper` is a race of a function that may rely on its callers for a lock or for a new row. `twice` is the
-server error of a request that is sent twice, even without an overlap."""
+server error of a request that is sent twice, even without an overlap. A wrong response is `unsure` if
+something else than a race may explain it."""
 Fate = Literal["covered", "needless", "apart", "begun", "postponed", "blocked", "waiting"]
 """What has become of a pair. A try is `needless` if the statements cannot form a cycle of conflicts. A pair
 is `waiting` until the search reaches it, and then `begun` until it has had all of its tries."""
@@ -117,12 +118,13 @@ class Symptom(_Particulars, frozen=True, tag=True):
 class Finding(Symptom, frozen=True):
     """A symptom that the judge has proved. Its headline and its remedy are those of the `explanation`, which
     the terminal, the page and JUnit all print. `difference` is the most telling one. `derivation` says how
-    we have made its requests or rows, if no test had them."""
+    we have made its requests or rows, if no test had them. `caveat` says why production may not have it."""
 
     parties: tuple[Party, ...]
     difference: str
     explanation: Explanation
     derivation: str = ""
+    caveat: str = ""
 
     @property
     def symptom(self) -> Symptom:

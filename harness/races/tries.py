@@ -391,7 +391,7 @@ class PairSearch:
                 continue
             self.result.found.append(symptom)
             is_new = self._accepted is not None and not symptom.is_accepted(self._accepted)
-            if is_new and symptom.kind != "helper":
+            if is_new and symptom.kind not in ("helper", "unsure"):
                 self._ranking.failing.add(symptom.origin)
                 self._ranking.fails |= symptom.kind == "race"
 

@@ -168,6 +168,13 @@ class Effect(NamedTuple):
     kind: Literal["task", "mock", "fake", "signal"] = "mock"
 
 
+class Post(NamedTuple):
+    """A POST that a mock has accepted. The `digest` is that of its URL and its body."""
+
+    line: Frame
+    digest: str
+
+
 class Ended(NamedTuple):
     """`error` describes an exception of the application. `code` has the file and the name of each function
     that has run. `refusal` says what `guard.py` or the relay has kept the worker from doing."""
@@ -178,3 +185,4 @@ class Ended(NamedTuple):
     code: set[tuple[str, str]]
     refusal: str = ""
     effects: Sequence[Effect] = ()
+    posts: Sequence[Post] = ()

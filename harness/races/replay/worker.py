@@ -41,6 +41,7 @@ from stormcellar.harness.races.replay.messages import (
     Sent,
     Site,
 )
+from stormcellar.harness.races.replay.posts import PostLog
 from stormcellar.harness.simulator.inside.origins import origins
 from stormcellar.old_names import keep_attributes
 
@@ -72,6 +73,7 @@ class Worker:
         self._sqlalchemy = Replaying()
         self._assignments = Assignments(application_frames)
         self._effects = EffectLog(call.test_file, application_frames)
+        self._posts = PostLog(application_frames)
         self._follows_fakes = False
         self._background = Background()
         if for_django.is_in_use():
@@ -98,6 +100,7 @@ class Worker:
         self._code.clear()
         self._assignments.clear()
         self._effects.take()
+        self._posts.take()
         self._has_committed = False
         traffic = self._relay_log.traffic()
         self._call.facts, self._follows_fakes = self._order.facts, self._order.follows_fakes
@@ -124,7 +127,7 @@ class Worker:
         effects = self._effects.take()
         if self._background.has_stragglers:  # an effect may belong to an earlier replay
             effects = [effect._replace(is_doubtful=True) for effect in effects]
-        return Ended(_plain(response), mails, error_text, code, refusal, effects)
+        return Ended(_plain(response), mails, error_text, code, refusal, effects, self._posts.take())
 
     def _end(self, response: Response) -> None:
         """A direct call may leave the commit of any session to its caller."""
@@ -166,6 +169,7 @@ class Worker:
             self._effects.note(statement, has_failed=True)
             raise
         self._effects.note(statement, has_failed=False)
+        self._posts.note(statement)
 
     @contextmanager
     def _around(self, statement: hook.Statement) -> Iterator[None]:

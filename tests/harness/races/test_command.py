@@ -719,6 +719,17 @@ def test_direct_calls_of_sqlalchemy() -> None:
     assert "Not searched" not in output
 
 
+def test_findings_name_their_caveats() -> None:
+    """`test_caveats.py` has the races that look like the two listed responses."""
+    copy("members")
+    Path("checks.py").rename("test_club.py")
+    output = run("python -m pytest --races-once", 1)
+    assert re.findall(r"Found race: (.*?):", output) == ["extra row in cards in club.card"]
+    assert re.search(r"caveat: both sent the same POST at club.py:\d+", output)
+    assert re.search(r"POST /note: .*; the query of notes at club.py:\d+ leaves the order", output)
+    assert re.search(r"POST /rename: .*; the tests' member_of_own_session", output)
+
+
 def test_nothing_tried_does_not_pass() -> None:
     Path("test_plain.py").write_text("def test_plain(): pass")
     assert "no test made a request" in run("python -m pytest --races --junitxml junit.xml", 5)

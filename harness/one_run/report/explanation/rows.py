@@ -35,6 +35,12 @@ def returned(read: Step, access: Access, column: str) -> tuple[str, ...]:
     return _by_column(read.shape, read.result).get(column, ()) if column in access.columns else ()
 
 
+def returned_rows(read: Step) -> list[dict[str, str]]:
+    """The first rows of a query, with those columns whose names are known and unique."""
+    columns, count = _by_column(read.shape, read.result), len(_rows(read.result))
+    return [{name: own[at] for name, own in columns.items() if len(own) == count} for at in range(count)]
+
+
 def with_generated(step: Step, access: Access) -> Access:
     """An insert also names its rows by what it has returned, such as their new ids."""
     if access.use != "insert" or access.is_implied:
