@@ -372,7 +372,13 @@ def _stale_read(finding: SerialAnomaly, played: Played) -> StaleRead | None:
 def _other_explanation(values: Sequence[WrongValue], played: Played) -> str:
     """Is empty unless each of the wrong values has one."""
     explanations = [
-        OtherExplanations(own.steps, solo.execution.steps, own.replay.request.body, played.facts.got.changes)
+        OtherExplanations(
+            own.steps,
+            played.facts.got.changes,
+            solo.execution.steps,
+            solo.execution.of_tests,
+            own.replay.request.body,
+        )
         for solo, own in zip(played.requests, played.executions, strict=True)
     ]
     reasons = []

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import permutations, product
+from itertools import combinations, permutations, product
 from typing import Final
 from urllib.parse import parse_qsl
 
@@ -23,8 +23,6 @@ from stormcellar.harness.one_run.report.explanation.causes import place_of
 from stormcellar.harness.one_run.report.explanation.rows import returned, returned_rows
 from stormcellar.harness.one_run.report.explanation.scene import Scene, Touch
 from stormcellar.harness.races.replay.messages import Post
-from stormcellar.harness.races.replay.own_files import is_test_code
-from stormcellar.harness.statements.helpers import stack_of
 from stormcellar.harness.statements.step import Origin, Step
 
 _ORDER: Final = re.compile(r"\bORDER BY (.*?)(?= LIMIT | OFFSET | FOR |$)", re.IGNORECASE)
@@ -35,14 +33,20 @@ _SORT_KEY: Final = re.compile(
 
 class OtherExplanations:
     """What else than a race may explain the wrong values in one response. Its request has this `body`. It has
-    sent the `steps` in the try, which has made the `changes`, and those in `alone` without an overlap."""
+    sent the `steps` in the try, which has made the `changes`, and those in `alone` without an overlap.
+    `of_tests` has the line of the tests behind each of the latter, if there is one."""
 
     def __init__(
-        self, steps: Sequence[Step], alone: Sequence[Step], body: bytes, changes: Sequence[Change]
+        self,
+        steps: Sequence[Step],
+        changes: Sequence[Change],
+        alone: Sequence[Step],
+        of_tests: Mapping[Step, Origin],
+        body: bytes,
     ) -> None:
         touches = Scene(steps, ()).touches
         self._reads = [touch for touch in touches if touch.step.uses_tables and not touch.access.changes]
-        self._alone, self._body, self._changes = alone, body, changes
+        self._changes, self._alone, self._of_tests, self._body = changes, alone, of_tests, body
 
     def of(self, value: WrongValue) -> str:
         """Is empty if only a race explains the value."""
@@ -53,10 +57,10 @@ class OtherExplanations:
                     f"the query of {read.access.name}{where} leaves the order of its rows open, so it may "
                     "choose the same row without an overlap"
                 )
-        if _lacks_own_input(value, self._body) and (line := _second_session(self._alone)):
+        if _lacks_own_input(value, self._body) and (line := _second_session(self._alone, self._of_tests)):
             return (
-                f"the tests' {line.function} ({short_path(line.file)}:{line.line}) loads the changed row "
-                "in a session of its own, which does not see the change, unlike a shared one"
+                f"the tests' {line.function} ({short_path(line.file)}:{line.line}) loads the changed row, "
+                "and so does the view; if these share a session in production, the response may be right"
             )
         return ""
 
@@ -97,27 +101,19 @@ class OtherExplanations:
         return False
 
 
-def _second_session(steps: Sequence[Step]) -> Origin | None:
+def _second_session(steps: Sequence[Step], of_tests: Mapping[Step, Origin]) -> Origin | None:
     """The line of the tests, such as an override of a dependency, that loads a row which the application then
-    updates in another session. A pool may give that session the same connection once the first is closed."""
-    scene = Scene(steps, ())
-    updates = [
-        touch for touch in scene.touches if touch.access.use == "update" and not _line_of_tests(touch.step)
-    ]
-    for read in scene.touches:
-        if read.access.use != "read" or not read.step.uses_tables or not (line := _line_of_tests(read.step)):
+    loads again and updates. The connections cannot tell two sessions apart, because a pool shares them."""
+    touches = [touch for touch in Scene(steps, ()).touches if touch.step.uses_tables]
+    for at, first in enumerate(touches):
+        if first.step not in of_tests or first.access.changes:
             continue
-        last = scene.ending(read.step)
-        is_closed = last is not None and last.shape == "ROLLBACK" and _line_of_tests(last) is not None
-        for update in updates:
-            is_apart = is_closed or read.step.connection != update.step.connection
-            if is_apart and read.is_same(update) and scene.precedes(read.step, update.step):
-                return line
+        later = [touch for touch in touches[at + 1 :] if touch.step not in of_tests]
+        for again, update in combinations(later, 2):
+            is_loaded = again.access.use == "read" and update.access.use == "update" and again.is_same(update)
+            if is_loaded and first.is_same(update):
+                return of_tests[first.step]
     return None
-
-
-def _line_of_tests(step: Step) -> Origin | None:
-    return next((line for line in stack_of(step) if is_test_code(line.file)), None)
 
 
 def about_posts(posts: Sequence[Sequence[Post]]) -> str:

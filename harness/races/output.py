@@ -165,10 +165,15 @@ class Output:
             if routes := list(dict.fromkeys(found.route for found in result.new if found.kind == kind)):
                 yield one_line(f"{title}: {some_of(routes, NAMED_MAX)}")
         yield from self._helpers()
-        unsure = [found for found in result.new if found.kind == "unsure"]
-        yield from _listed(
-            UNSURE, [f"  {found.route}: {found.difference}; {found.caveat}" for found in unsure]
-        )
+        yield from self._unsure()
+
+    def _unsure(self) -> Iterator[str]:
+        lines: dict[tuple[str, str], str] = {}
+        for found in self._result.new:
+            if found.kind == "unsure":
+                line = f"  {found.route}: {found.difference}; {found.caveat}"
+                lines.setdefault((found.route, found.caveat), line)
+        return _listed(UNSURE, list(lines.values()))
 
     def _helpers(self) -> Iterator[str]:
         lines: dict[str, str] = {}

@@ -34,6 +34,7 @@ from stormcellar.harness.races.replay.messages import (
     Site,
 )
 from stormcellar.harness.races.replay.mock_calls import name_of_effect
+from stormcellar.harness.races.replay.own_files import is_test_code
 from stormcellar.harness.races.replay.redis_hook import REDIS
 from stormcellar.harness.races.replay.side_effects import SideEffects
 from stormcellar.harness.statements.accesses import EVERYTHING
@@ -99,8 +100,8 @@ class _Worker(NamedTuple):
 @dataclass(eq=False)
 class Execution:
     """A request that has been sent. `names` are those of all steps of its schedule, and `held` is the first
-    of its own that the gate has held. `models` has the model of each step that saves a whole row. `ended`
-    stays None if it is killed."""
+    of its own that the gate has held. `models` has the model of each step that saves a whole row, and
+    `of_tests` the innermost line of the tests that has led to a step. `ended` stays None if it is killed."""
 
     replay: Replay
     worker: _Worker
@@ -111,6 +112,7 @@ class Execution:
     ended_ns: int = 0
     steps: list[Step] = field(default_factory=list)
     models: dict[Step, str] = field(default_factory=dict)
+    of_tests: dict[Step, Origin] = field(default_factory=dict)
     wires: dict[int, RedisWire] = field(default_factory=dict)
     held: Step | None = None
     ended: Ended | None = None
@@ -283,6 +285,10 @@ class Replays:
         step = self._add_step(execution, sent, content)
         if sent.model:
             execution.models[step] = sent.model
+        if of_tests := [
+            frame for frame in sent.frames if self._is_own_file(frame[0]) and is_test_code(frame[0])
+        ]:
+            execution.of_tests[step] = Origin(*of_tests[0])
         self._carry(execution, [step])
 
     def _note_commands(self, execution: Execution, sent: Commanded) -> None:

@@ -24,7 +24,7 @@ def note(id, text="a"):
 
 def of_notes(query, other_text="a", value=OTHER_ID):
     steps = play(f"A SELECT notes.id FROM notes {query}")
-    return OtherExplanations(steps, (), b"", [note(1), note(2, other_text)]).of(value)
+    return OtherExplanations(steps, [note(1), note(2, other_text)], (), {}, b"").of(value)
 
 
 @pytest.mark.parametrize(
@@ -79,28 +79,30 @@ def test_judge_tells_ids_from_numbers(what, is_generated):
 )
 def test_same_rows_may_change_places(order, rows, has_moved):
     query = f"A SELECT name, rank FROM teams{order} => "
-    explanations = OtherExplanations(play(query + rows), play(query + "('a', 1), ('b', 1)"), b"", ())
+    explanations = OtherExplanations(play(query + rows), (), play(query + "('a', 1), ('b', 1)"), {}, b"")
     assert bool(explanations.of(WrongValue(0, "b", "a", is_generated=False))) == has_moved
 
 
 @pytest.mark.parametrize(
-    ("file", "connection", "got", "expected", "is_of_tests"),
+    ("of_tests", "again", "got", "expected", "is_explained"),
     [
-        ("conftest.py", 2, "/users/ann/", "/users/bob/", True),
-        ("auth.py", 2, "/users/ann/", "/users/bob/", False),
-        ("conftest.py", 1, "/users/ann/", "/users/bob/", False),
-        ("conftest.py", 2, "true", "false", False),
-        ("conftest.py", 2, "welcome:bob", "taken:bob", False),
+        ([0], 1, "/users/ann/", "/users/bob/", True),
+        ([], 1, "/users/ann/", "/users/bob/", False),
+        ([0, 1, 2], 1, "/users/ann/", "/users/bob/", False),
+        ([0], 2, "/users/ann/", "/users/bob/", False),
+        ([0], 1, "true", "false", False),
+        ([0], 1, "welcome:bob", "taken:bob", False),
     ],
 )
-def test_second_session_only_explains_old_input(file, connection, got, expected, is_of_tests):
-    read, write = play("""
-    A SELECT id, name FROM users WHERE id = 1 => (1, 'ann')
+def test_second_session_only_explains_old_input(of_tests, again, got, expected, is_explained):
+    steps = play(f"""
+    A SELECT id, name FROM users WHERE name = 'ann' => (1, 'ann')
+    A SELECT id, name FROM users WHERE id = {again} => ({again}, 'ann')
     A UPDATE users SET name = 'bob' WHERE id = 1 => 1 row
     """)
-    read.callers, read.connection, write.connection = [Origin(file, 1, "get_user")], connection, 1
-    explanations = OtherExplanations((), [read, write], b'{"name": "bob", "public": false}', ())
-    assert bool(explanations.of(WrongValue(0, got, expected, is_generated=False))) == is_of_tests
+    lines = {steps[at]: Origin("conftest.py", 1, "get_user") for at in of_tests}
+    explanations = OtherExplanations((), (), steps, lines, b'{"name": "bob", "public": false}')
+    assert bool(explanations.of(WrongValue(0, got, expected, is_generated=False))) == is_explained
 
 
 def test_only_same_post_gets_caveat():

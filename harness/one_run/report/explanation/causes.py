@@ -78,10 +78,19 @@ class Blame(NamedTuple):
         if self.model:
             return f"{self.model}.save() writes a whole row of {read.access.name} that is out of date"
         places = list(dict.fromkeys(place_of(each.step) for each in reads or [read] if each.step.origin))
-        if len(places) > PLACES_MAX:
-            places[1:-1] = [f"one of {len(places) - 2} later lines"]
-        where = f" at {' or '.join(places)}" if places else ""
+        where = f" at {_one_of(places)}" if places else ""
         return f"{request} acts on a read of {read.access.name}{where} that is out of date"
+
+
+def _one_of(places: Sequence[str]) -> str:
+    """For example, `shop.py:4 or line 9`. Of many places, only the first and the last are named."""
+    first, *others = places
+    file = first.rpartition(":")[0]
+    if all(place.startswith(f"{file}:") for place in others):
+        others = [f"line {place.rpartition(':')[2]}" for place in others]
+    if len(places) > PLACES_MAX:
+        others[:-1] = [f"one of {len(others) - 1} other lines"]
+    return " or ".join([first, *others])
 
 
 def place_of(step: Step | None) -> str:

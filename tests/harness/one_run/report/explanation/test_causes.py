@@ -364,8 +364,8 @@ def test_equal_writes_of_several_rows(first, second, wrong, name):
     [
         (["SELECT id, state FROM t WHERE n = 5 => no rows", ONE_ROW], "shop.py:2"),
         ([ONE_ROW, "SELECT 1 FROM t WHERE id = 1 AND state = 'off' => (1)"], "shop.py:1"),
-        ([SEVERAL_ROWS, ONE_ROW], "shop.py:1 or shop.py:2"),
-        ([ONE_ROW] * 4, "shop.py:1 or one of 2 later lines or shop.py:4"),
+        ([SEVERAL_ROWS, ONE_ROW], "shop.py:1 or line 2"),
+        ([ONE_ROW] * 4, "shop.py:1 or one of 2 other lines or line 4"),
     ],
 )
 def test_headline_names_reads_of_row(reads, places):
