@@ -36,6 +36,7 @@ from stormcellar.harness.races.replay.instances import remember_stored_values
 from stormcellar.harness.races.replay.messages import Capture, Executed, Site
 from stormcellar.harness.races.replay.migrations import fill_existing, reuse_migrations
 from stormcellar.harness.races.replay.schemas import Schemas
+from stormcellar.harness.races.replay.temporary_files import TemporaryFiles
 from stormcellar.harness.races.senders import place_of_call
 from stormcellar.harness.races.stacks import is_logging
 
@@ -107,6 +108,7 @@ class Capturer(Numbering):
         self._copies: dict[RequestId, int] = {}
         """The process of each."""
         self._numbers = count(1)
+        self._temporary_files = TemporaryFiles() if rerun.site.has_sandbox else None
         rerun.site.database.provide_driver()
         self._schemas = Schemas(
             rerun.site,
@@ -175,6 +177,8 @@ class Capturer(Numbering):
         address, caches = f"{self.rerun.journal}.{next(self._numbers)}", for_django.read_caches()
         call.route  # noqa: B018 -- loads the views, which each worker would otherwise do
         call.test_file, clock = self._calls.test.file, clock_of_test()
+        if self._temporary_files:
+            self._temporary_files.keep()
         self._copies[id] = leave_copy(call, self.rerun.site, address)
         self._redis.begin_request()
         self._rows, self._sources, self._connections, self._executed = {}, {}, set(), []

@@ -19,6 +19,7 @@ copies, worker          a fork that stops at a request, and its forks that repla
 clocks                  lets a guest see the time that the test of its host has set
 sessions                logs another user of Django in
 background              waits for the threads and tasks that a replay leaves behind
+temporary_files         keeps those of a test for its replays
 guard, guarded_drivers  what protects the machine if there is no sandbox
 sockets                 our own connections, in a suite that forbids sockets
 

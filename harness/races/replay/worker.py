@@ -238,6 +238,8 @@ def _sqlstate(error: BaseException) -> str:
     for source in (error, error.__cause__):
         if code := getattr(source, "sqlstate", None) or getattr(source, "pgcode", None):
             return str(code)
+    if error.args and isinstance(fields := error.args[0], dict):  # pg8000 passes on the server's message
+        return str(fields.get("C", "XX000"))
     return _STATES.get(str(error.args[0]).partition(":")[0], "XX000") if error.args else "XX000"
 
 
