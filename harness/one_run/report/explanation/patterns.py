@@ -140,9 +140,22 @@ def pattern_of(scene: Scene, blame: Blame, spoiled: Collection[str]) -> Pattern:
         }
         return race.table in spoiled and (not blame.wrong or not written.isdisjoint(blame.wrong))
 
-    races = _races(scene, [scene.by_name[read.step.receiver, read.access.name]], ())
+    races = list(_races(scene, [scene.by_name[read.step.receiver, read.access.name]], ()))
     harmful = (race for race in races if not race.is_same_change or is_spoiled(race))
-    return next(harmful, None) or _stale_read(scene, blame, spoiled)
+    return next(harmful, None) or _stale_read(scene, _with_certain_read(scene, blame, races), spoiled)
+
+
+def _with_certain_read(scene: Scene, blame: Blame, races: Sequence[Pattern]) -> Blame:
+    """A read that may not even have had the changed row gives way to its actor's read in one of the races."""
+    if blame.stale.is_certain:
+        return blame
+    for stale in stale_reads(scene):
+        is_own = scene.actor(stale.read.step) == scene.actor(blame.stale.read.step)
+        if is_own and any(
+            stale.read.step in race.steps and stale.change.step in race.steps for race in races
+        ):
+            return blame._replace(stale=stale)
+    return blame
 
 
 def _races(scene: Scene, tables: Collection[Sequence[Touch]], jobs: Sequence[Job]) -> Iterator[Pattern]:

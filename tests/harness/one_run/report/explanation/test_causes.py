@@ -372,3 +372,8 @@ def test_headline_names_reads_of_row(reads, places):
     assert (
         saved_twice(*reads, wrong="t.state")[1] == f"it acts on a read of t at {places} that is out of date"
     )
+
+
+def test_same_change_shows_certain_read():
+    name, headline = saved_twice("SELECT 1 FROM t WHERE state > 'x' => no rows", ONE_ROW)
+    assert (name, headline) == ("stale read", "it acts on a read of t at shop.py:2 that is out of date")
