@@ -143,13 +143,20 @@ def _change(old: Fingerprint | None, new: Fingerprint | None) -> str:
     if old is None or new is None:
         return "the project has too many files to tell whether any has changed"
     if files := new.changed_files(old):
-        first = Path(files[0]).name
+        first = _name_of(Path(files[0]))
         return f"{first} has changed" if len(files) == 1 else f"{first} and other files have changed"
     return (
         "the command's arguments, the environment or the database's schema have changed"
         if new.settings != old.settings
         else ""
     )
+
+
+def _name_of(file: Path) -> str:
+    """Names a changed file. The manifest of every package is called RECORD, so it gets its package's name."""
+    if file.parent.suffix == ".dist-info":
+        return f"the package {file.parent.stem}"
+    return file.name
 
 
 def _read(path: Path) -> _Stored:

@@ -12,7 +12,7 @@ from stormcellar.errors import InvalidInput
 from stormcellar.harness.definitions.service import servers
 from stormcellar.harness.one_run.report.explanation.value import Diagnosis, Explanation
 from stormcellar.harness.races.code import unit_of, unwatched_libraries
-from stormcellar.harness.races.memory import SuiteMemory
+from stormcellar.harness.races.memory import SuiteMemory, _change
 from stormcellar.harness.races.operations import Operation, RequestId, Suite, operation_of
 from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.output import Output, by_cause
@@ -379,6 +379,11 @@ def test_call_meets_a_distant_request():
     calls = [call(f"test{number}", f"function{number}") for number in range(30)]
     request = operation("last", "POST /edit", "SELECT n FROM a", "UPDATE a SET n = 2")
     assert ("other", "call function0", "POST /edit") in chosen(*calls, request)
+
+
+def test_changed_package_is_named():
+    installed = Fingerprint(files={"/venv/site-packages/orm-1.2.dist-info/RECORD": "digest"})
+    assert _change(Fingerprint(), installed) == "the package orm-1.2 has changed"
 
 
 def test_batch_has_the_earlier_login():
