@@ -114,7 +114,8 @@ class Captures:
         journal, log = site.folder / f"run{self._reruns}", site.folder / "tests.log"
         files = {test: file for test, file in assignment.tests.items() if test in tests}
         for_schemas = assignment.originals, assignment.makes_tables, takes_second_way
-        rerun = Rerun(assignment.command, site, files, wanted, journal, *for_schemas)
+        flushing = frozenset(id for id in wanted if self._operations[id].flushes_earlier_changes)
+        rerun = Rerun(assignment.command, site, files, wanted, journal, *for_schemas, flushing)
         has_ended = _run_tests(rerun, log, assignment.rerun_s)
         written = list(_entries(journal))
         last_test = dict(written).get(BEGUN, "")

@@ -55,6 +55,11 @@ OF_SENDERS: Final[dict[Sender, Entry]] = {
     "logging": Entry(
         "unsearched", "that code is a handler of logging, which replays do not run", "A journey runs it."
     ),
+    "leftover": Entry(
+        "unsearched",
+        "an earlier request or call left that change in the test's session, and a later request flushed it",
+        "Flush the session in the code that makes the change.",
+    ),
     "schema": Entry(
         "unsearched",
         "that call also changes the schema",

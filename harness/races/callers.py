@@ -6,6 +6,9 @@ the source. A function that nothing in the project calls is an entry of its own,
 
 A function may also rely on getting a row that its caller has just created, which no second call can have.
 Or it may rely on the lock that Django's admin takes by saving a row, but only after it has read that row.
+
+A replay commits what a call leaves to its caller. But if the function can also commit by itself, a call that
+does not may be a dry run, which its caller rolls back.
 """
 
 from __future__ import annotations
@@ -27,10 +30,15 @@ CALLERS_MAX: Final = 3
 
 def with_callers(suite: Suite, root: Path) -> list[Operation]:
     """The suite's operations. Each call of a plain function says who calls it, and whether it is a helper."""
-    if not any(operation.function for operation in suite.operations):
-        return suite.operations
+    committing = {operation.route for operation in suite.operations if operation.committer == "itself"}
+    operations = [
+        replace(each, may_be_dry_run=True) if each.route in committing and not each.committer else each
+        for each in suite.operations
+    ]
+    if not any(operation.function for operation in operations):
+        return operations
     callers = Callers(Sources(root, suite.files, set(suite.tests.values())), suite.reaches)
-    return [callers.described(operation) for operation in suite.operations]
+    return [callers.described(operation) for operation in operations]
 
 
 class _Use(NamedTuple):
@@ -61,6 +69,9 @@ class Callers:
             self._uses[operation.function] = self._use_of(operation.function)
         use = self._uses[operation.function]
         signature = digest_of(operation.signature, use.is_helper, use.has_atomic_caller)
+        function = self._sources.around(operation.function)
+        if function and function.has_commit and not operation.committer:
+            operation = replace(operation, may_be_dry_run=True)
         return replace(operation, **use._asdict(), signature=signature)
 
     def _use_of(self, frame: Frame) -> _Use:

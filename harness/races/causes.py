@@ -50,6 +50,9 @@ from stormcellar.harness.statements.step import Step
 
 ON_NEW_ROW: Final = "each of its callers has just created this row, so no two calls share it"
 UNDER_ADMINS_LOCK: Final = "called by the admin, whose transaction has locked the edited row by saving it"
+DRY_RUN: Final = (
+    "this call does not commit, although its function can, so it may be a dry run that its caller rolls back"
+)
 TITLE_CHARS: Final = 60
 TIME_ZONES_S: Final = 15 * 3_600
 
@@ -68,7 +71,7 @@ class Played(NamedTuple):
 
     @property
     def has_helper(self) -> bool:
-        return any(solo.operation.is_helper for solo in self.requests)
+        return any(solo.operation.is_helper or solo.may_be_dry_run for solo in self.requests)
 
     @property
     def shares_new_row(self) -> bool:
@@ -133,8 +136,9 @@ class Blamed:
             _party(solo, execution, step)
             for solo, execution, step in zip(played.requests, played.executions, steps, strict=True)
         ]
-        if self._protection:
-            parties = [replace_fields(party, callers=self._protection, is_helper=True) for party in parties]
+        for at, solo in enumerate(played.requests):
+            if protection := DRY_RUN if solo.may_be_dry_run else self._protection:
+                parties[at] = replace_fields(parties[at], callers=protection, is_helper=True)
         explanation = self._explanation()
         if played.derivation:
             lines = *explanation.assertion, f"Derived: {played.derivation}."
@@ -199,6 +203,9 @@ class Blamed:
             reads = reads_behind(scene, blame.stale, pattern_of(scene, blame, finding.tables).steps)
             lines = sentence(finding.sentence), *self._lines()
             return replace(made, headline=blame.headline(self.route, reads), assertion=lines)
+        if finding.kind == "data" and not finding.tables:  # an effect
+            deed = f"and {blame.headline(self.route)}" if blame else f"in {self.route}"
+            made = replace(made, headline=f"{made.headline}, {deed}")
         if self._doubt:
             return replace(made, diagnosis=None)
         return replace(made, diagnosis=HALF_DONE) if self.kind == "crash" else made

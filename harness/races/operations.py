@@ -17,7 +17,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.serial.statuses import CALL, RETURNED
-from stormcellar.harness.races.call_log import Attribution, CallLog, SeenCall
+from stormcellar.harness.races.call_log import CallLog, Committer, SeenCall
 from stormcellar.harness.races.code import digest_of, is_own_file
 from stormcellar.harness.races.replay import clients, for_django, hook, orm_hooks, redis_hook, views
 from stormcellar.harness.races.replay.calls import Call
@@ -139,6 +139,11 @@ class Operation:
     """The classes of the rows that each of its callers has just created, and passes to it."""
     follows_admins_save: bool = False
     """Whether it is only reached once Django's admin has read a row, and has then locked it by saving it."""
+    committer: Committer = ""
+    may_be_dry_run: bool = False
+    """Whether its function can commit by itself, but neither this call nor its test has done so."""
+    flushes_earlier_changes: bool = False
+    """Whether it is a request that has found changes in a session of its test, and has flushed them."""
 
     @property
     def writes(self) -> frozenset[str]:
@@ -240,6 +245,7 @@ class Numbering(clients.Watcher):
     def numbered(self, call: Call) -> Iterator[RequestId]:
         id = self.next_id(call)
         self._counts[id.method] += 1
+        self._calls.begin_request()
         self.is_in_request = self._calls.is_paused = True
         try:
             yield id
@@ -257,6 +263,7 @@ class _Statements:
     stacks: set[tuple[tuple[Frame, ...], bool]] = field(default_factory=set)
     has_lock: bool = False
     is_under_test_lock: bool = False
+    flushes_earlier_changes: bool = False
 
 
 _handled = ContextVar[_Statements | None]("handled", default=None)
@@ -372,8 +379,11 @@ class Observer(Numbering):
         sent = _beyond_caching(sent, id, status, self.suite.cache_tables)
         statements = [hook.Statement(sql.vendor, None, sql.text) for sql, _ in sent]
         operation = operation_of(id, route, status, statements, self.suite.cache_tables)
-        if (call := self._seen_calls.get(id)) and call.function and call.kind == "function":
-            operation = replace(operation, function=call.function.frame)
+        if (call := self._seen_calls.get(id)) and call.function:
+            function = call.function.frame if call.kind == "function" else None
+            operation = replace(operation, function=function, committer=call.committer)
+        elif self._statements[id].flushes_earlier_changes:
+            operation = replace(operation, flushes_earlier_changes=True)
         return operation if operation.writes or id.method not in READS else None
 
     @contextmanager
@@ -396,6 +406,7 @@ class Observer(Numbering):
                 yield
             finally:
                 _handled.reset(token)
+                statements.flushes_earlier_changes = self._calls.has_flushed_earlier_changes
                 if self.test:
                     self._requests[id] = call.route, call.status, statements.sent
                 if self.suite.concurrent > concurrent:
@@ -427,7 +438,7 @@ class Observer(Numbering):
         that request."""
         is_locking, self._is_locking = self._is_locking, False
         if self.is_in_request:
-            sender, call, frames = Attribution("background")
+            sender, call, frames = self._calls.attribute_in_request(sql.text)
         elif not self.test or (self._phase == "setup" and self._of_request is None):
             return False
         else:

@@ -30,7 +30,7 @@ from stormcellar.harness.races.replay.copies import leave_copy
 from stormcellar.harness.races.replay.databases.originals import Originals
 from stormcellar.harness.races.replay.direct_call import DirectCall
 from stormcellar.harness.races.replay.for_redis import RedisRedirection
-from stormcellar.harness.races.replay.for_sqlalchemy import Redirection, flush_sessions
+from stormcellar.harness.races.replay.for_sqlalchemy import Redirection, flush_async_sessions, flush_sessions
 from stormcellar.harness.races.replay.guard import guard_tests
 from stormcellar.harness.races.replay.instances import remember_stored_values
 from stormcellar.harness.races.replay.messages import Capture, Executed, Site
@@ -66,8 +66,9 @@ class Command(NamedTuple):
 
 class Rerun(NamedTuple):
     """`tests` has the file of each test that is to run. A `Capture` for each `wanted` request, and the error
-    of each test that fails, are appended to the `journal` as pickled pairs. The last three fields are for
-    `Schemas`."""
+    of each test that fails, are appended to the `journal` as pickled pairs. The three fields after that are
+    for `Schemas`. The `flushing` requests have sent their tests' unflushed changes in the first run. These
+    changes are now flushed beforehand, so that they are among the rows that the replays find."""
 
     command: Command
     site: Site
@@ -77,6 +78,7 @@ class Rerun(NamedTuple):
     originals: Originals | None = None
     makes_tables: bool = False
     takes_second_way: bool = False
+    flushing: frozenset[RequestId] = frozenset()
 
 
 class WatchedRun(NamedTuple):
@@ -160,11 +162,28 @@ class Capturer(Numbering):
     def _is_wanted(self, id: RequestId) -> bool:
         return id in self.rerun.wanted
 
+    async def prepare(self, call: Call) -> None:
+        if not self.is_in_request and self.next_id(call) in self.rerun.flushing:
+            with self._unattributed():
+                await flush_async_sessions()
+
+    @contextmanager
+    def _unattributed(self) -> Iterator[None]:
+        """What we send ourselves belongs to no call."""
+        self._calls.is_paused = True
+        try:
+            yield
+        finally:
+            self._calls.is_paused = False
+
     @contextmanager
     def during(self, call: Call) -> Iterator[None]:
         if self.is_in_request:
             yield
             return
+        if self.next_id(call) in self.rerun.flushing:
+            with self._unattributed():
+                flush_sessions()
         self._close_call()
         with (
             self.numbered(call) as id,
@@ -220,14 +239,11 @@ class Capturer(Numbering):
         is_within_other = self._open and self._open.call.facts is None and self._open.id != id
         if id not in self.rerun.wanted or is_within_other:
             return False
-        self._calls.is_paused = True
-        try:
+        with self._unattributed():
             flush_sessions()
             self._close_call()
             self._open = _OpenCall(id, DirectCall(frame), ExitStack())
             self._open.capturing.enter_context(self._capturing(id, self._open.call))
-        finally:
-            self._calls.is_paused = False
         return True
 
     def _end_call(self, result: object, error: BaseException | None) -> None:

@@ -27,7 +27,16 @@ from stormcellar.harness.races.stacks import LOOK_S, LOOKS_MAX, logical_stack, p
 from stormcellar.harness.simulator.inside.origins import is_application, waiting_frames
 
 Sender = Literal[
-    "set-up", "background", "aside", "generator", "saving", "client", "library", "schema", "logging"
+    "set-up",
+    "background",
+    "aside",
+    "generator",
+    "saving",
+    "client",
+    "library",
+    "schema",
+    "logging",
+    "leftover",
 ]
 """Who sends a statement that belongs to no operation. `books.py` has the words for each."""
 CallKind = Literal["view", "task", "command", "function"]

@@ -135,6 +135,12 @@ class SoloRun:
         )
 
     @property
+    def may_be_dry_run(self) -> bool:
+        """Whether its writes have only lasted by our commit, which its real caller might not make."""
+        ended = self.execution.ended
+        return self.operation.may_be_dry_run and bool(ended and ended.has_left_commit) and self.commits
+
+    @property
     def works(self) -> bool:
         return bool(self.changes) and (
             self.execution.status < 400 or self.execution.status == self.operation.status
@@ -285,11 +291,15 @@ class Setups:
     def _rehearse(self, operation: Operation) -> str:
         """Observes a request on the rows of its own test. Returns why it cannot be replayed, if so. It is
         sent twice to one worker. If the second time differs, for example because a mock has run out of
-        answers, it gets a new worker each time from now on."""
+        answers, it gets a new worker each time from now on. A request that does not work by itself is lent
+        more and more of what it had from its test's sessions."""
         capture = self._captures[operation.id]
         operation = replace(operation, status=capture.status)
         replay, contents = Replay(capture, capture.request), self._load(_rows_of(capture), capture)
         first = self.run_solo(operation, replay, contents)
+        while _flaw(first) and self.replays.lend(first.execution):
+            del self.code[operation.id]
+            first = self.run_solo(operation, replay, contents)
         if flaw := _flaw(first):
             return flaw
         second = self.run_solo(operation, replay, contents)

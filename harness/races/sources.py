@@ -112,6 +112,12 @@ class Definition:
         return any(_SAVERS.fullmatch(f"{name}.{self.name}") for name in _names_of(self.owner))
 
     @property
+    def has_commit(self) -> bool:
+        return any(
+            isinstance(node, ast.Call) and _last_name(node) == "commit" for node in ast.walk(self.node)
+        )
+
+    @property
     def is_wrapper(self) -> bool:
         return self.is_nested and self.node.args.vararg is not None
 

@@ -16,6 +16,7 @@ versions                refuses the ORMs that are too old
 first_run               copies the tests' own databases during their ordinary run
 schemas, migrations     give each private database its copy, also in the place of Django's migrations
 copies, worker          a fork that stops at a request, and its forks that replay it
+loans                   gives a request the scoped session or the instances that it had from its test
 clocks                  lets a guest see the time that the test of its host has set
 sessions                logs another user of Django in
 background              waits for the threads and tasks that a replay leaves behind

@@ -22,6 +22,9 @@ class Watcher:
     def needs_body(self, call: Call) -> bool:
         return False
 
+    async def prepare(self, call: Call) -> None:
+        """Comes before `during` if the application is asynchronous."""
+
     def during(self, call: Call) -> AbstractContextManager[None]:
         """The application handles the call within this context."""
         return nullcontext()
@@ -95,6 +98,7 @@ class _Asgi(_Around):
                 call.status = int(message["status"])
             await send(message)
 
+        await _watcher.prepare(call)
         with _watcher.during(call):
             return await self._app(scope, receive, note_status)
 

@@ -21,6 +21,7 @@ from typing import NoReturn
 
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.guard import guard
+from stormcellar.harness.races.replay.loans import Loans
 from stormcellar.harness.races.replay.messages import Site
 from stormcellar.harness.races.replay.pickles import Channel
 from stormcellar.harness.races.replay.worker import Worker
@@ -28,18 +29,19 @@ from stormcellar.harness.races.replay.worker import Worker
 
 def leave_copy(call: Call, site: Site, address: str) -> int:
     """Returns the id of the new process."""
+    loans = Loans()
     listener = socket(AF_UNIX)
     listener.bind(address)
     listener.listen()
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")
         if (copy := os.fork()) == 0:
-            _serve(listener, call, site)
+            _serve(listener, call, site, loans)
     listener.close()
     return copy
 
 
-def _serve(listener: socket, call: Call, site: Site) -> NoReturn:
+def _serve(listener: socket, call: Call, site: Site, loans: Loans) -> NoReturn:
     """Never returns into the test, and runs none of its clean-up."""
     try:
         gc.freeze()  # a collection would touch, and so copy, every page
@@ -48,7 +50,7 @@ def _serve(listener: socket, call: Call, site: Site) -> NoReturn:
         while site.lifeline not in wait([listener.fileno(), site.lifeline]):
             channel, _ = listener._accept()  # type: ignore[attr-defined]
             if os.fork() == 0:
-                _work(Channel(channel), call, site)
+                _work(Channel(channel), call, site, loans)
             os.close(channel)
             with suppress(ChildProcessError):
                 while os.waitpid(-1, os.WNOHANG)[0]:
@@ -57,12 +59,12 @@ def _serve(listener: socket, call: Call, site: Site) -> NoReturn:
         os._exit(0)
 
 
-def _work(channel: Connection, call: Call, site: Site) -> NoReturn:
+def _work(channel: Connection, call: Call, site: Site, loans: Loans) -> NoReturn:
     """A new thread with an empty context has nothing that a request in production would not have: no open
     transaction of Django, no application context of Flask, and no running event loop."""
     if not site.has_sandbox:
         guard(site)
-    thread = threading.Thread(target=Context().run, args=[lambda: Worker(channel, call, site).serve()])
+    thread = threading.Thread(target=Context().run, args=[lambda: Worker(channel, call, site, loans).serve()])
     thread.start()
     thread.join()
     os._exit(0)

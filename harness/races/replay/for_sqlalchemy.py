@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import wraps
 from importlib import import_module
@@ -231,42 +231,60 @@ def run(function: Callable[..., T], *arguments: Any) -> T:
 
 def flush_sessions() -> None:
     """Makes the test's changes a part of the rows that its next call finds. An asynchronous session cannot
-    flush from here, so each replay sends the changes of its arguments instead."""
-    for session in _all_sessions():
-        if not (is_async() or session._flushing) and session.is_active:
+    flush from here, so each replay of a direct call sends the changes of its arguments instead."""
+    if not is_async():
+        _flush()
+
+
+async def flush_async_sessions() -> None:
+    if is_async():
+        await import_module("sqlalchemy.util").greenlet_spawn(_flush)
+
+
+def _flush() -> None:
+    for session in all_sessions():
+        if not session._flushing and session.is_active:
             session.flush()
 
 
-def _all_sessions() -> list[Any]:
+def all_sessions() -> list[Any]:
     module = sys.modules.get("sqlalchemy.orm.session")
     return list(module._sessions.values()) if module else []
 
 
 class PresentSessions:
-    """The sessions as a direct call finds them."""
+    """The sessions as a request or a call finds them in its test. `scoped` has each registry that holds a
+    session for the test, with that session."""
+
+    is_reading = False
+    """Whether the present statements are ours, and not the application's."""
 
     def __init__(self) -> None:
-        self._idle = [session for session in _all_sessions() if not session.in_transaction()]
-        self._scoped = []
+        self._idle = [session for session in all_sessions() if not session.in_transaction()]
+        self.scoped: list[tuple[Any, Any]] = []
         for registry in _registries:
-            with suppress(RuntimeError):  # its scope is a task or Flask's context, and there is none
+            with suppress(Exception):  # its scope is a task or a context, and there is none
                 if registry.has():
-                    self._scoped.append((registry, registry()))
+                    self.scoped.append((registry, registry()))
 
     def enter_scope(self) -> None:
         """Gives the present thread or task the scoped sessions of the test, which hold its instances."""
-        for registry, session in self._scoped:
+        for registry, session in self.scoped:
             with suppress(RuntimeError):
                 registry.set(session)
 
     def reading(self, read: Callable[[], T]) -> T:
         """A session that had no transaction has none afterwards, because the call may `begin` one."""
-        result = read()
-        for session in self._idle:
-            if session.in_transaction() and not (session.new or session.dirty):
-                expires, session.expire_on_commit = session.expire_on_commit, False
-                session.commit()
-                session.expire_on_commit = expires
+        PresentSessions.is_reading = True
+        try:
+            result = read()
+            for session in self._idle:
+                if session.in_transaction() and not (session.new or session.dirty):
+                    expires, session.expire_on_commit = session.expire_on_commit, False
+                    session.commit()
+                    session.expire_on_commit = expires
+        finally:
+            PresentSessions.is_reading = False
         return result
 
 
@@ -280,7 +298,7 @@ class Replaying:
     def __init__(self) -> None:
         Replaying.has_begun = True
         module = sys.modules.get("sqlalchemy.orm.session")
-        self._sessions = _all_sessions()
+        self._sessions = all_sessions()
         self._connections = [connection for connection in _connections if not connection.closed]
         self._adopted: list[Any] = []
         self._inherited = [dict(vars(owner)) for owner in (*_engines, *self._sessions, *self._connections)]
@@ -331,6 +349,18 @@ class Replaying:
             for row in list(session):
                 if id(row) not in loaded and row in session:
                     session.expunge(row)
+            _take_back(session, loaded.values())
+
+
+def _take_back(session: Any, rows: Iterable[Any]) -> None:
+    """A replay that closes a session detaches the test's instances, which the next one may need again."""
+    states = [state for state in map(import_module("sqlalchemy").inspect, rows) if state.detached]
+    for state in states:
+        if not (state.was_deleted or state.key in session.identity_map):
+            session._update_impl(state)  # unlike `add`, it leaves out the related instances
+    if states:
+        session.expire_all()
+        session.rollback()
 
 
 def _sessions_in(registry: Any) -> list[Any]:

@@ -113,6 +113,14 @@ class Capture(NamedTuple):
     cache_tables: frozenset[str] = frozenset()
 
 
+class Loan(NamedTuple):
+    """What a request may need from its test (`loans.py`): a scoped session, or an `attribute` of an instance.
+    `owner` is the id of that object, which is the same in all forks of a copy."""
+
+    owner: int
+    attribute: str = ""
+
+
 class Order(NamedTuple):
     """Tells a worker to replay its request. If it `is_watched`, each statement waits for a word from the
     search. A guest meets the rows of another test, and may have to set its `clock` to that test's."""
@@ -124,6 +132,7 @@ class Order(NamedTuple):
     facts: CallFacts | None = None
     follows_fakes: bool = False
     clock: Clock | None = None
+    loans: tuple[Loan, ...] = ()
 
 
 class Sent(NamedTuple):
@@ -177,7 +186,8 @@ class Post(NamedTuple):
 
 class Ended(NamedTuple):
     """`error` describes an exception of the application. `code` has the file and the name of each function
-    that has run. `refusal` says what `guard.py` or the relay has kept the worker from doing."""
+    that has run. `refusal` says what `guard.py` or the relay has kept the worker from doing. It
+    `has_left_commit` if the worker has made its only commit. The `wanted` loans may cure a failure."""
 
     response: Response
     mails: list[Mail]
@@ -186,3 +196,5 @@ class Ended(NamedTuple):
     refusal: str = ""
     effects: Sequence[Effect] = ()
     posts: Sequence[Post] = ()
+    has_left_commit: bool = False
+    wanted: tuple[Loan, ...] = ()

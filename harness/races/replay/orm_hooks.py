@@ -1,5 +1,5 @@
 """Shows what an ORM does without a statement that says so: a change that waits for SQLAlchemy's next flush,
-and a row lock that the SQL for SQLite leaves out."""
+a commit within the test's own transaction, and a row lock that the SQL for SQLite leaves out."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ class ChangeListener(Protocol):
     def note_change(self, session: int, verb: str, tables: Iterable[str]) -> None: ...
     def begin_flush(self, session: int) -> None: ...
     def end_flush(self, session: int) -> None: ...
+    def note_commit(self) -> None: ...
 
 
 _changes: ChangeListener | None = None
@@ -89,10 +90,17 @@ def _hook_sessions(module: Any) -> None:
             listener.end_flush(session.hash_key)
 
     module.Session._flush = _flush
+    _before(module.SessionTransaction, "commit", _committing)
     _before(module.Session, "_save_impl", lambda session, state, *_: _note(session.hash_key, "INSERT", state))
     _before(
         module.Session, "_delete_impl", lambda session, state, *_: _note(session.hash_key, "DELETE", state)
     )
+
+
+def _committing(transaction: Any, *_: Any) -> None:
+    """A flush and a savepoint have inner transactions, whose commits make nothing last."""
+    if _changes and transaction.parent is None:
+        _changes.note_commit()
 
 
 def _modified(state: Any, values: Any, attribute: Any, *_: Any) -> None:

@@ -28,6 +28,7 @@ from stormcellar.harness.races.replay.messages import (
     Capture,
     Commanded,
     Ended,
+    Loan,
     Order,
     Replied,
     Sent,
@@ -54,6 +55,8 @@ keep_attributes(__name__)
 APP: Final = "app"
 DB: Final = "db"
 """The sender of all steps, and the receiver of those in SQL."""
+LOANS_MAX: Final = 20
+"""Each loan may cost a replay in a new worker."""
 PATIENCE_S: Final = 60.0
 POLL_S: Final = 1.0
 IDLE_MAX: Final = 64
@@ -144,6 +147,8 @@ class Replays:
         self._calls_fakes: dict[str, bool] = {}
         """For each copy, whether its first replay has called a fake that acts. Only then do the later ones
         look for fakes, because that slows them down."""
+        self._loans: dict[str, tuple[Loan, ...]] = {}
+        """What the replays of each copy get from their test."""
         self._idle: list[_Worker] = []
         self._running: list[Execution] = []
 
@@ -170,6 +175,19 @@ class Replays:
                 executions.append(self._start(operation, position))
                 executions[-1].on_end = on_start(position)
         return executions
+
+    def lend(self, failed: Execution) -> bool:
+        """Gives the later replays of a request the loans that this one has lacked. Returns whether there were
+        any."""
+        address = failed.replay.capture.address
+        given = self._loans.get(address, ())
+        wanted = [loan for loan in failed.ended.wanted if loan not in given] if failed.ended else []
+        if not wanted or len(given) >= LOANS_MAX:
+            return False
+        self._loans[address] = (*given, *wanted)
+        self._calls_fakes.pop(address, None)
+        self.retire(address)
+        return True
 
     def abandon(self) -> None:
         """Kills the workers that are within a request."""
@@ -222,7 +240,10 @@ class Replays:
             order = Order(replay.request, replay.is_guest, is_watched, lists_code, replay.capture.facts)
             follows_fakes = self._calls_fakes.get(replay.capture.address, True)
             clock = clock_of_guest(replay.capture.clock, (replay.host or replay.capture).clock)
-            execution.worker.channel.send(order._replace(follows_fakes=follows_fakes, clock=clock))
+            loans = self._loans.get(replay.capture.address, ())
+            execution.worker.channel.send(
+                order._replace(follows_fakes=follows_fakes, clock=clock, loans=loans)
+            )
         except (EOFError, OSError):
             raise Stuck("the copy of its test's process did not start") from None
         self._gate.started(operation, operation)

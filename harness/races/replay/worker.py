@@ -12,7 +12,7 @@ from multiprocessing.connection import Connection
 from types import CodeType, FrameType
 from typing import Final
 
-from stormcellar.checkers.serial.statuses import FAILED
+from stormcellar.checkers.serial.statuses import FAILED, RETURNED
 from stormcellar.harness.definitions.journey.messages import RecordedRequest, Response
 from stormcellar.harness.races.replay import (
     clients,
@@ -29,7 +29,8 @@ from stormcellar.harness.races.replay.background import Background
 from stormcellar.harness.races.replay.calls import Call
 from stormcellar.harness.races.replay.direct_call import DirectCall
 from stormcellar.harness.races.replay.effect_hooks import EffectLog
-from stormcellar.harness.races.replay.for_sqlalchemy import Replaying
+from stormcellar.harness.races.replay.for_sqlalchemy import PresentSessions, Replaying
+from stormcellar.harness.races.replay.loans import Loans
 from stormcellar.harness.races.replay.messages import (
     LOG_IN,
     Answered,
@@ -60,7 +61,7 @@ _BYPASSED: Final = "a driver or a program tried to reach PostgreSQL without the 
 
 
 class Worker:
-    def __init__(self, channel: Connection, call: Call, site: Site) -> None:
+    def __init__(self, channel: Connection, call: Call, site: Site, loans: Loans) -> None:
         self._channel, self._call = channel, call
         self._order = Order(call.request)
         self._relay_log = site.relay_log
@@ -70,6 +71,8 @@ class Worker:
         """The connections that are within a transaction."""
         self._has_committed = False
         self._code: dict[int, CodeType] = {}
+        self._loans = loans
+        loans.watch_instances()
         self._sqlalchemy = Replaying()
         self._assignments = Assignments(application_frames)
         self._effects = EffectLog(call.test_file, application_frames)
@@ -101,7 +104,7 @@ class Worker:
         self._assignments.clear()
         self._effects.take()
         self._posts.take()
-        self._has_committed = False
+        self._has_committed = has_left_commit = False
         traffic = self._relay_log.traffic()
         self._call.facts, self._follows_fakes = self._order.facts, self._order.follows_fakes
         with ExitStack() as stack:
@@ -114,7 +117,9 @@ class Worker:
             try:
                 with self._background.awaited():
                     response = self._respond(self._order.request)
+                has_committed_itself = self._has_committed
                 self._end(response)
+                has_left_commit = self._has_committed and not has_committed_itself
             except Exception as error:
                 self._errors.append(error)
                 response = Response(FAILED if self._call.facts else 500, (), b"")
@@ -127,7 +132,11 @@ class Worker:
         effects = self._effects.take()
         if self._background.has_stragglers:  # an effect may belong to an earlier replay
             effects = [effect._replace(is_doubtful=True) for effect in effects]
-        return Ended(_plain(response), mails, error_text, code, refusal, effects, self._posts.take())
+        posts = self._posts.take()
+        wanted = self._loans.wanted(with_scopes=not isinstance(self._call, DirectCall))
+        return Ended(
+            _plain(response), mails, error_text, code, refusal, effects, posts, has_left_commit, wanted
+        )
 
     def _end(self, response: Response) -> None:
         """A direct call may leave the commit of any session to its caller."""
@@ -140,7 +149,11 @@ class Worker:
         self._sqlalchemy.end_request(commits=response.status < 400)
 
     def _respond(self, request: RecordedRequest) -> Response:
-        return sessions.log_in_another(request) if request.method == LOG_IN else self._call.replay(request)
+        if request.method == LOG_IN:
+            return sessions.log_in_another(request)
+        if self._order.loans and not self._loans.give(self._order.loans):
+            return Response(RETURNED if self._call.facts else 404, (), b"")
+        return self._call.replay(request)
 
     @contextmanager
     def _tracing(self) -> Iterator[None]:
@@ -174,7 +187,7 @@ class Worker:
     @contextmanager
     def _around(self, statement: hook.Statement) -> Iterator[None]:
         connection, is_ending = id(statement.connection), statement.cursor is None
-        self._has_committed |= statement.sql == "COMMIT"
+        self._has_committed |= statement.sql == "COMMIT" and not PresentSessions.is_reading
         if not self._order.is_watched or (is_ending and connection not in self._open):
             yield
             return

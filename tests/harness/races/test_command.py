@@ -669,6 +669,23 @@ def test_asyncpg_leaves_developers_server(tmp_path_factory: pytest.TempPathFacto
     assert Path("races-accepted.txt").read_text() == "race: wallets.cents too low in checks.careless\n"
 
 
+def test_tests_share_their_sessions(tmp_path_factory: pytest.TempPathFactory) -> None:
+    copy("lenders")
+    developers = PrivatePostgres(tmp_path_factory.mktemp("server"))
+    with developers.running():
+        login = developers.login
+        url = f"postgresql+asyncpg://{login.user}:{login.password}@{login.host}:{login.port}/postgres"
+        correct = run("python -m pytest checks.py --races", 0, BUG="", URL=url)
+        broken = run("python -m pytest checks.py --races", 1, BUG="1", URL=url)
+    assert re.search(r"call club.add_points: .* may be a dry run", correct)
+    assert set(re.findall(r"Found race: .* too low in club.(\w+)", broken)) == {
+        "visit",
+        "reward",
+        "add_points",
+    }
+    assert "Not searched" not in correct + broken
+
+
 def test_tests_run_only_once() -> None:
     """Without the sandbox, we can see what has run, and that it has stayed away from the user's database."""
     copy("counters")

@@ -19,6 +19,8 @@ def name(folder, line, mock):
         ("made = stripe.Refund.create(id)", "create", "create"),
         ("job = remind.apply_async()", "remind.apply_async", "remind.apply_async"),
         ("send_one_time_code(user)", "send_one_time_code", "send_one_time_code"),
+        ("sent = _kafka_publish_wrapper(event)", "_kafka_publish_wrapper", "_kafka_publish_wrapper"),
+        ("setup_mandate(user)", "setup_mandate", "setup_mandate"),
     ],
 )
 def test_acting_mock_counts(tmp_path, line, mock, expected):
@@ -38,6 +40,9 @@ def test_acting_mock_counts(tmp_path, line, mock, expected):
         ("time.sleep(1)", "sleep"),
         ("await pool.aclose()", "create_pool().aclose"),
         ("token = create_token(user)", "create_token"),
+        ("reactor.setup()", "reactor.setup"),
+        ("is_due = should_send_email(user)", "should_send_email"),
+        ("day = planned_publish_date(post)", "planned_publish_date"),
     ],
 )
 def test_harmless_mock_is_left_out(tmp_path, line, mock):
