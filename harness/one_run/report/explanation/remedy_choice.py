@@ -110,10 +110,11 @@ def _can_lock(read: Touch, change: Touch, writes: list[Touch]) -> bool:
 
 def _of_shared_row(scene: Scene, read: Touch) -> str:
     """Takes a read whose own rows cannot be locked."""
-    locks = [touch for touch in _touches_of_actor(scene, read) if touch.access.use == "lock"]
-    theirs = [touch for touch in scene.touches if touch.access.use == "lock" and touch not in locks]
-    for lock in _later_locks(scene, read):
-        if any(map(lock.is_same, theirs)):
+    own = _touches_of_actor(scene, read)
+    theirs = [touch for touch in scene.touches if touch.access.use == "lock" and touch not in own]
+    locks = _locks_before_write(scene, read)
+    for lock in locks:
+        if scene.precedes(read.step, lock.step) and any(map(lock.is_same, theirs)):
             return _of_late_lock(read, lock)
     remedy = remedies.LOCK_SAME_ROW if locks else remedies.LOCK_SHARED_ROW
     return in_users_words(remedy, _steps_of_actor(scene, read))
@@ -123,6 +124,16 @@ def _of_late_lock(read: Touch, lock: Touch) -> str:
     return in_users_words(remedies.LOCK_EARLIER, [read.step, lock.step]).format(
         lock=place_of(lock.step) or lock.access.name, read=place_of(read.step) or read.access.name
     )
+
+
+def _locks_before_write(scene: Scene, read: Touch) -> list[Touch]:
+    """Leaves out the locks that follow the reader's last write of that table, which guard something else."""
+    own = _touches_of_actor(scene, read)
+    locks = [touch for touch in own if touch.access.use == "lock"]
+    writes = [touch for touch in own if touch.changes and touch.access.name == read.access.name]
+    if not writes:
+        return locks
+    return [lock for lock in locks if not all(scene.precedes(write.step, lock.step) for write in writes)]
 
 
 def _later_locks(scene: Scene, read: Touch) -> list[Touch]:

@@ -175,6 +175,22 @@ def test_lock_fits_the_read(reads, words):
     assert "compute" not in remedy
 
 
+@pytest.mark.parametrize(
+    ("order", "words"),
+    [("{lock}\n{insert}", "comes after the read"), ("{insert}\n{lock}", "lock a row that both sides share")],
+)
+def test_lock_after_write_is_unrelated(order, words):
+    reads = "".join(f"{who} SELECT count(*) FROM t => (0)\n" for who in "AB")
+    rests = [
+        order.format(
+            lock=f"{who} SELECT n FROM u WHERE id = 1 FOR UPDATE => (1)",
+            insert=f"{who} INSERT INTO t (n) VALUES (1) => 1 row",
+        )
+        for who in "BA"
+    ]
+    assert words in explained(reads + "\n".join(rests), spoiled=["t"]).diagnosis.remedy
+
+
 def test_transfer_is_no_write_skew():
     """Each request writes another row than the other one does, but also the same."""
     reads = [f"{who} SELECT id, n FROM t WHERE id IN (1, 2) => (1, 5), (2, 5)" for who in "AB"]
