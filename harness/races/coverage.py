@@ -298,6 +298,8 @@ class Coverage:
         if not self._result.suite.has_run:
             return ": no test has run"
         if not self._result.pairs.chosen:
+            if any(write.request for write in self._result.suite.writes):
+                return ": none of the requests and calls that wrote can be searched"
             return ": no test made a request or a call of the project that wrote through Django or SQLAlchemy"
         return " within --races-time" if self._result.is_out_of_time else ""
 
