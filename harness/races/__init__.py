@@ -20,6 +20,7 @@ callers     decides from the stacks and the `sources` whether a function may rel
 pairs       orders the pairs of requests that can overlap, and divides them into batches
 search      starts the loop for the pairs with tries left (`memory`, `code`), and keeps the ledger
 first_pass  with a time limit, the batches that give each request its first tries before any gets all
+write_backs with a time limit, moves the pairs to the front in which one may undo the other's change
 phase       gives the loop its jobs and suspects from a `batch_process` (`results`), and decides when to stop
 abandoned   what becomes of a pair whose step takes too long
 kept_database   keeps the migrated database for the next batch and the next command
@@ -38,6 +39,7 @@ setups      finds rows on which both requests of a pair work
 patience    decides when a replay is so slow that its pair has to wait
 moves       gives one of them the other's ids, wherever its request has its own
 derived     adds the setups that no test has: at a limit, with a mirror image, and with another actor
+common_rows adds those in which an update meets a change that it leaves `undone`
 lost_writes tells whether a replay does all the work of its original
 ranking     says where to hold and kill them, and how promising each of these tries is
 tries       makes the tries of all pairs in that order

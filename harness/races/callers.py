@@ -24,6 +24,7 @@ from stormcellar.harness.races.code import digest_of
 from stormcellar.harness.races.operations import Operation, Reach, Suite
 from stormcellar.harness.races.replay.messages import Frame
 from stormcellar.harness.races.sources import Definition, Sources
+from stormcellar.harness.simulator.inside.origins import FRAMES_MAX
 
 CALLERS_MAX: Final = 3
 
@@ -38,7 +39,12 @@ def with_callers(suite: Suite, root: Path) -> list[Operation]:
     if not any(operation.function for operation in operations):
         return operations
     callers = Callers(Sources(root, suite.files, set(suite.tests.values())), suite.reaches)
-    return [callers.described(operation) for operation in operations]
+    operations = [callers.described(operation) for operation in operations]
+    if not any(operation.is_helper for operation in operations):
+        return operations
+    updates = [write for write in suite.writes if write.updates]
+    locking = {write.request for write in updates if callers.may_lock(write.frames)}
+    return [replace(each, shows_no_lock=not (each.is_helper or each.id in locking)) for each in operations]
 
 
 class _Use(NamedTuple):
@@ -60,6 +66,7 @@ class Callers:
             for at, (file, _, name) in enumerate(reach.frames):
                 self._reaches[file, name].append((reach, at))
         self._uses: dict[Frame, _Use] = {}
+        self._locks: dict[Frame, bool] = {}
         self._admin_hooks = sources.hooks_after_admins_save()
 
     def described(self, operation: Operation) -> Operation:
@@ -73,6 +80,17 @@ class Callers:
         if function and function.has_commit and not operation.committer:
             operation = replace(operation, may_be_dry_run=True)
         return replace(operation, **use._asdict(), signature=signature)
+
+    def may_lock(self, frames: Sequence[Frame]) -> bool:
+        """Whether the source may take a lock that no statement shows, on the way through these frames. They
+        begin with the innermost one."""
+        for frame in frames:
+            if frame not in self._locks:
+                function = self._sources.around(frame)
+                self._locks[frame] = function is not None and self._sources.may_lock(
+                    function, frame[1], None, with_row_locks=False
+                )
+        return len(frames) >= FRAMES_MAX or any(self._locks[frame] for frame in frames)
 
     def _use_of(self, frame: Frame) -> _Use:
         if (function := self._sources.around(frame)) is None:

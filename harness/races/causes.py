@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
@@ -42,6 +43,7 @@ from stormcellar.harness.races.replay.replays import Execution
 from stormcellar.harness.races.results import Finding, Kind, Party, Symptom
 from stormcellar.harness.races.setups import SoloRun
 from stormcellar.harness.races.sources import AFTER_ADMINS_SAVE
+from stormcellar.harness.races.undone import holds_no_lock, undoing_writes, undone_columns
 from stormcellar.harness.statements.accesses import Access, common_rows
 from stormcellar.harness.statements.footprints import footprint
 from stormcellar.harness.statements.helpers import knows_statement, stack_of
@@ -87,12 +89,22 @@ class Played(NamedTuple):
 
 
 class Blamed:
-    """Its `symptom` is cheap, because most findings repeat an earlier one. Only `explained` does the rest."""
+    """Its `symptom` is cheap, because most findings repeat an earlier one. Only `explained` does the rest.
 
-    def __init__(self, finding: SerialAnomaly, played: Played, values: Sequence[WrongValue] = ()) -> None:
+    One of the `parts` of a finding may be given its `undoing` write. Its `former_route` is the one after
+    which release 0.2 has named the whole."""
+
+    def __init__(
+        self,
+        finding: SerialAnomaly,
+        played: Played,
+        values: Sequence[WrongValue] = (),
+        undoing: StaleRead | None = None,
+        former_route: str = "",
+    ) -> None:
         self.harm, self.kind = finding.harm, _kind_of(finding, played.facts)
-        self._finding, self._played = finding, played
-        self._stale = _stale_read(finding, played) if self.kind == "race" else None
+        self._finding, self._played, self._undoing = finding, played, undoing
+        self._stale = undoing or (_stale_read(finding, played) if self.kind == "race" else None)
         self._at = 0
         """The position of the request that is to blame."""
         if self._stale:
@@ -109,7 +121,10 @@ class Blamed:
         writes_what_it_read = self._stale is not None and self._stale.own is not None
         function = writing_functions(self._act(), self.route, with_view=not writes_what_it_read)
         names = [
-            Name(as_line(f"{self.kind}: {error} in {function}"), f"{self.kind}: {subject} in {self.route}")
+            Name(
+                as_line(f"{self.kind}: {error} in {function}"),
+                f"{self.kind}: {subject} in {former_route or self.route}",
+            )
             for subject, error in self._errors()
         ]
         self._protection = self._protection_by_callers() if self.kind == "race" else ""
@@ -124,6 +139,27 @@ class Blamed:
             function=function,
             is_double_click=played.is_double_click,
         )
+
+    def parts(self) -> list[Blamed]:
+        """Usually one write is to blame. But an update that has undone a change is a bug by itself, so it
+        gets its own finding and names even if the same try shows another race."""
+        finding, played = self._finding, self._played
+        if self.kind != "race" or not finding.errors or played.is_double_click:
+            return [self]
+        scene = Scene(played.steps, ())
+        reads = likeliest_first(stale_reads(scene), finding.tables)
+        undoing = undoing_writes(scene, reads, [solo.changes for solo in played.requests])
+        errors = defaultdict[Step | None, list[tuple[str, str]]](list)
+        for column, error in self._errors():
+            write = undoing[column].own if column in undoing else None
+            errors[write.step if write and write.step is not self._act() else None].append((column, error))
+        if list(errors) == [None]:
+            return [self]
+        parts = []
+        for step, own in errors.items():
+            stale = undoing[own[0][0]] if step else None
+            parts.append(Blamed(replace_fields(finding, errors=own), played, (), stale, self.route))
+        return parts
 
     def explained(self) -> Finding:
         played, stale = self._played, self._stale
@@ -156,13 +192,23 @@ class Blamed:
 
     def _listed_kind(self) -> Kind:
         """A race that we cannot be sure of keeps its names, so that it stays accepted."""
-        if self.kind == "race" and (self._played.has_helper or self._protection):
+        if self.kind == "race" and (self._may_rely_on_caller() or self._protection):
             return "helper"
         return "unsure" if self._doubt else self.kind
 
     def _caveat(self) -> str:
         posts = [execution.ended.posts for execution in self._played.executions if execution.ended]
         return self._doubt or about_posts(posts)
+
+    def _may_rely_on_caller(self) -> bool:
+        """No lock of a helper's caller keeps a request without any lock from undoing the helper's change."""
+        played, write = self._played, self._act()
+        if not (played.has_helper and write and played.requests[self._at].operation.shows_no_lock):
+            return played.has_helper
+        own, other = played.requests[self._at], played.requests[1 - self._at]
+        undone = undone_columns(footprint(write).accesses, own.changes, other.changes, shares_rows=True)
+        is_undone = all(tuple(column.rsplit(".", 1)) in undone for column, _ in self._errors())
+        return not (is_undone and holds_no_lock(played.executions[self._at].steps, write))
 
     def _protection_by_callers(self) -> str:
         """How the callers in production prevent the race of this try, if they do."""
@@ -174,6 +220,8 @@ class Blamed:
     def _act(self) -> Step | None:
         """The write by which the request that is to blame has acted on its stale read. It does not depend on
         where the request was held, so that one race always gets the same name."""
+        if self._undoing and self._undoing.own:
+            return self._undoing.own.step
         steps = self._played.executions[self._at].steps
         if self.kind == "error" and (refused := unhandled_duplicate(steps)):
             return refused.step

@@ -15,6 +15,7 @@ from stormcellar.harness.definitions.journey.derivation.newcomers import Sent
 from stormcellar.harness.definitions.journey.derivation.plays import Play
 from stormcellar.harness.definitions.journey.messages import Headers, RecordedRequest
 from stormcellar.harness.definitions.journey.stage import Contents
+from stormcellar.harness.races.common_rows import on_common_rows
 from stormcellar.harness.races.operations import Operation
 from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.messages import LOG_IN
@@ -33,6 +34,15 @@ def setups_of_other_paths(setups: Setups, pair: Pair) -> Iterator[tuple[Derived,
 
 
 def _of_two_requests(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tuple[Derived, PairSetup]]:
+    known = [usual]
+    for derived, setup in _of_two_tests(setups, pair, usual) if pair.kind == "other" else ():
+        known.append(setup)
+        yield derived, setup
+    for number, setup in enumerate(on_common_rows(setups, pair, known)):
+        yield _as_derived(setup, f"common row {number}", setup.derivation)
+
+
+def _of_two_tests(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tuple[Derived, PairSetup]]:
     if swapped := setups.on_rows_of_guest(usual):
         account = f"{swapped.guest.operation.route} was sent to the rows of the other one's test"
         yield _as_derived(swapped, "other rows", account)

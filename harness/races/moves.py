@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 from stormcellar.checkers.serial.model import has_written
 from stormcellar.harness.definitions.journey.derivation.mentions import Mention, normal
-from stormcellar.harness.definitions.journey.derivation.usage import Key, Row, Usage
+from stormcellar.harness.definitions.journey.derivation.usage import Key, Row, Usage, is_named_after
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
 
 GUESSES_MAX: Final = 2
@@ -42,6 +42,37 @@ def moved_to_each_row(guest: Usage, host: Usage) -> Iterator[tuple[str, Recorded
         rows = [row for row in host.changed(key.table) if key.column in row.values]
         for row in rows[:ROWS_MAX] if len(rows) > 1 else ():
             yield key.table, guest.text.rewritten(_mentions_to(guest, values | {key: row.values[key.column]}))
+
+
+def moved_to_row(guest: Usage, host: Usage, table: str, row: Row) -> RecordedRequest:
+    """The guest with this row of the host in the place of its own, if it names a row that it changes."""
+    values = next(_guesses(guest, host))
+    own = [key for key in values if key.table == table and key.column in row.values]
+    if first := next(filter(guest.changes_row, own), None):
+        values[first] = row.values[first.column]
+    return guest.text.rewritten(_mentions_to(guest, values))
+
+
+def owner_of(row: Row, table: str, guest: Usage) -> str:
+    """The id of the other user as whom the guest would change this row, if it changes one of its own user.
+    We take its user to be the first row that it finds by a primary key which its request does not have."""
+    unnamed = [key for key in guest.lookups if key not in guest.named.values()]
+    for user in unnamed:
+        if any([user.column] == found.primary for found in guest.found_by(user)):
+            columns = [column for own in guest.changed(table) for column in _references(own, table, user)]
+            return row.values.get(columns[0], "") if columns and not row.has(columns[0], user.value) else ""
+    return ""
+
+
+def _references(row: Row, table: str, user: Key) -> list[str]:
+    """The columns in which a row may have the id of this user, the likeliest first."""
+    columns = [column for column in row.values if column != "id" and column.endswith("id")]
+    having = [
+        column
+        for column in ([user.column] if table == user.table else columns)
+        if row.has(column, user.value)
+    ]
+    return sorted(having, key=lambda column: not is_named_after(column, user.table))
 
 
 def _mentions_to(guest: Usage, values: Mapping[Key, str]) -> dict[Mention, str]:

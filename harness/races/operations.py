@@ -144,6 +144,9 @@ class Operation:
     """Whether its function can commit by itself, but neither this call nor its test has done so."""
     flushes_earlier_changes: bool = False
     """Whether it is a request that has found changes in a session of its test, and has flushed them."""
+    shows_no_lock: bool = False
+    """Whether it is no helper, and the source shows no lock on the ways to its updates. We only look if the
+    suite has a helper."""
 
     @property
     def writes(self) -> frozenset[str]:

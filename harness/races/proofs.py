@@ -84,7 +84,8 @@ class Prover:
         return found
 
     def _blamed(self, answer: Judged, played: Played) -> list[Blamed]:
-        found = [Blamed(finding, played, answer.wrong_values) for finding in answer.findings]
+        whole = [Blamed(finding, played, answer.wrong_values) for finding in answer.findings]
+        found = [part for blamed in whole for part in blamed.parts()]
         return [blamed for blamed in found if blamed.kind != "lesser" or self._is_strict]
 
 

@@ -21,7 +21,7 @@ from stormcellar.harness.races.pairs import Pair
 from stormcellar.harness.races.replay.redis_hook import KEYS
 from stormcellar.harness.races.results import Assignment, Novelty, PairResult, Symptom
 from stormcellar.harness.races.setups import SoloRun
-from stormcellar.harness.races.write_backs import SITE_FRAMES, undone_columns
+from stormcellar.harness.races.undone import WriteSite, site_of, undone_columns
 from stormcellar.harness.search.aim.cycles import Hold, Risk, holds_of
 from stormcellar.harness.search.aim.observations import Seen
 
@@ -56,8 +56,8 @@ class Try(NamedTuple):
     - `views`: the tries at that place during which the same other view runs;
     - `kind`: the tries that would be equal if the rows did not matter.
 
-    If its pair `may_undo`, it is also in one group for each column that its write would leave `undone`,
-    together with the other tries that undo this column at the same site."""
+    It is also in one group for each column whose change its write would leave `undone`, together with the
+    other tries that undo this column at the same site."""
 
     position: int
     seen: Seen
@@ -92,13 +92,13 @@ class Try(NamedTuple):
         return self.risk == Risk.READ_BACK or (self.seen.changes and self.risk != Risk.UNLIKELY)
 
 
-def tries_of(pair: Pair, requests: list[SoloRun]) -> list[Try]:
+def tries_of(pair: Pair, requests: list[SoloRun], shares_rows: bool = True) -> list[Try]:
     """Plans all tries of a pair. Takes the one or two requests of the pair. A request without a likely hold,
     such as a single UPDATE, still overlaps itself, so that each view is really tried. A plain function gets
-    no crash, because its caller may have a transaction."""
+    no crash, because its caller may have a transaction. Two requests only share rows once they are set up."""
     if pair.kind != "itself":
         one, two = requests
-        return [*_holds(pair, 0, one, two), *_holds(pair, 1, two, one)]
+        return [*_holds(pair, 0, one, two, shares_rows), *_holds(pair, 1, two, one, shares_rows)]
     own = requests[0]
     tries = list(_holds(pair, 0, own, own))
     changes = [seen for seen in own.observation.own if seen.changes]
@@ -106,17 +106,6 @@ def tries_of(pair: Pair, requests: list[SoloRun]) -> list[Try]:
         last = _try_of(pair, 0, own, Hold(changes[-1], Risk.OTHER), own)
         tries = [last, *(each for each in tries if each.id != last.id)]
     return tries if own.operation.function else [*tries, *_crashes(own)]
-
-
-def with_undone(planned: Try, requests: list[SoloRun], is_set_up: bool) -> Try:
-    """Adds the columns that a hold of two requests would undo. They only share rows once they are set up."""
-    own, other, step = requests[planned.position], requests[1 - planned.position], planned.seen.step
-    columns = undone_columns(planned.seen.footprint.accesses, own.changes, other.changes, is_set_up)
-    if planned.risk > Risk.STALE_READ or not columns:
-        return planned
-    site = (step.origin, *step.callers)[:SITE_FRAMES]
-    undone = tuple(digest_of(site, column) for column in sorted(columns))
-    return planned._replace(risk=UNDOES, lines=digest_of("undoes", site), undone=undone)
 
 
 def derived_tries(pair: Pair, requests: list[SoloRun], derived: Derived) -> Iterator[Try]:
@@ -139,46 +128,52 @@ def promise_of(pair: Pair) -> Promise:
     return Promise.REFUSAL if pair.has_refusal else Promise.ORDINARY
 
 
-def _holds(pair: Pair, position: int, own: SoloRun, other: SoloRun) -> Iterator[Try]:
+def _holds(
+    pair: Pair, position: int, own: SoloRun, other: SoloRun, shares_rows: bool = True
+) -> Iterator[Try]:
     for hold in holds_of(own.observation, other.observation):
-        yield _try_of(pair, position, own, hold, other)
+        yield _try_of(pair, position, own, hold, other, shares_rows)
 
 
-def _try_of(pair: Pair, position: int, own: SoloRun, hold: Hold, other: SoloRun) -> Try:
+def _try_of(
+    pair: Pair, position: int, own: SoloRun, hold: Hold, other: SoloRun, shares_rows: bool = True
+) -> Try:
     """Describes a hold. Holds at one statement are of a kind if the same view meanwhile changes the same
     columns of the tables that the held request uses. A follower is of its own kind, because its test may have
-    reached a limit."""
+    reached a limit. A hold that would undo a change has its own place, so that no other race postpones it."""
     seen, route = hold.seen, own.operation.route
     used = own.operation.reads | own.operation.changes
     effects = sorted(effect for effect in other.effects if effect[0] in used)
-    undoes = hold.risk is Risk.STALE_READ and _undoes(seen, own, other)
+    site, undone = site_of(seen.step), list[tuple[str, str]]()
+    if hold.risk is Risk.STALE_READ and other is not own:
+        undone = sorted(undone_columns(seen.footprint.accesses, own.changes, other.changes, shares_rows))
     tables = sorted({access.name for access in seen.footprint.accesses})
-    place = digest_of(route, hold.lines, tables, effects, other is own, other.operation.route == route)
+    place = digest_of(
+        route, hold.lines, tables, effects, other is own, other.operation.route == route, *undone
+    )
     meeting = other.operation.route, effects, pair.digest if pair.kind == "follower" else pair.kind
     return Try(
         position,
         seen,
-        UNDOES if undoes else hold.risk,
+        UNDOES if undone else hold.risk,
         id=digest_of(own.operation.id, seen.name),
-        lines=digest_of(hold.lines, undoes),
+        lines=_lines_of_undoing(site) if undone else digest_of(hold.lines),
         place=place,
         views=digest_of(place, other.operation.route),
         kind=digest_of(route, seen.name, seen.step.origin, meeting),
         promise=promise_of(pair),
         follows_lock=_follows_lock(seen, own),
+        undone=tuple(digest_of(site, column) for column in undone),
     )
+
+
+def _lines_of_undoing(site: WriteSite) -> str:
+    return digest_of("undoes", site)
 
 
 def _follows_lock(seen: Seen, own: SoloRun) -> bool:
     earlier = takewhile(lambda step: step is not seen, own.observation.own)
     return any(access.use == "lock" for step in earlier for access in step.footprint.accesses)
-
-
-def _undoes(seen: Seen, own: SoloRun, other: SoloRun) -> bool:
-    """Whether the step writes the old value into a column that only the other request changes."""
-    theirs = other.effects - own.effects
-    accesses = seen.footprint.accesses
-    return any((access.name, column) in theirs for access in accesses for column in access.overwritten)
 
 
 def _crashes(own: SoloRun) -> Iterator[Try]:
@@ -230,6 +225,10 @@ class Ranking:
     def undoes_more(self, planned: Try) -> bool:
         """Whether it would undo the change of a column that no try at its site has undone."""
         return not all(self._tried[group] for group in planned.undone)
+
+    def has_undone_at(self, site: WriteSite) -> bool:
+        """Whether any try has let the update at this site undo a change."""
+        return bool(self._tried[_lines_of_undoing(site)])
 
     def is_new(self, planned: Try) -> bool:
         return planned.is_likely and not (self._tried[planned.kind] or self._tried[planned.views])

@@ -7,6 +7,7 @@ the two can meet in production.
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -32,7 +33,7 @@ from stormcellar.harness.races.patience import Patience, Slow
 from stormcellar.harness.races.replay.databases.base import (
     Mixing,
 )
-from stormcellar.harness.races.replay.messages import Capture, Site
+from stormcellar.harness.races.replay.messages import LOG_IN, Capture, Site
 from stormcellar.harness.races.replay.private_redis import Keys, is_expiring, is_of_redis
 from stormcellar.harness.races.replay.redis_hook import KEYS, REDIS
 from stormcellar.harness.races.replay.replays import PATIENCE_S, Execution, Overdue, Replay, Replays
@@ -219,7 +220,7 @@ class Setups:
         setup = (
             self._of_follower(first, second) if pair.kind == "follower" else self._of_two_tests(first, second)
         )
-        return _as_compared(setup) if setup else None
+        return as_compared(setup) if setup else None
 
     def may_have_further(self, pair: Pair, usual: PairSetup) -> bool:
         """Whether two requests may meet in other ways than in their `usual` setup."""
@@ -232,8 +233,8 @@ class Setups:
             return None
         first, second = (self.at_home(solo.operation).host for solo in (usual.guest, usual.host))
         for host, guest, request in self._visits(first, second):
-            if host is first and (setup := self._visit(host, guest, request)):
-                return _as_compared(setup)
+            if host is first and (setup := self.visit(host, guest, request)):
+                return as_compared(setup)
         return None
 
     def on_side_rows(self, pair: Pair, usual: PairSetup) -> Iterator[tuple[str, PairSetup]]:
@@ -245,8 +246,8 @@ class Setups:
                 continue
             theirs = login_of(host.execution.replay.request)
             for form in dict.fromkeys([request, with_login(request, theirs or login_of(request))]):
-                if setup := self._visit(host, guest, form):
-                    yield table, _as_compared(setup)
+                if setup := self.visit(host, guest, form):
+                    yield table, as_compared(setup)
                     break
 
     def _visits_to_side_rows(self, pair: Pair) -> Iterator[tuple[SoloRun, SoloRun, str, RecordedRequest]]:
@@ -313,7 +314,7 @@ class Setups:
 
     def _of_follower(self, first: SoloRun, second: SoloRun) -> PairSetup | None:
         """A follower that only changes Redis there may still be refused, and merely count its attempt."""
-        setup = self._visit(first, second, second.execution.replay.request)
+        setup = self.visit(first, second, second.execution.replay.request)
         if setup and (setup.guest.changes_rows or not first.changes_rows):
             return setup
         return self._before_refusal(first, second) or setup
@@ -321,7 +322,7 @@ class Setups:
     def _of_two_tests(self, first: SoloRun, second: SoloRun) -> PairSetup | None:
         incomplete = None
         for host, guest, request in self._visits(first, second):
-            if (setup := self._visit(host, guest, request)) and setup.is_complete:
+            if (setup := self.visit(host, guest, request)) and setup.is_complete:
                 return setup
             incomplete = incomplete or setup
         return incomplete
@@ -332,7 +333,7 @@ class Setups:
         of_directions = [
             [(host, guest, request) for request in moved_requests(self.usage(guest), self.usage(host))]
             for host, guest in ((first, second), (second, first))
-            if self._has_rows(host, guest)
+            if self.has_rows(host, guest)
         ]
         for equally_likely in zip_longest(*of_directions):
             visits = list(filter(None, equally_likely))
@@ -367,18 +368,47 @@ class Setups:
             )
         return self._usages[solo.operation.id]
 
-    def _visit(self, host: SoloRun, guest: SoloRun, request: RecordedRequest) -> PairSetup | None:
-        """Sends the guest to the rows of the host, and returns the setup if it works there. The guest only
-        brings its sessions, because mixing more could give rows that the application cannot."""
+    def visit(self, host: SoloRun, guest: SoloRun, request: RecordedRequest) -> PairSetup | None:
+        """Sends the guest to the rows of the host, and returns the setup if it works there."""
+        contents = self._rows_for_visit(host, guest)
+        return None if contents is None else self._send(host, guest, request, contents)
+
+    def visit_as(
+        self, user: str, host: SoloRun, guest: SoloRun, request: RecordedRequest
+    ) -> PairSetup | None:
+        """As `visit`, with a new session for the user of Django who has this id. A login changes the row of
+        its user, so the host is observed again."""
+        has_cookies = any(name.lower() == "cookie" for name, _ in login_of(request))
+        if not has_cookies or (contents := self._rows_for_visit(host, guest)) is None:
+            return None
+        log_in = request._replace(method=LOG_IN, target="0", body=json.dumps([user]).encode())
+        login = self.run_solo(guest.operation, _as_guest(host, guest, log_in), contents)
+        assert login.execution.ended is not None
+        if login.execution.status != 200:
+            return None
+        request = with_login(request, login.execution.ended.response.headers)
+        if (setup := self._send(host, guest, request, login.left)) is None:
+            return None
+        again = self.run_solo(host.operation, host.execution.replay, login.left)
+        is_as_before = again.works and again.execution.status == host.execution.status
+        return setup._replace(host=again) if is_as_before else None
+
+    def _rows_for_visit(self, host: SoloRun, guest: SoloRun) -> Contents | None:
+        """The guest only brings its sessions, because mixing more could give rows that the application
+        cannot."""
         ours, theirs = host.execution.replay.capture, guest.execution.replay.capture
         if self._sizes(host).keys() != self._sizes(guest).keys():
             return None
         if host.operation.id in self._only_in_redis and guest.operation.id not in self._only_in_redis:
             return None  # we do not know which rows went with the host's keys
-        contents = self._load(self._database.mixed(_rows_of(ours), _rows_of(theirs), {SESSIONS: "add"}), ours)
-        visitor = self.run_solo(guest.operation, Replay(theirs, request, is_guest=True, host=ours), contents)
+        return self._load(self._database.mixed(_rows_of(ours), _rows_of(theirs), {SESSIONS: "add"}), ours)
+
+    def _send(
+        self, host: SoloRun, guest: SoloRun, request: RecordedRequest, contents: Contents
+    ) -> PairSetup | None:
+        visitor = self.run_solo(guest.operation, _as_guest(host, guest, request), contents)
         if visitor.execution.status in USED_UP:
-            self.replays.retire(theirs.address)
+            self.replays.retire(guest.execution.replay.capture.address)
             visitor = self.run_solo(guest.operation, visitor.execution.replay, contents)
         if visitor.execution.status == 401:  # its token may have expired since its test
             again = self.run_solo(
@@ -425,7 +455,7 @@ class Setups:
         guest = self.run_solo(refused.operation, replay, contents)
         return PairSetup(contents, host, guest) if host.works and guest.works and guest.changes_rows else None
 
-    def _has_rows(self, host: SoloRun, guest: SoloRun) -> bool:
+    def has_rows(self, host: SoloRun, guest: SoloRun) -> bool:
         """Whether the host has any rows in the tables that the guest updates, which saves most useless
         visits."""
         sizes = self._sizes(host)
@@ -485,12 +515,16 @@ class Setups:
             self.patience.note(time.monotonic() - began_s)
 
 
+def _as_guest(host: SoloRun, guest: SoloRun, request: RecordedRequest) -> Replay:
+    return Replay(guest.execution.replay.capture, request, is_guest=True, host=host.execution.replay.capture)
+
+
 def _uncompared_tables(replay: Replay) -> frozenset[str]:
     """Those of Django's sessions and caches."""
     return replay.capture.cache_tables | {SESSIONS}
 
 
-def _as_compared(setup: PairSetup) -> PairSetup:
+def as_compared(setup: PairSetup) -> PairSetup:
     if not setup.changes_rows:
         return setup
     return setup._replace(host=setup.host.without_expiring_keys(), guest=setup.guest.without_expiring_keys())

@@ -4,26 +4,20 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterator
+from itertools import chain
 from typing import Final
 
 from stormcellar.harness.definitions.journey.derivation.deriver import Derived
 from stormcellar.harness.races.causes import Played
 from stormcellar.harness.races.code import is_own_file, unit_of
+from stormcellar.harness.races.common_rows import WriteBack, on_common_rows, unmet_write_backs
 from stormcellar.harness.races.derived import derived_setups, setups_of_other_paths
 from stormcellar.harness.races.first_pass import has_first_tries
 from stormcellar.harness.races.operations import ADMIN_LOG, Operation
 from stormcellar.harness.races.pairs import Pair, key_of
 from stormcellar.harness.races.patience import Slow
 from stormcellar.harness.races.proofs import NotJudged, Prover, TooLarge
-from stormcellar.harness.races.ranking import (
-    Promise,
-    Ranking,
-    Try,
-    derived_tries,
-    promise_of,
-    tries_of,
-    with_undone,
-)
+from stormcellar.harness.races.ranking import Promise, Ranking, Try, derived_tries, promise_of, tries_of
 from stormcellar.harness.races.replay.replays import Stuck
 from stormcellar.harness.races.results import (
     OF_EARLIER_FINDING,
@@ -38,7 +32,7 @@ from stormcellar.harness.races.results import (
     Underway,
 )
 from stormcellar.harness.races.schedules import ScheduleRunner
-from stormcellar.harness.races.setups import NotReplayable, PairSetup, Setups, SoloRun, Unsteady
+from stormcellar.harness.races.setups import NotReplayable, PairSetup, Setups, Unsteady
 from stormcellar.harness.search.aim.cycles import Risk
 from stormcellar.harness.search.aim.queue import Priority, TryQueue
 from stormcellar.harness.statements.datastores.errors import NotRestorable
@@ -120,6 +114,8 @@ class PairSearch:
         self._first_of_other_paths: set[str] = set()
         self._derives_from: PairSetup | None = None
         self._must_derive = False
+        self._unmet: set[WriteBack] = set()
+        """The updates that could only undo a change of the other request in another setup."""
         self._may_have_new = not pair.is_late and (self.result.has_new or not self.is_resuming)
         self._may_have_first = has_first_tries(pair, assignment.begun.get(pair.digest))
         self._works_at_home = True
@@ -166,7 +162,8 @@ class PairSearch:
         that the limit applies."""
         is_owed = self._owes_all or planned.id in self.result.again
         if not is_owed and self._gets_first_tries and self._is_first(planned):
-            return self._as_first(is_urgent=bool(self.result.tries) or self._ranking.is_telling(planned))
+            is_urgent = bool(self.result.tries) or self._ranking.is_telling(planned)
+            return self._as_first(is_urgent and not self._gives_way)
         novelty = self._ranking.novelty(planned, is_owed)
         if novelty > Novelty.NEW:
             risk = planned.risk if planned.is_likely else max(planned.risk, Risk.UNLIKELY)
@@ -181,10 +178,10 @@ class PairSearch:
         its own refusal, and an update of a whole row gets one for each column that it would undo."""
         if self._ranking.is_postponed(planned):
             return False
+        if self.pair.may_undo and self._ranking.undoes_more(planned):
+            return True
         if planned.derived:
             return planned.id in self._first_of_other_paths
-        if self._ranking.undoes_more(planned):
-            return True
         if self.pair.kind == "itself":
             made = len(self.result.done) - (DERIVATION in self.result.done)  # even if they were not judged
             return bool(planned.held_tables) and made < FIRST_TRIES_MAX
@@ -196,6 +193,13 @@ class PairSearch:
         never get there."""
         return not self.pair.is_late or (self._is_timed and self.pair.kind == "itself")
 
+    @property
+    def _gives_way(self) -> bool:
+        """With a time limit, a request that has raced with itself lets the other pairs have their first
+        tries, because its further holds mostly show that race again, and may each need a proof."""
+        symptoms = chain(self.result.found, *self.result.unproved.values())
+        return self._is_timed and self.pair.kind == "itself" and any(each.kind == "race" for each in symptoms)
+
     def _as_first(self, is_urgent: bool) -> Priority:
         """A request that has begun its first tries stays urgent, because the others cost little while its
         workers are warm."""
@@ -206,11 +210,23 @@ class PairSearch:
     def _priority_of_derivation(self) -> Priority:
         """It waits for the request's first try, because a race that needs no derivation is easier to
         understand without one. That of a late pair waits until all look-alikes have had theirs."""
+        if self._derives_first_tries:
+            return self._as_first(is_urgent=True)
         if self._may_have_new or self._owes_all:
             novelty = Novelty.FIRST if self._owes_all else Novelty.NEW
             turn = 0 if self.result.tries else sys.maxsize
             return novelty, self._recency, turn, Promise.LIMIT, Risk.STALE_READ
         return Novelty.REPETITION, self._recency, 0, True, False, Risk.UNLIKELY
+
+    @property
+    def _derives_first_tries(self) -> bool:
+        return self._must_derive and self._has_untried_write_back
+
+    @property
+    def _has_untried_write_back(self) -> bool:
+        """Whether the pair was chosen to undo a change, and another setup might let it be the first to do so
+        at some site."""
+        return self.pair.may_undo and not all(self._ranking.has_undone_at(each.site) for each in self._unmet)
 
     def _is_derivation_due(self) -> bool:
         if not self._must_derive:
@@ -263,7 +279,7 @@ class PairSearch:
         result.left = [planned.place for planned in tries]
         result.unheld = {table for planned in tries if not planned.derived for table in planned.held_tables}
         result.has_new = any(map(self._ranking.is_new, tries))
-        result.has_first = any(map(self._is_first, tries))
+        result.has_first = any(map(self._is_first, tries)) or self._derives_first_tries
         result.again &= {planned.id for planned in tries}
         if self._must_derive:
             result.left.append(DERIVATION)
@@ -296,27 +312,30 @@ class PairSearch:
         one, two = (self._setups.at_home(operation).host for operation in (pair.first, pair.second))
         self.result.shares_keys = one.shares_keys and two.shares_keys
         is_begun = self.result.done or self.result.again
+        self._unmet = unmet_write_backs(self._setups, pair, ())
         needs_rows = pair.kind == "follower" and (pair.may_undo or not two.commits)
+        needs_rows |= self._has_untried_write_back
         if not (one.commits or two.commits):
             self._tries = []
         elif pair.kind == "itself" or is_begun or needs_rows or self._setups.may_share_keys(one, two):
             self._set_up()
         else:
-            self._tries = self._plan([one, two], is_set_up=False)
+            self._tries = tries_of(pair, [one, two], shares_rows=False)
             self._works_at_home = one.commits and two.commits
 
     def _set_up(self, due: Try | None = None) -> None:
-        if (setup := self._setups.of(self.pair)) is None:
+        setup = self._setups.of(self.pair) or next(on_common_rows(self._setups, self.pair, ()), None)
+        if setup is None:
             self.result.is_apart, self._tries = True, []
             if due is not None:
                 self._ranking.note_turn(due)
             return
         self.result.is_apart = not setup.is_complete
-        planned = self._plan(self._add_runner("", setup).requests, is_set_up=True)
+        planned = tries_of(self.pair, self._add_runner("", setup).requests)
         self._tries = [each for each in planned if each.id not in self.result.done]
-        if (self.pair.kind == "itself" and setup.host.works) or self._setups.may_have_further(
-            self.pair, setup
-        ):
+        self._unmet = unmet_write_backs(self._setups, self.pair, [setup])
+        may_repeat = self.pair.kind == "itself" and setup.host.works
+        if may_repeat or self._unmet or self._setups.may_have_further(self.pair, setup):
             self._derives_from = setup
             self._must_derive = DERIVATION not in self.result.done
             if self.result.again - {each.id for each in planned}:
@@ -325,10 +344,6 @@ class PairSearch:
                 self._must_derive and self._is_timed and self.pair.kind == "itself" and not self.pair.is_late
             ):
                 self._derive_other_paths()
-
-    def _plan(self, requests: list[SoloRun], is_set_up: bool) -> list[Try]:
-        planned = tries_of(self.pair, requests)
-        return [with_undone(each, requests, is_set_up) for each in planned] if self.pair.may_undo else planned
 
     def _derive(self) -> None:
         assert self._derives_from is not None

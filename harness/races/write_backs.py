@@ -14,20 +14,18 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.serial.changes import Change
-from stormcellar.checkers.serial.model import has_written
 from stormcellar.harness.races.operations import RequestId, Suite
 from stormcellar.harness.races.pairs import Pair, Pairs, distinct_pairs
 from stormcellar.harness.races.replay.messages import Frame
-from stormcellar.harness.statements.accesses import Access, may_meet
+from stormcellar.harness.races.undone import SITE_FRAMES
 
-SITE_FRAMES: Final = 2
-"""The site of a write is its line and the line of its caller, because many models override `save()`."""
 CANDIDATES_MAX: Final = 4
 """The pairs for one site and one set of the partner's columns. One would not do, because only a replay shows
 which columns really change, and whether the two can work on the same row."""
+AHEAD_MAX: Final = 16
+"""This many pairs come before the requests, whose proofs could use up the time of a short command."""
 PAIRS_PER_REQUEST: Final = 4
-"""This many pairs take turns with one request that overlaps itself, so that both kinds get their time."""
+"""Then this many take turns with one request that overlaps itself, so that both kinds get their time."""
 
 
 class _Update(NamedTuple):
@@ -91,33 +89,10 @@ def _choose(pairs: Sequence[Pair], updates: Mapping[RequestId, set[_Update]]) ->
 
 
 def _in_turns(leading: Sequence[Pair], rest: Sequence[Pair]) -> Iterator[Pair]:
+    """One request still comes first, because a command cannot pass before it has searched a write."""
+    yield from (*rest[:1], *leading[:AHEAD_MAX])
+    leading, rest = leading[AHEAD_MAX:], rest[1:]
     for number, pair in enumerate(rest):
         yield from leading[number * PAIRS_PER_REQUEST : (number + 1) * PAIRS_PER_REQUEST]
         yield pair
     yield from leading[len(rest) * PAIRS_PER_REQUEST :]
-
-
-def undone_columns(
-    accesses: Iterable[Access], own: Sequence[Change], theirs: Sequence[Change], shares_rows: bool
-) -> set[tuple[str, str]]:
-    """The columns, each with its table, into which a statement would write the old value after the other
-    request has changed them. Takes the changes that each request makes by itself. Until the other one
-    `shares_rows` with it, any row of the table may turn out to be the same."""
-    found = set[tuple[str, str]]()
-    for access in accesses:
-        if not access.overwritten:
-            continue
-        kept = access.overwritten - _changed_columns(access, own)
-        changed = _changed_columns(access if shares_rows else access._replace(rows={}), theirs)
-        found.update((access.name, column) for column in kept & changed)
-    return found
-
-
-def _changed_columns(access: Access, changes: Sequence[Change]) -> set[str]:
-    """Those of the rows that the access may concern."""
-    columns = set[str]()
-    for change in changes:
-        row = {column: (value,) for column, value in change.before.items() if value is not None}
-        if change.kind == "changed" and may_meet(access, Access("update", change.table, row)):
-            columns.update(column for column in change.values if has_written(change, column))
-    return columns

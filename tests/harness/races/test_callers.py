@@ -1,9 +1,11 @@
 """Whether a plain function is reached without a lock, so that its races fail the run."""
 
+from dataclasses import replace
+
 import pytest
 
 from stormcellar.harness.races.callers import with_callers
-from stormcellar.harness.races.operations import Operation, Reach, RequestId, Suite
+from stormcellar.harness.races.operations import Operation, Reach, RequestId, SentWrite, Suite
 
 MODELS = """
 class Silo:
@@ -164,3 +166,14 @@ def test_admin_locks_by_saving(tmp_path, source, follows_save):
     operation = described(tmp_path, source)
     assert (operation.follows_admins_save, operation.has_atomic_caller) == (follows_save, follows_save)
     assert not operation.is_helper
+
+
+@pytest.mark.parametrize(("block", "shows_no_lock"), [("atomic()", True), ("FileLock(path)", False)])
+def test_source_shows_lock_of_partner(tmp_path, block, shows_no_lock):
+    helper = described(tmp_path, f"def view():\n    with {block}:\n        row.save()\n{GRIND}", True)
+    helper = replace(helper, function=(str(tmp_path / "unreadable.py"), 1, "take"))
+    view = Operation(RequestId("test", "call", "POST", 0), "POST /view", 200, "")
+    frames, updates = ((str(tmp_path / "mill.py"), 3, "view"),), (("rows", frozenset("ab")),)
+    write = SentWrite(frames, "", frozenset(), 1, view.route, view.id, updates=updates)
+    operations = with_callers(Suite(operations=[helper, view], writes=[write]), tmp_path)
+    assert [operation.shows_no_lock for operation in operations] == [False, shows_no_lock]

@@ -95,6 +95,19 @@ def test_each_undone_column_comes_first_once(monkeypatch):
     assert order_of(monkeypatch, planned) == ["a and b", "c", "save", "log", "a again", "stale"]
 
 
+@pytest.mark.parametrize(
+    ("is_timed", "order"), [(True, ["buy", "pay", "log"]), (False, ["buy", "log", "pay"])]
+)
+def test_raced_request_gives_way(monkeypatch, is_timed, order):
+    def note(ranking, made, route, symptoms, result):
+        if made.id == "buy":
+            result.found.append(SimpleNamespace(kind="race"))
+
+    monkeypatch.setattr(Ranking, "note", note)
+    planned = {pair("buy"): [hold("buy"), hold("log")], pair("pay"): [hold("pay")]}
+    assert order_of(monkeypatch, planned, is_timed) == order
+
+
 @pytest.mark.parametrize("is_judged", [True, False])
 def test_loop_does_not_delay_others(monkeypatch, is_judged):
     planned = {pair("import"): [hold(f"row {at}") for at in range(20)], pair("buy"): [hold("buy")]}

@@ -10,14 +10,16 @@ from stormcellar.harness.races.first_pass import first_pass
 from stormcellar.harness.races.operations import Sent, Sql, _writes_among
 from stormcellar.harness.races.options import RaceOptions
 from stormcellar.harness.races.pairs import COPIES_MAX, further_pairs, pairs_of, requests_of
+from stormcellar.harness.races.undone import holds_no_lock, undone_columns
 from stormcellar.harness.races.verdict import SuiteResult
 from stormcellar.harness.races.write_backs import (
+    AHEAD_MAX,
     CANDIDATES_MAX,
     PAIRS_PER_REQUEST,
-    undone_columns,
     with_write_backs_first,
 )
 from stormcellar.harness.statements.accesses import Access
+from tests.harness.one_run.report.explanation.test_build import play
 from tests.harness.races.test_planning import COMMAND, operation, suite_of
 from tests.support.seeds import seeds
 
@@ -61,7 +63,8 @@ def test_whole_rows_take_turns_with_requests():
     pairs = with_write_backs_first(pairs_of(suite), suite).chosen
     assert 15 <= sum(pair.may_undo for pair in pairs) <= 30 * CANDIDATES_MAX
     turn = [*["other"] * PAIRS_PER_REQUEST, "itself"]
-    assert [pair.kind for pair in pairs[: 2 * len(turn)]] == 2 * turn
+    kinds = ["itself", *["other"] * AHEAD_MAX, *turn, *turn]
+    assert [pair.kind for pair in pairs[: len(kinds)]] == kinds
 
 
 def test_distant_partner_joins_the_first_pass(tmp_path):
@@ -107,3 +110,17 @@ def change(row, column):
 def test_only_the_same_row_is_undone(own, theirs, shares_rows, undone):
     save = Access("update", "t", {"id": ("1",)}, frozenset(WHOLE), frozenset(WHOLE))
     assert undone_columns([save], own, [theirs], shares_rows) == undone
+
+
+@pytest.mark.parametrize(
+    ("earlier", "is_free"),
+    [
+        (["SELECT a FROM t => (1)", "UPDATE u SET a = 1 => 1 row"], True),
+        (["BEGIN", "SELECT a FROM t => (1)"], True),
+        (["BEGIN", "SELECT a FROM u FOR UPDATE => (1)"], False),
+        (["BEGIN", "UPDATE u SET a = 1 => 1 row"], False),
+    ],
+)
+def test_open_change_counts_as_lock(earlier, is_free):
+    steps = play("\n".join(f"A {line}" for line in [*earlier, "UPDATE t SET a = 1 => 1 row"]))
+    assert holds_no_lock(steps, steps[-1]) == is_free
