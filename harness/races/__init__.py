@@ -47,5 +47,6 @@ proofs      asks the judge about each
 sent_twice  reports the server error of a repeated request, which the judge excuses
 schedules   plays each try and each serial order
 causes      names the statement that is to blame, and its `functions`
+caveats     says why a finding may not hold in production
 replay/     the copies of the tests' processes, the private database, and the sandbox itself
 """

@@ -32,7 +32,7 @@ _SORT_KEY: Final = re.compile(
 
 
 class OtherExplanations:
-    """What else than a race may explain the wrong values in one response. Its request has this `body`. It has
+    """The other possible reasons for the wrong values in one response. Its request has this `body`. It has
     sent the `steps` in the try, which has made the `changes`, and those in `alone` without an overlap.
     `of_tests` has the line of the tests behind each of the latter, if there is one."""
 

@@ -24,7 +24,7 @@ keep_attributes(__name__)
 Kind = Literal["race", "error", "crash", "lesser", "helper", "twice", "unsure"]
 """A `helper` is a race of a function that may rely on its callers for a lock or for a new row. `twice` is the
 server error of a request that is sent twice, even without an overlap. A wrong response is `unsure` if
-something else than a race may explain it."""
+something other than a race may explain it."""
 Fate = Literal["covered", "needless", "apart", "begun", "postponed", "blocked", "waiting"]
 """What has become of a pair. A try is `needless` if the statements cannot form a cycle of conflicts. A pair
 is `waiting` until the search reaches it, and then `begun` until it has had all of its tries."""

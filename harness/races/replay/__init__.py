@@ -7,6 +7,7 @@ In the process of the tests:
 calls, clients, views   a request of a test client, the hooks that catch it, and the application's routes
 direct_call, arguments, instances   a call that a test makes into the project, and what it is given
 effect_hooks            notes the mocks that a replay calls, and the tasks that it queues
+posts                   notes the POSTs that a mock accepts
 orm_hooks               sees the changes and the locks that have no statement of their own
 hook                    sees and holds each statement of Django or SQLAlchemy
 for_django, for_sqlalchemy   what leads each ORM to the private server, and out of the test's transaction
