@@ -203,6 +203,8 @@ class Blamed:
     def _may_rely_on_caller(self) -> bool:
         """No lock of a helper's caller keeps a request without any lock from undoing the helper's change."""
         played, write = self._played, self._act()
+        if any(solo.may_be_dry_run for solo in played.requests):
+            return True
         if not (played.has_helper and write and played.requests[self._at].operation.shows_no_lock):
             return played.has_helper
         own, other = played.requests[self._at], played.requests[1 - self._at]
