@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
+from typing import Final
 
 from stormcellar.checkers.history import NEMESIS
 from stormcellar.checkers.serial.findings import SerialAnomaly
@@ -19,6 +20,10 @@ from stormcellar.harness.definitions.journey.workload import (
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.report.explanation.causes import race_cause
 from stormcellar.harness.one_run.tries import Tried
+from stormcellar.harness.search.aim.observations import CLIENTS
+from stormcellar.harness.statements.step import Step
+
+INSTANT_NS: Final = 1_000_000
 
 
 def is_minimal(case: Case) -> bool:
@@ -35,13 +40,32 @@ def causes(failed: Tried, is_strict: bool) -> list[Cause]:
 
 
 def rank(failed: Tried) -> tuple[int, ...]:
-    """Among findings of equal harm, one that spoils more tables comes first. Next is one of two routes,
-    which shows more than a double click does, and then a shorter try, and a shorter stall."""
+    """Among findings of equal harm, one that may not repeat comes last, and one that spoils more tables
+    comes first. Next is one of two routes, which shows more than a double click does, and then a shorter try,
+    and a shorter stall."""
     if (found := _finding_of(failed)) is None:
-        return 0, 0, 0, 0, 0
+        return 0, 0, 0, 0, 0, 0
     operations = failed.case.operations
     stall_ms = sum(round(1000 * op.value[STALL]["lease_s"]) for op in operations if op.f == STALL)
-    return found.harm, -len(found.tables), -len(routes_in(failed.history)), len(operations), stall_ms
+    routes = routes_in(failed.history)
+    return found.harm, inherits_lockstep(failed), -len(found.tables), -len(routes), len(operations), stall_ms
+
+
+def inherits_lockstep(failed: Tried) -> bool:
+    """Whether two workers poll in the same instant, although the try itself has restarted none. They do that
+    if an earlier try has restarted them together. They may then race whatever the script holds, but no longer
+    after a fresh start."""
+    if _has_faults(failed.case) or not failed.before:
+        return False
+    latest: dict[tuple[str, str], Step] = {}
+    for step in failed.recording.steps:
+        if step.operation is not None or step.sender == CLIENTS:
+            continue
+        other = latest.get((step.receiver, step.shape), step)
+        if other.sender != step.sender and abs(step.sent_ns - other.sent_ns) < INSTANT_NS:
+            return True
+        latest[step.receiver, step.shape] = step
+    return False
 
 
 def origin(failed: Tried) -> Hashable:
@@ -52,7 +76,7 @@ def origin(failed: Tried) -> Hashable:
     turn = next((turn for turn in failed.case.turns if turn.step), None)
     if found is None or turn is None:
         return failed.trial.reason
-    has_faults = any(op.process == NEMESIS for op in failed.case.operations)
+    has_faults = _has_faults(failed.case)
     if not has_faults and (cause := race_cause(failed.recording.steps, found.tables, found.is_bookkeeping)):
         return cause
     held = None if found.family == "crash" and turn.operation is not None else turn.step
@@ -64,6 +88,10 @@ def family(failed: Tried) -> str:
     of the application may spoil one more or one less."""
     found = _finding_of(failed)
     return found.family if found else ""
+
+
+def _has_faults(case: Case) -> bool:
+    return any(op.process == NEMESIS for op in case.operations)
 
 
 def _finding_of(failed: Tried) -> SerialAnomaly | None:

@@ -223,7 +223,10 @@ class JourneyPlanner(Planner):
         if request.works or (request.writes and not request.is_read):
             crashes = self._faults.learn(seen)
             self._add_each(look, [crash._replace(rank=self._rank_of_crash(crash)) for crash in crashes])
-            self._add_each(look, [*holds.overtaking_jobs(seen), *holds.repeated_jobs(seen)])
+            repeats = list(holds.repeated_jobs(seen))
+            if len(self._workload.parts.workers) > 1:  # then a job that both take is among the likeliest bugs
+                repeats = [attempt._replace(rank=Rank.LIKELY) for attempt in repeats]
+            self._add_each(look, [*holds.overtaking_jobs(seen), *repeats])
             if self._routine is not None:
                 self._add_each(look, self._routine.holds(seen, self._compared))
         number = number_of(seen.op)

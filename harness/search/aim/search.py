@@ -359,6 +359,8 @@ class AimedTries(Phase[Tried | None]):
             notes.append(Uncovered(uncovered))
         if self._unrepeated:
             notes.append(Unrepeated(self._unrepeated))
+        for name in dict.fromkeys(self.unconfirmed):
+            notes.append(f"a try that showed {name!r} did not show it again from a fresh start")
         if columns := {
             name for note in self.remarks if isinstance(note, NotCompared) for name in note.columns
         }:

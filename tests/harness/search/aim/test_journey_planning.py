@@ -8,6 +8,7 @@ from stormcellar.harness.definitions.journey.survey import RequestSummary, Surve
 from stormcellar.harness.definitions.journey.workload import JourneyWorkload, Parts, number_of
 from stormcellar.harness.definitions.journey.writes import JourneyWrite
 from stormcellar.harness.one_run.draft import Draft
+from stormcellar.harness.search.aim import holds
 from stormcellar.harness.search.aim.attempts import PARTS, Attempt, Rank
 from stormcellar.harness.search.aim.journeys import JourneyPlanner
 from stormcellar.harness.search.aim.planner import Allowed
@@ -88,6 +89,14 @@ def test_working_route_needs_a_try():
 
 def test_idle_worker_is_named():
     assert any("mailer" in note for note in planned(request("POST /a", TAKE), workers=("mailer",)).notes())
+
+
+@pytest.mark.parametrize(("workers", "rank"), [(("one",), Rank.PAIR), (("one", "two"), Rank.LIKELY)])
+def test_shared_job_is_tried_early(workers, rank, monkeypatch):
+    repeated = Attempt("twins", Rank.PAIR, ("repeated",), Draft())
+    monkeypatch.setattr(holds, "repeated_jobs", lambda seen: [repeated])
+    planner = planned(request("POST /a", TAKE), workers=workers)
+    assert [each.rank for each in planner.attempts.values() if "repeated" in each.identity] == [rank]
 
 
 def test_order_within_a_rank():

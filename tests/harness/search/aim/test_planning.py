@@ -106,6 +106,14 @@ def test_lasting_doubt_is_not_covered(status):
     assert len(aimed.unjudged) == len(aimed.planner.attempts) > 0
 
 
+def test_unrepeated_finding_is_named(monkeypatch):
+    monkeypatch.setattr(ScenarioPlanner, "name_of", lambda self, cause: "race: stock")
+    aimed, _, _ = searched(
+        lambda case, is_fresh: trial("invalid" if is_hold(case) and not is_fresh else "valid"), repeats=False
+    )
+    assert sum("'race: stock'" in note for note in aimed.notes() if isinstance(note, str)) == 1
+
+
 def test_first_failure_hides_no_other():
     def judge(case, _):
         broken = [rule for rule in ("a", "b") if is_hold(case) and f"rules: {rule}" not in case.plan.accept]
