@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import islice
+from itertools import islice, product
 from typing import Final
 from urllib.parse import unquote
 
@@ -45,12 +45,31 @@ def moved_to_each_row(guest: Usage, host: Usage) -> Iterator[tuple[str, Recorded
 
 
 def moved_to_row(guest: Usage, host: Usage, table: str, row: Row) -> RecordedRequest:
-    """The guest with this row of the host in the place of its own, if it names a row that it changes."""
+    """The guest with this row of the host in the place of the one that it changes. It may name that row, or
+    a row that refers to it, as a profile refers to its user."""
     values = next(_guesses(guest, host))
-    own = [key for key in values if key.table == table and key.column in row.values]
-    if first := next(filter(guest.changes_row, own), None):
-        values[first] = row.values[first.column]
+    for key in sorted(values, key=lambda key: key.table != table):
+        targets = (
+            [row]
+            if key.table == table and guest.changes_row(key)
+            else _referring(key, table, row, guest, host)
+        )
+        if targets and key.column in targets[0].values:
+            values[key] = targets[0].values[key.column]
+            break
     return guest.text.rewritten(_mentions_to(guest, values))
+
+
+def _referring(key: Key, table: str, row: Row, guest: Usage, host: Usage) -> list[Row]:
+    """The host's rows that refer to this row, as the row of the guest's key refers to one that it changes."""
+    for named, own in product(guest.found_by(key), guest.changed(table)):
+        if len(own.primary) == 1 and (primary := own.primary[0]) in row.values:
+            for column in _references(named, key.table, Key.of(table, primary, own.values[primary])):
+                if is_named_after(column, table):
+                    return [
+                        its for its in host.rows(key.table) if its.has(column, normal(row.values[primary]))
+                    ]
+    return []
 
 
 def owner_of(row: Row, table: str, guest: Usage) -> str:
@@ -64,15 +83,11 @@ def owner_of(row: Row, table: str, guest: Usage) -> str:
     return ""
 
 
-def _references(row: Row, table: str, user: Key) -> list[str]:
-    """The columns in which a row may have the id of this user, the likeliest first."""
+def _references(row: Row, table: str, key: Key) -> list[str]:
+    """The columns in which a row of this table may have the key, the likeliest first."""
     columns = [column for column in row.values if column != "id" and column.endswith("id")]
-    having = [
-        column
-        for column in ([user.column] if table == user.table else columns)
-        if row.has(column, user.value)
-    ]
-    return sorted(having, key=lambda column: not is_named_after(column, user.table))
+    having = [each for each in ([key.column] if table == key.table else columns) if row.has(each, key.value)]
+    return sorted(having, key=lambda column: not is_named_after(column, key.table))
 
 
 def _mentions_to(guest: Usage, values: Mapping[Key, str]) -> dict[Mention, str]:

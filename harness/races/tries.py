@@ -162,7 +162,8 @@ class PairSearch:
         that the limit applies."""
         is_owed = self._owes_all or planned.id in self.result.again
         if not is_owed and self._gets_first_tries and self._is_first(planned):
-            is_urgent = bool(self.result.tries) or self._ranking.is_telling(planned)
+            is_warm = self.pair.kind == "itself" and self.result.tries > 0
+            is_urgent = is_warm or self._ranking.is_telling(planned)
             return self._as_first(is_urgent and not self._gives_way)
         novelty = self._ranking.novelty(planned, is_owed)
         if novelty > Novelty.NEW:

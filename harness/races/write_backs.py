@@ -40,7 +40,7 @@ def with_write_backs_first(pairs: Pairs, suite: Suite) -> Pairs:
     planned = {(pair.first.id, pair.second.id) for pair in pairs.chosen}
     usual = [pair for pair in pairs.chosen if pair.kind != "itself" and not pair.is_late]
     unplanned = (pair for pair in distinct_pairs(suite) if (pair.first.id, pair.second.id) not in planned)
-    leading = _choose([*usual, *unplanned], _updates(suite))
+    leading = _choose([*usual, *unplanned], _updates(suite), Counter(write.request for write in suite.writes))
     moved = {pair.digest for pair in leading}
     rest = [pair for pair in pairs.chosen if pair.digest not in moved]
     chosen = list(_in_turns([replace(pair, may_undo=True) for pair in leading], rest))
@@ -63,9 +63,11 @@ def _of_whole_rows(updates: Iterable[_Update]) -> set[_Update]:
     return {each for each in distinct if len(each.columns) > 1 and each.columns == known[each.table]}
 
 
-def _choose(pairs: Sequence[Pair], updates: Mapping[RequestId, set[_Update]]) -> list[Pair]:
-    """Each site of a whole row's update gets one partner before any gets a second, and meets each set of
-    columns before it meets any of them again in other views."""
+def _choose(
+    pairs: Sequence[Pair], updates: Mapping[RequestId, set[_Update]], writes: Counter[RequestId | None]
+) -> list[Pair]:
+    """Each site of a whole row's update meets each set of columns before it meets any of them again in other
+    views. The pairs with the fewest `writes` come first, because their proofs take the least time."""
     whole = _of_whole_rows(update for own in updates.values() for update in own)
 
     def meetings(own: RequestId, other: RequestId) -> Iterator[tuple[_Update, frozenset[str]]]:
@@ -73,7 +75,7 @@ def _choose(pairs: Sequence[Pair], updates: Mapping[RequestId, set[_Update]]) ->
             yield from ((update, its.columns) for its in updates.get(other, ()) if its.table == update.table)
 
     views = defaultdict[tuple[_Update, frozenset[str]], set[frozenset[str]]](set)
-    partners, ranks = Counter[tuple[_Update, int]](), dict[Pair, tuple[int, int]]()
+    partners, ranks = Counter[tuple[_Update, int]](), dict[Pair, tuple[int, int, int]]()
     for pair in pairs:
         one, two, routes = pair.first.id, pair.second.id, frozenset((pair.first.route, pair.second.route))
         turns = set[tuple[_Update, int]]()
@@ -83,7 +85,9 @@ def _choose(pairs: Sequence[Pair], updates: Mapping[RequestId, set[_Update]]) ->
                 turns.add((update, len(met)))
                 met.add(routes)
         if turns:
-            ranks[pair] = min((turn, partners[update, turn]) for update, turn in turns)
+            ranks[pair] = min(
+                (turn, writes[one] + writes[two], partners[update, turn]) for update, turn in turns
+            )
             partners.update(turns)
     return sorted(ranks, key=ranks.__getitem__)
 

@@ -12,7 +12,7 @@ from stormcellar.checkers.serial.changes import Change
 from stormcellar.harness.definitions.journey.derivation.mentions import RequestText
 from stormcellar.harness.definitions.journey.derivation.usage import Query, Usage
 from stormcellar.harness.definitions.journey.messages import RecordedRequest
-from stormcellar.harness.races.moves import moved_requests, moved_to_each_row
+from stormcellar.harness.races.moves import moved_requests, moved_to_each_row, moved_to_row, owner_of
 from stormcellar.harness.statements.sql.accesses import accesses
 from tests.support.seeds import seeds
 
@@ -172,3 +172,19 @@ def test_guest_visits_each_changed_row(changed: list[int], targets: list[int]) -
     host = usage(post("/orders/4/refund"), find("orders", 4), orders=orders)
     expected = [("orders", post(f"/orders/{id}/cancel")) for id in targets]
     assert list(moved_to_each_row(guest, host)) == expected
+
+
+def test_row_is_reached_through_its_child() -> None:
+    profiles = [{"id": 10, "user_id": 1}, {"id": 20, "user_id": 2}, {"id": 30, "user_id": 3}]
+    lookups = find("profiles", 10), find("users", 1)
+    guest = usage(post("/profiles/10/ban"), *lookups, profiles=profiles, users=[{"id": 1, "written": ""}])
+    host = usage(post("/log-in"), find("users", 3), profiles=profiles, users=[{"id": 3, "written": ""}])
+    assert moved_to_row(guest, host, "users", host.changed("users")[0]) == post("/profiles/30/ban")
+
+
+@pytest.mark.parametrize(("user", "owner"), [(2, "2"), (1, "")])
+def test_row_tells_whom_to_log_in(user: int, owner: str) -> None:
+    own, theirs = ([{"id": 10 * id, "user_id": id, "written": ""}] for id in (1, user))
+    guest = usage(post("/me"), find("users", 1), users=[{"id": 1}], profiles=own)
+    host = usage(post("/remind"), profiles=theirs)
+    assert owner_of(host.changed("profiles")[0], "profiles", guest) == owner
