@@ -75,7 +75,8 @@ ONE_BUG := persist-queue-get --list benchmarks/known_bugs/bugs.toml --fixed-runs
 nightly-library-bugs:
 	$(KNOWN_BUGS) table $(call by_size,$(ONE_BUG) --shrink-time 1,persist-queue-get redis-cancel httpcore-timeout,--new-seeds 1)
 
-TRIALS := $(addprefix benchmarks/known_bugs/,blind.toml second_trial/jobs.toml second_trial/requests.toml)
+TRIALS := $(addprefix benchmarks/known_bugs/,blind.toml second_trial/jobs.toml second_trial/requests.toml \
+    third_trial/jobs.toml)
 nightly-trial-bugs:
 ifeq ($(SIZE),full)
 	status=0; for list in $(TRIALS); do $(KNOWN_BUGS) trial --list $$list --new-seeds 1 || status=1; done; exit $$status
