@@ -61,7 +61,8 @@ class Output:
             if has_room:
                 lines += [f"{label} {number}: {head}", *rest]
             else:
-                lines.append(f"{label} {number}: {head}; result: {one_line(alike[0].difference)}")
+                caveat = f"; caveat: {one_line(alike[0].caveat)}" if alike[0].caveat else ""
+                lines.append(f"{label} {number}: {head}; result: {one_line(alike[0].difference)}{caveat}")
         lines += self._newly_accepted()
         if lines:
             lines.append("")

@@ -202,6 +202,16 @@ def result_with(root: Path, *names: str, accepts: bool = False) -> SuiteResult:
     return result
 
 
+def test_abridged_finding_keeps_its_caveat(tmp_path: Path) -> None:
+    result = result_with(tmp_path)
+    [searched] = result.results.values()
+    details = Harm.LOST_CHANGE, (), "", Explanation("")
+    searched.found += [
+        Finding("race", (str(at),), f"cause {at}", "buy", *details, caveat="a mock") for at in range(15)
+    ]
+    assert "\n".join(Output(result, "pytest").lines()).count("caveat: a mock") == 15
+
+
 def test_accepted_column_hides_no_other(tmp_path: Path) -> None:
     result = result_with(tmp_path, "views", "credit")
     result.accepted = {"views"}
