@@ -29,6 +29,7 @@ _MANIFESTS: Final = (f".dist-info{os.sep}RECORD", f"{os.sep}package.json")
 _REPORT: Final = re.compile(rb"(<\?xml[^>]*>)?\s*<(testsuites?|coverage)\b")
 _OF_ONE_INSTALLATION: Final = re.compile(rb"^.*\.dist-info/uv_cache\.json,.*$", re.MULTILINE)
 """The line of a manifest for the file in which uv notes the times of the package's sources."""
+_IN_RUN_DIRECTORY: Final = re.compile(r"/\d{8}T\d{6}\.\d{3}Z[^/]*/")
 _OF_ONE_JOB: Final = re.compile(
     r"(PYTEST|GITHUB|RUNNER|ACTIONS|CI|GITLAB|CIRCLE|BUILDKITE|BUILD|SSH|XDG|TERM|VSCODE|SYSTEMD)_\w+"
     r"|_|OLDPWD|SHLVL|HOSTNAME|COLUMNS|LINES|TMUX\w*|WINDOWID|INVOCATION_ID|JOURNAL_STREAM"
@@ -151,11 +152,13 @@ def _libraries(programs: Iterable[Path], import_path: Iterable[str]) -> set[Path
 
 def _of_library(root: Path, skipped: Collection[str]) -> Iterator[str]:
     """The manifests of the installed packages stand for their code, unless that was edited later. A folder
-    that is no installation has no such manifests, so all of its code counts."""
+    that is no installation has no such manifests, so all of its code counts, apart from the files that
+    another search leaves in its run directories there."""
     is_installation = root.name in ("site-packages", "dist-packages", "node_modules")
     files = (os.path.join(folder, name) for folder, _, names in _walk(root, skipped) for name in names)
     if not is_installation:
-        yield from (file for file in files if file.endswith(CODE))
+        code = (file for file in files if file.endswith(CODE))
+        yield from (file for file in code if not _IN_RUN_DIRECTORY.search(file, len(str(root))))
         return
     times_ns = {}
     for file in files:

@@ -109,3 +109,16 @@ def test_edit_during_a_command(file):
 
 def test_unknown_version_is_not_trusted():
     assert taken().changed_files(taken("app.py"))
+
+
+@pytest.mark.parametrize(
+    ("file", "matters"),
+    [("runs/pytest/test-a/20261230T045640.317Z/nodes/data/db/first.sql", False), ("runs/queries.sql", True)],
+)
+def test_other_run_on_import_path(monkeypatch, file, matters):
+    """Another search may keep its runs in a folder from which we import."""
+    monkeypatch.setattr(sys, "path", ["checkout"])
+    write("checkout/support.py", "old")
+    before = take_fingerprint((), {}, [], [], sys.maxsize)
+    write(f"checkout/{file}", "new")
+    assert (take_fingerprint((), {}, [], [], sys.maxsize).digest != before.digest) == matters
