@@ -19,6 +19,8 @@ from typing import Final
 
 from msgspec import Struct
 
+from stormcellar.harness.core.records.run_dir import is_in_run_dir
+
 FILES_MAX: Final = 300_000
 READ_BYTES_MAX: Final = 4_000_000
 LARGE_READ_BYTES_MAX: Final = 200_000_000
@@ -29,7 +31,6 @@ _MANIFESTS: Final = (f".dist-info{os.sep}RECORD", f"{os.sep}package.json")
 _REPORT: Final = re.compile(rb"(<\?xml[^>]*>)?\s*<(testsuites?|coverage)\b")
 _OF_ONE_INSTALLATION: Final = re.compile(rb"^.*\.dist-info/uv_cache\.json,.*$", re.MULTILINE)
 """The line of a manifest for the file in which uv notes the times of the package's sources."""
-_IN_RUN_DIRECTORY: Final = re.compile(r"/\d{8}T\d{6}\.\d{3}Z[^/]*/")
 _OF_ONE_JOB: Final = re.compile(
     r"(PYTEST|GITHUB|RUNNER|ACTIONS|CI|GITLAB|CIRCLE|BUILDKITE|BUILD|SSH|XDG|TERM|VSCODE|SYSTEMD)_\w+"
     r"|_|OLDPWD|SHLVL|HOSTNAME|COLUMNS|LINES|TMUX\w*|WINDOWID|INVOCATION_ID|JOURNAL_STREAM"
@@ -158,7 +159,7 @@ def _of_library(root: Path, skipped: Collection[str]) -> Iterator[str]:
     files = (os.path.join(folder, name) for folder, _, names in _walk(root, skipped) for name in names)
     if not is_installation:
         code = (file for file in files if file.endswith(CODE))
-        yield from (file for file in code if not _IN_RUN_DIRECTORY.search(file, len(str(root))))
+        yield from (file for file in code if not is_in_run_dir(file.removeprefix(str(root))))
         return
     times_ns = {}
     for file in files:

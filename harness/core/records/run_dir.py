@@ -24,6 +24,7 @@ Files that are not appended to are replaced atomically.
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -143,6 +144,11 @@ def read_lines(path: Path, kind: type[T]) -> list[T]:
             with suppress(msgspec.DecodeError):
                 found.append(decode(line))
     return found
+
+
+def is_in_run_dir(path: str) -> bool:
+    """Whether one of its folders has a name that `create_run_dir` gives, such as `20261230T045640.317Z`."""
+    return re.search(r"/\d{8}T\d{6}\.\d{3}Z(-\d+)?/", path) is not None
 
 
 def create_run_dir(root: Path, workload: str, now: datetime) -> RunDir:
