@@ -5,8 +5,13 @@ from __future__ import annotations
 import os
 import random
 import sys
-from types import FrameType
+from types import FrameType, ModuleType
 from weakref import ref
+
+from stormcellar.harness.statements.drivers.imports import after_import
+
+TEMPORARY_NAMES_MAX = 238_328
+"""`TMP_MAX` of the GNU C library."""
 
 source = random.Random(0)
 _real_seed = random.Random.seed
@@ -27,6 +32,15 @@ def install() -> None:
 
     uuid._generate_time_safe = uuid._UuidCreate = None  # type: ignore[attr-defined]  # they are in C
     uuid._node = 0x02FC00000001  # type: ignore[attr-defined]
+    after_import("tempfile", _skip_taken_names)
+
+
+def _skip_taken_names(tempfile: ModuleType) -> None:
+    """Lets `tempfile` try as many names as it did in older versions of Python.
+
+    A recent Python gives up after 20 names, because real random names hardly ever collide. But all runs of a
+    seed get the same names, and a process that is killed leaves its files in the real temporary directory."""
+    tempfile.TMP_MAX = TEMPORARY_NAMES_MAX  # type: ignore[attr-defined]
 
 
 def reseed(seed: int) -> None:

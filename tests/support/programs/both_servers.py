@@ -3,6 +3,7 @@
 import multiprocessing
 import subprocess
 import sys
+import tempfile
 
 import psycopg
 import redis
@@ -13,6 +14,8 @@ from stormcellar import Postgres, Redis, Scenario, Service, operation, run
 class Everything(Scenario):
     def __init__(self, db_url, cache_url):
         self.db_url, self.cache = db_url, redis.Redis.from_url(cache_url)
+        for _ in range(25):  # the second run finds more names taken than this Python would try
+            tempfile.mkdtemp()
         self.manager = multiprocessing.Manager()
         self.shared = self.manager.dict(system=subprocess.check_output(["uname"]))
 

@@ -4,6 +4,7 @@ import os
 import socket
 import sqlite3
 import sys
+import tempfile
 from contextlib import closing
 from pathlib import Path
 
@@ -17,6 +18,7 @@ pytestmark = [pytest.mark.real, pytest.mark.needs("linux", "cc")]
 SHORT = {"cluster": "sim", "seed": 1, "time_limit": 0.2, "rate": 20, "faults": []}
 POWER = SHORT | {"time_limit": 3, "faults": ["power:all"], "fault_interval": 1}
 MIGRATE = [sys.executable, "-c", "import sqlite3; sqlite3.connect('app.db').execute('CREATE TABLE ids (id)')"]
+LITTER = 25
 IN_C = """
 import ctypes, os, struct, sys
 libc = ctypes.CDLL(None)
@@ -100,6 +102,36 @@ def test_temporary_database_is_named(project, tmp_path):
     result = run(service, **POWER, concurrency=1)
     assert any("no power failure reaches app.db" in note for note in result.notes), result.text
     assert rows(tmp_path / "app.db") > 0
+
+
+class Littering(Scenario):
+    """Leaves more temporary files than the 20 names that a recent Python tries for one."""
+
+    def __init__(self):
+        for _ in range(LITTER):
+            tempfile.mkdtemp()
+
+    @operation(reads=True)
+    def idle(self):
+        pass
+
+
+def test_seed_meets_its_leftovers(project, tmp_path):
+    temporary = tmp_path / "temporary"
+    temporary.mkdir()
+    for runs in (1, 2):
+        result = run(Service(Littering, cwd=project, env={"TMPDIR": temporary}), **SHORT)
+        assert result.valid, result.text
+        assert len(list(temporary.iterdir())) == runs * LITTER
+
+
+def test_temporary_files_below_data(project):
+    results = [run(Service(Littering, cwd=project, env={"TMPDIR": "{data}"}), **SHORT) for _ in range(2)]
+    first, second = [
+        {path.name for path in result.path.glob("nodes/data/n1/data/tmp*")} for result in results
+    ]
+    assert len(first) == LITTER
+    assert first == second
 
 
 def clients_doing(code, project, monkeypatch, prepare=MIGRATE):
