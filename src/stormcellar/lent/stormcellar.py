@@ -11,29 +11,35 @@ from importlib import import_module
 from importlib.util import module_from_spec, spec_from_file_location
 from typing import Any
 
-OLDEST_PYTHON = (3, 11)
-OLDEST_LIBRARIES = {"pytest": (7, 0), "pluggy": (1, 2)}
+OLDEST = {"Python": (3, 11), "pytest": (7, 0), "pluggy": (1, 2)}
 NOT_STARTED = 3
 COVERAGE = "coverage.inorout"
 
 
 def _refuse_old_versions() -> None:
-    if sys.version_info[:2] < OLDEST_PYTHON:
-        _refuse("Python", OLDEST_PYTHON, sys.version.split()[0])
-    for name, oldest in OLDEST_LIBRARIES.items():
-        version = getattr(sys.modules.get(name), "__version__", "")
-        numbers = tuple(int(part) for part in version.split(".")[:2] if part.isdigit())
-        if numbers and numbers < oldest:
-            _refuse(name, oldest, version)
+    """Names all that are too old, so that one upgrade is enough."""
+    versions = {name: getattr(sys.modules.get(name), "__version__", "") for name in OLDEST}
+    versions["Python"] = sys.version.split()[0]
+    lines = [
+        f"  It has {name} {versions[name]}, but the search needs {oldest[0]}.{oldest[1]} or later."
+        for name, oldest in OLDEST.items()
+        if _is_older(versions[name], oldest)
+    ]
+    if lines:
+        print(
+            f"harness: no test has run, because the environment of {sys.executable} is too old.",
+            *lines,
+            "Upgrade it, or install your project into a second, newer environment for the search.",
+            sep="\n",
+            file=sys.stderr,
+        )
+        sys.exit(NOT_STARTED)
 
 
-def _refuse(name: str, oldest: "tuple[int, int]", version: str) -> None:
-    print(
-        f"harness: the search for races needs {name} {oldest[0]}.{oldest[1]} or later, but your tests run "
-        f"with {name} {version} ({sys.executable}). No test has run.",
-        file=sys.stderr,
-    )
-    sys.exit(NOT_STARTED)
+def _is_older(version: str, oldest: "tuple[int, int]") -> bool:
+    """A library that the test command has not loaded has no version."""
+    numbers = tuple(int(part) for part in version.split(".")[:2] if part.isdigit())
+    return bool(numbers) and numbers < oldest
 
 
 def _become_package() -> None:

@@ -67,6 +67,13 @@ class Paying(TestCase):
         with mock.patch("box.views.price", return_value=900):
             client.post("/pay")
 """
+OLD_VERSIONS = """
+import sys, types
+sys.version = "3.10.2 (main)"
+sys.modules["pytest"] = types.SimpleNamespace(__version__="6.2.5")
+sys.modules["pluggy"] = types.SimpleNamespace(__version__="1.0.0")
+import stormcellar.django_runner
+"""
 
 
 @pytest.mark.parametrize(
@@ -146,6 +153,12 @@ def test_coverage_omits_our_files(packages: Path) -> None:
 
 
 @pytest.mark.real
-def test_old_python_is_refused(packages: Path) -> None:
-    Path("manage.py").write_text("import sys\nsys.version_info = (3, 10)\nimport stormcellar.django_runner")
-    assert "needs Python 3.11 or later" in run("harness races python manage.py test", 3)
+def test_old_versions_are_named_together(packages: Path) -> None:
+    Path("manage.py").write_text(OLD_VERSIONS)
+    output = run("harness races python manage.py test", 3)
+    assert re.findall(r"(\w+) ([\d.]+), but the search needs ([\d.]+) or later", output) == [
+        ("Python", "3.10.2", "3.11"),
+        ("pytest", "6.2.5", "7.0"),
+        ("pluggy", "1.0.0", "1.2"),
+    ]
+    assert "Upgrade" in output
