@@ -281,6 +281,7 @@ def test_missing_postgres_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     own = choose("", {"sqlite"}, is_async=False)
     assert own.kind == "sqlite"
     assert "apt install postgresql" in own.notes[0]
+    assert "an IMMEDIATE transaction only works on SQLite" in own.notes[-1]
 
 
 def test_missing_driver_has_remedy(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -68,5 +68,7 @@ def fallback(reason: str) -> Choice:
         "SQLite lets only one transaction write at a time, so it hides some races that a server would have, "
         "and code that locks rows with FOR UPDATE counts as protected. If production uses SQLite, which has "
         "no such locks, say so with --races-db sqlite.",
+        "A fix with an IMMEDIATE transaction only works on SQLite. If production uses a server, lock a row "
+        "that both sides share with FOR UPDATE instead.",
     )
     return Choice("sqlite", "a private SQLite, because PostgreSQL cannot be used", "fallback", notes)
