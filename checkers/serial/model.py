@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache, cached_property
@@ -14,7 +15,7 @@ from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Experiment, Outcome
 from stormcellar.checkers.serial.renaming import OWN_VALUE, SLOTS_MAX, Pairer, Renaming, Slot
 from stormcellar.checkers.serial.shortlist import MANY
-from stormcellar.checkers.serial.times import TIME, Period
+from stormcellar.checkers.serial.times import NUMBER, TIME, Period, seconds_of
 from stormcellar.checkers.serial.values import Match, Matcher, Mismatch
 from stormcellar.old_names import keep_attributes
 
@@ -309,6 +310,21 @@ def _always_differ(one: Sequence[str | None], other: Sequence[str | None]) -> bo
 
 def has_written(change: Change, column: str) -> bool:
     return change.kind == "new" or change.values.get(column) != change.before.get(column)
+
+
+def only_changes_times(change: Change, now_s: float) -> bool:
+    """Whether nothing but times have changed in an old row."""
+
+    def without_times(text: str | None) -> str:
+        def kept(number: re.Match[str]) -> str:
+            return number[0] if seconds_of(number[0], now_s) is None else ""
+
+        return NUMBER.sub(kept, TIME.sub("", str(text)))
+
+    written = [column for column in change.values if has_written(change, column)]
+    return change.kind == "changed" and all(
+        without_times(change.values[name]) == without_times(change.before.get(name)) for name in written
+    )
 
 
 def _written(change: Change) -> dict[str, pieces.Value]:

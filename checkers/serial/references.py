@@ -6,7 +6,6 @@ because each of them may show that a value is generated.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import combinations, filterfalse
@@ -17,7 +16,14 @@ from msgspec.structs import replace
 from stormcellar.checkers.serial import times
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.facts import Experiment, Facts, Known, Outcome, Reply, Span
-from stormcellar.checkers.serial.model import Model, Sample, has_written, matcher_of, models_of, sizes_of
+from stormcellar.checkers.serial.model import (
+    Model,
+    Sample,
+    matcher_of,
+    models_of,
+    only_changes_times,
+    sizes_of,
+)
 from stormcellar.checkers.serial.statuses import status_words
 from stormcellar.checkers.serial.values import Mismatch
 
@@ -235,18 +241,7 @@ class References:
         return not ((change.table, change.key) in self._heartbeats and self._is_heartbeat(change))
 
     def _is_heartbeat(self, change: Change) -> bool:
-        """Whether nothing but times have changed in an old row."""
-
-        def without_times(text: str | None) -> str:
-            def kept(number: re.Match[str]) -> str:
-                return number[0] if times.seconds_of(number[0], self._facts.got.began_s) is None else ""
-
-            return times.NUMBER.sub(kept, times.TIME.sub("", str(text)))
-
-        written = [column for column in change.values if has_written(change, column)]
-        return change.kind == "changed" and all(
-            without_times(change.values[name]) == without_times(change.before.get(name)) for name in written
-        )
+        return only_changes_times(change, self._facts.got.began_s)
 
 
 def _with_durations(model: Model, delayed: Sample) -> Model:

@@ -170,6 +170,10 @@ class Workload(ABC):
         """Whether `op` is a read that can show the loss of any key, as an audit of a whole database does."""
         return op.key is None and self.is_read_only(op)
 
+    def simulated_timeout_s(self, op: Op, usual_s: float) -> float:
+        """The timeout of `op` in the simulator, where a long wait costs little."""
+        return usual_s
+
     def completed(self, op: Op) -> Op:
         """Called with each completion in the process of the clients. Returns the event to record."""
         return op

@@ -65,14 +65,15 @@ def simulate(
         try:
             if thread == NEMESIS:
                 return thread, await nemesis(op)
+            timeout_s = workload.simulated_timeout_s(op, op_timeout_s)
             if own_clients is not None:
-                return thread, await own_clients(int(thread), op, op_timeout_s)
+                return thread, await own_clients(int(thread), op, timeout_s)
             connection = connections.get(thread)
             if connection is None:
                 connection = connections[thread] = _Connection(
                     cluster, cluster.nodes[int(thread) % len(cluster.nodes)]
                 )
-            completion = await perform(workload, connection, op, op_timeout_s)
+            completion = await perform(workload, connection, op, timeout_s)
             if completion.type == "info":
                 await connection.close()
         except Exception as error:

@@ -28,6 +28,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.op_errors import is_op_timeout
 from stormcellar.checkers.serial.changes import FILES, is_of_files
 from stormcellar.checkers.serial.facts import Facts, Stall
 from stormcellar.checkers.serial.findings import Judged, Undecided
@@ -70,6 +71,13 @@ HORIZON_S: Final = {(True, True): 60.0, (True, False): 5.0, (False, True): 5.0, 
 """The longest time for which a job is awaited, by whether the service has workers and whether it is
 simulated."""
 SURVEY_S: Final = 36_000.0
+PROOF_HORIZONS: Final = 1_000
+"""In the simulator, a comparison may take this many horizons. A play with two jobs takes about eight pauses,
+each of which may be as long as the horizon, and a proof can need dozens of plays."""
+TOO_LONG: Final = (
+    "this took too long, and was given up; every serial order waits for the jobs, so if the service has "
+    "workers, let them poll more often in this test"
+)
 
 
 class HasState(Protocol):
@@ -291,7 +299,15 @@ class JourneyWorkload(Workload):
             raise LookupError(f"the journey no longer has a request {number_of(op)}")
         return number_of(op) - 1
 
+    def simulated_timeout_s(self, op: Op, usual_s: float) -> float:
+        if op.f == "compare":
+            return max(usual_s, PROOF_HORIZONS * self.horizon_s(is_simulated=True))
+        return usual_s
+
     def completed(self, op: Op) -> Op:
+        """The usual advice after a timeout is an option that a journey refuses."""
+        if op.f == "compare" and is_op_timeout(op.error):
+            return msgspec.structs.replace(op, error=TOO_LONG)
         return self._rules.completed(op) if self._rules and op.key is None else op
 
     def steps_end_ns(self, history: Sequence[Op]) -> int | None:

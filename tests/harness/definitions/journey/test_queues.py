@@ -105,6 +105,14 @@ def test_heartbeat_hides_no_job():
     assert result.cause.kinds == ("race: extra row in refunds",), result.text
 
 
+@pytest.mark.repeat
+def test_proof_may_take_hours():
+    walk = journey(settle=130)(order_and_cancel.function)
+    result = search("table", "unlocked", walk, poll_s=60, skip_aims=["steps", "twins"], shrink=False)
+    assert result.status == "invalid", result.text
+    assert result.cause.kinds == ("race: extra row in refunds",), result.text
+
+
 @pytest.mark.parametrize("bug", ["lost", "none"])
 def test_slow_job_survives_a_crash(bug):
     skipped = {"skip_aims": ["twins", "holds"]}
