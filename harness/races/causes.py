@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from msgspec.structs import asdict
 from msgspec.structs import replace as replace_fields
@@ -36,56 +35,27 @@ from stormcellar.harness.one_run.report.explanation.patterns import HALF_DONE, p
 from stormcellar.harness.one_run.report.explanation.rows import contradiction
 from stormcellar.harness.one_run.report.explanation.scene import RequestAttempt, Scene, Touch
 from stormcellar.harness.one_run.report.explanation.value import Explanation
-from stormcellar.harness.races.caveats import OtherExplanations, about_posts
+from stormcellar.harness.races.caveats import about_posts
 from stormcellar.harness.races.functions import deciding_function, short_stack, writing_functions
-from stormcellar.harness.races.operations import Operation
+from stormcellar.harness.races.listed import (
+    DRY_RUN,
+    may_rely_on_caller,
+    other_explanation,
+    protection_by_callers,
+)
+from stormcellar.harness.races.played import Played
 from stormcellar.harness.races.replay.replays import Execution
 from stormcellar.harness.races.results import Finding, Kind, Party, Symptom
 from stormcellar.harness.races.setups import SoloRun
-from stormcellar.harness.races.sources import AFTER_ADMINS_SAVE
-from stormcellar.harness.races.undone import holds_no_lock, undoing_writes, undone_columns
+from stormcellar.harness.races.undone import undoing_writes
 from stormcellar.harness.statements.accesses import Access, common_rows
 from stormcellar.harness.statements.footprints import footprint
-from stormcellar.harness.statements.helpers import knows_statement, stack_of
+from stormcellar.harness.statements.helpers import knows_statement
 from stormcellar.harness.statements.recording import Recording
 from stormcellar.harness.statements.step import Step
 
-ON_NEW_ROW: Final = "each of its callers has just created this row, so no two calls share it"
-UNDER_ADMINS_LOCK: Final = "called by the admin, whose transaction has locked the edited row by saving it"
-DRY_RUN: Final = (
-    "this call does not commit, although its function can, so it may be a dry run that its caller rolls back"
-)
 TITLE_CHARS: Final = 60
 TIME_ZONES_S: Final = 15 * 3_600
-
-
-class Played(NamedTuple):
-    """A try. The request that was held or killed is the first. `derivation` is that of its setup."""
-
-    facts: Facts
-    requests: Sequence[SoloRun]
-    executions: Sequence[Execution]
-    derivation: str = ""
-
-    @property
-    def steps(self) -> list[Step]:
-        return [step for execution in self.executions for step in execution.steps]
-
-    @property
-    def has_helper(self) -> bool:
-        return any(solo.operation.is_helper or solo.may_be_dry_run for solo in self.requests)
-
-    @property
-    def shares_new_row(self) -> bool:
-        """Whether the calls have only raced for a row that their callers always create first. In production,
-        each of them has a row of its own."""
-        models = frozenset.intersection(*(solo.operation.new_rows for solo in self.requests))
-        return any(only_race_for_row(self.steps, model) for model in models)
-
-    @property
-    def is_double_click(self) -> bool:
-        """Whether the same request was sent twice."""
-        return len({solo.execution.replay.request for solo in self.requests}) < len(self.requests)
 
 
 class Blamed:
@@ -127,8 +97,8 @@ class Blamed:
             )
             for subject, error in self._errors()
         ]
-        self._protection = self._protection_by_callers() if self.kind == "race" else ""
-        self._doubt = _other_explanation(values, played) if finding.family == "response" else ""
+        self._protection = protection_by_callers(played, self._stale) if self.kind == "race" else ""
+        self._doubt = other_explanation(values, played) if finding.family == "response" else ""
         self.symptom = Symptom(
             self._listed_kind(),
             tuple(name.text for name in names),
@@ -192,32 +162,16 @@ class Blamed:
 
     def _listed_kind(self) -> Kind:
         """A race that we cannot be sure of keeps its names, so that it stays accepted."""
-        if self.kind == "race" and (self._may_rely_on_caller() or self._protection):
+        columns = [column for column, _ in self._errors()]
+        if self.kind == "race" and (
+            self._protection or may_rely_on_caller(self._played, self._at, self._act(), columns)
+        ):
             return "helper"
         return "unsure" if self._doubt else self.kind
 
     def _caveat(self) -> str:
         posts = [execution.ended.posts for execution in self._played.executions if execution.ended]
         return self._doubt or about_posts(posts)
-
-    def _may_rely_on_caller(self) -> bool:
-        """No lock of a helper's caller keeps a request without any lock from undoing the helper's change."""
-        played, write = self._played, self._act()
-        if any(solo.may_be_dry_run for solo in played.requests):
-            return True
-        if not (played.has_helper and write and played.requests[self._at].operation.shows_no_lock):
-            return played.has_helper
-        own, other = played.requests[self._at], played.requests[1 - self._at]
-        undone = undone_columns(footprint(write).accesses, own.changes, other.changes, shares_rows=True)
-        is_undone = all(tuple(column.rsplit(".", 1)) in undone for column, _ in self._errors())
-        return not (is_undone and holds_no_lock(played.executions[self._at].steps, write))
-
-    def _protection_by_callers(self) -> str:
-        """How the callers in production prevent the race of this try, if they do."""
-        operations = [solo.operation for solo in self._played.requests]
-        if self._stale and is_under_admins_lock(self._stale, operations):
-            return UNDER_ADMINS_LOCK
-        return ON_NEW_ROW if self._played.shares_new_row else ""
 
     def _act(self) -> Step | None:
         """The write by which the request that is to blame has acted on its stale read. It does not depend on
@@ -360,50 +314,6 @@ def write_of_same_row(steps: Sequence[Step], change: Access) -> Step | None:
     return None
 
 
-def is_under_admins_lock(stale: StaleRead, operations: Sequence[Operation]) -> bool:
-    """Whether a direct call has only raced for lack of the lock that Django's admin holds after it has saved
-    a row. The admin reads that row earlier, so the read of an argument remains stale in production. Such a
-    read has the first line of the call's function."""
-
-    def is_after_save(step: Step) -> bool:
-        operation, names = operations[step.operation or 0], set(AFTER_ADMINS_SAVE)
-        if operation.function and operation.follows_admins_save:
-            names.add(operation.function[2])
-        return any(line.function in names and line != operation.function for line in stack_of(step))
-
-    lacks_lock = any(operation.follows_admins_save for operation in operations)
-    return lacks_lock and is_after_save(stale.read.step) and is_after_save(stale.change.step)
-
-
-def only_race_for_row(steps: Sequence[Step], model: str) -> bool:
-    """Whether the steps name a single row of the class `model`, and all stale reads are of that row or of
-    rows that refer to it. A race for anything else, such as a stock, would also occur with two rows."""
-    scene = Scene(steps, ())
-    tables = {touch.access.name for touch in scene.touches if _is_table_of(touch.access.name, model)}
-
-    def ids_in(access: Access) -> set[str]:
-        own = access.rows.get("id", ()) if access.name in tables else ()
-        referring = [
-            values for name, values in access.rows.items() if _letters(name) == _letters(model) + "id"
-        ]
-        return set(own).union(*referring)
-
-    ids = {id for touch in scene.touches for id in ids_in(touch.access)}
-    reads = [stale.read.access for stale in stale_reads(scene)]
-    return len(tables) <= 1 and len(ids) == 1 and bool(reads) and all(map(ids_in, reads))
-
-
-def _is_table_of(table: str, model: str) -> bool:
-    """For example, `shop_orderline` and `order_lines` are tables of `OrderLine`."""
-    words = table.split("_")
-    endings = [_letters("".join(words[start:])) for start in range(len(words))]
-    return any(re.fullmatch(f"{_letters(model)}(e?s)?", ending) for ending in endings)
-
-
-def _letters(name: str) -> str:
-    return name.replace("_", "").lower()
-
-
 def _changed_tables(step: Step) -> set[str]:
     return {access.name for access in footprint(step).accesses if access.changes and not access.is_implied}
 
@@ -424,26 +334,6 @@ def _stale_read(finding: SerialAnomaly, played: Played) -> StaleRead | None:
     scene = Scene(played.steps, ())
     compared = [stale for stale in stale_reads(scene) if stale.read.access.name not in played.facts.ignored]
     return to_blame(scene, likeliest_first(compared, finding.tables, only_missed_times))
-
-
-def _other_explanation(values: Sequence[WrongValue], played: Played) -> str:
-    """Is empty unless each of the wrong values has one."""
-    explanations = [
-        OtherExplanations(
-            own.steps,
-            played.facts.got.changes,
-            solo.execution.steps,
-            solo.execution.of_tests,
-            own.replay.request.body,
-        )
-        for solo, own in zip(played.requests, played.executions, strict=True)
-    ]
-    reasons = []
-    for value in values:
-        if not (reason := explanations[value.number].of(value)):
-            return ""
-        reasons.append(reason)
-    return "; ".join(dict.fromkeys(reasons))
 
 
 def _check_behind_error(played: Played) -> StaleRead | None:

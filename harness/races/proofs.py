@@ -7,7 +7,8 @@ from weakref import WeakSet
 
 from stormcellar.checkers.serial.findings import Judged, Undecided
 from stormcellar.harness.races import sent_twice
-from stormcellar.harness.races.causes import Blamed, Played
+from stormcellar.harness.races.causes import Blamed
+from stormcellar.harness.races.played import Played
 from stormcellar.harness.races.replay.private_redis import NOT_INSTALLED
 from stormcellar.harness.races.results import Finding, Message, PairResult, Proof, Symptom, Underway
 from stormcellar.harness.races.schedules import ScheduleRunner

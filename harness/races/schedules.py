@@ -22,7 +22,7 @@ from stormcellar.harness.definitions.journey.recording import Stop
 from stormcellar.harness.definitions.journey.session import Session, Setting
 from stormcellar.harness.definitions.journey.stage import Contents, Stage
 from stormcellar.harness.definitions.journey.survey import RecordedJourney, Survey
-from stormcellar.harness.races.causes import Played
+from stormcellar.harness.races.played import Played
 from stormcellar.harness.races.replay.replays import PATIENCE_S, Execution, Kill, OnEnd, Replays
 from stormcellar.harness.races.replay.side_effects import CALLS, MAILS
 from stormcellar.harness.races.setups import PairSetup, Setups, SoloRun, Unsteady

@@ -17,8 +17,9 @@ from stormcellar.harness.definitions.journey.names import as_line
 from stormcellar.harness.one_run.report.explanation import remedies
 from stormcellar.harness.one_run.report.explanation.causes import place_of
 from stormcellar.harness.one_run.report.explanation.value import Diagnosis
-from stormcellar.harness.races.causes import Blamed, Played, unhandled_duplicate
+from stormcellar.harness.races.causes import Blamed, unhandled_duplicate
 from stormcellar.harness.races.functions import short_stack
+from stormcellar.harness.races.played import Played
 from stormcellar.harness.races.replay.replays import Execution
 from stormcellar.harness.races.results import Finding, Symptom
 

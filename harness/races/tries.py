@@ -8,7 +8,6 @@ from itertools import chain
 from typing import Final
 
 from stormcellar.harness.definitions.journey.derivation.deriver import Derived
-from stormcellar.harness.races.causes import Played
 from stormcellar.harness.races.code import is_own_file, unit_of
 from stormcellar.harness.races.common_rows import WriteBack, on_common_rows, unmet_write_backs
 from stormcellar.harness.races.derived import derived_setups, setups_of_other_paths
@@ -16,6 +15,7 @@ from stormcellar.harness.races.first_pass import has_first_tries
 from stormcellar.harness.races.operations import ADMIN_LOG, Operation
 from stormcellar.harness.races.pairs import Pair, key_of
 from stormcellar.harness.races.patience import Slow
+from stormcellar.harness.races.played import Played
 from stormcellar.harness.races.proofs import NotJudged, Prover, TooLarge
 from stormcellar.harness.races.ranking import Promise, Ranking, Try, derived_tries, promise_of, tries_of
 from stormcellar.harness.races.replay.replays import Stuck
