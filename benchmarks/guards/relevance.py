@@ -16,10 +16,12 @@ _LACKS_MODULE: Final = re.compile(r"\w+$|_*[A-Z]")
 
 
 def concerns(name: str, guard: Guard) -> bool:
-    """Takes a name such as `race: items.stock too low in shop.views.order > Item.sell`."""
+    """Takes a name such as `race: items.stock too low in shop.views.order > Item.sell`. After "for", it may
+    have the function that has decided on the write, or a route."""
     subject, _, functions = name.rpartition(" in ")
-    stack = functions.partition(" for ")[0].split(" > ")
-    return _is_its_harm(subject, guard) and _is_its_write(stack, guard)
+    stack, *others = functions.split(" for ")
+    stacks = [stack.split(" > "), *([other] for other in others if " " not in other)]
+    return _is_its_harm(subject, guard) and any(_is_its_write(each, guard) for each in stacks)
 
 
 def _is_its_harm(subject: str, guard: Guard) -> bool:

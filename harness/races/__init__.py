@@ -46,7 +46,8 @@ tries       makes the tries of all pairs in that order
 proofs      asks the judge about each
 sent_twice  reports the server error of a repeated request, which the judge excuses
 schedules   plays each serial order and each try, which is then `played`
-causes      names the statement that is to blame, and its `functions`
+causes      names the statement that is to blame
+writers     names each wrong column after its write, and the `functions` of that
 listed      decides whether a finding is only listed, and does not fail the command
 caveats     says why a finding may not hold in production
 replay/     the copies of the tests' processes, the private database, and the sandbox itself

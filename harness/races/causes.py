@@ -25,11 +25,9 @@ from stormcellar.harness.one_run.report.explanation.causes import (
     StaleRead,
     check_of_duplicate,
     is_unhandled_duplicate,
-    likeliest_first,
     place_of,
     reads_behind,
     stale_reads,
-    to_blame,
 )
 from stormcellar.harness.one_run.report.explanation.patterns import HALF_DONE, pattern_of
 from stormcellar.harness.one_run.report.explanation.rows import contradiction
@@ -47,8 +45,7 @@ from stormcellar.harness.races.played import Played
 from stormcellar.harness.races.replay.replays import Execution
 from stormcellar.harness.races.results import Finding, Kind, Party, Symptom
 from stormcellar.harness.races.setups import SoloRun
-from stormcellar.harness.races.undone import undoing_writes
-from stormcellar.harness.statements.accesses import Access, common_rows
+from stormcellar.harness.races.writers import Writers
 from stormcellar.harness.statements.footprints import footprint
 from stormcellar.harness.statements.helpers import knows_statement
 from stormcellar.harness.statements.recording import Recording
@@ -74,7 +71,8 @@ class Blamed:
     ) -> None:
         self.harm, self.kind = finding.harm, _kind_of(finding, played.facts)
         self._finding, self._played, self._undoing = finding, played, undoing
-        self._stale = undoing or (_stale_read(finding, played) if self.kind == "race" else None)
+        self._writers = Writers(played)
+        self._stale = undoing or (self._writers.stale_read(finding.tables) if self.kind == "race" else None)
         self._at = 0
         """The position of the request that is to blame."""
         if self._stale:
@@ -92,8 +90,9 @@ class Blamed:
         function = writing_functions(self._act(), self.route, with_view=not writes_what_it_read)
         names = [
             Name(
-                as_line(f"{self.kind}: {error} in {function}"),
-                f"{self.kind}: {subject} in {former_route or self.route}",
+                as_line(f"{self.kind}: {error} in {self._functions_of(subject) or function}"),
+                former=f"{self.kind}: {subject} in {former_route or self.route}",
+                interim=f"{self.kind}: {error} in {function}",
             )
             for subject, error in self._errors()
         ]
@@ -106,6 +105,7 @@ class Blamed:
             self.route,
             self.harm,
             former_names=tuple(name.former for name in names),
+            interim_names=tuple(name.interim for name in names),
             function=function,
             is_double_click=played.is_double_click,
         )
@@ -116,9 +116,7 @@ class Blamed:
         finding, played = self._finding, self._played
         if self.kind != "race" or not finding.errors or played.is_double_click:
             return [self]
-        scene = Scene(played.steps, ())
-        reads = likeliest_first(stale_reads(scene), finding.tables)
-        undoing = undoing_writes(scene, reads, [solo.changes for solo in played.requests])
+        undoing = self._writers.undoing(finding.tables)
         errors = defaultdict[Step | None, list[tuple[str, str]]](list)
         for column, error in self._errors():
             write = undoing[column].own if column in undoing else None
@@ -173,23 +171,19 @@ class Blamed:
         posts = [execution.ended.posts for execution in self._played.executions if execution.ended]
         return self._doubt or about_posts(posts)
 
+    def _functions_of(self, subject: str) -> str:
+        """Is empty unless the subject is a column with wrong data."""
+        is_column = self.kind == "race" and table_of(subject) in self._finding.tables
+        return self._writers.functions_of(subject) if is_column else ""
+
     def _act(self) -> Step | None:
-        """The write by which the request that is to blame has acted on its stale read. It does not depend on
-        where the request was held, so that one race always gets the same name."""
+        """The write by which the request that is to blame has acted on its stale read."""
         if self._undoing and self._undoing.own:
             return self._undoing.own.step
-        steps = self._played.executions[self._at].steps
-        if self.kind == "error" and (refused := unhandled_duplicate(steps)):
+        if self.kind == "error" and (refused := unhandled_duplicate(self._played.executions[self._at].steps)):
             return refused.step
-        if self._stale:
-            steps = steps[steps.index(self._stale.read.step) :]
-        if self._stale and self._stale.own:
-            return write_of_same_row(steps, self._stale.change.access) or self._stale.own.step
-        uncompared = self._played.requests[self._at].uncompared_tables
-        writes = [step for step in steps if _changed_tables(step) - uncompared]
         telling = min(self._finding.tables, key=self._rank_of, default="")
-        wrong = [step for step in writes if telling in _changed_tables(step)]
-        return next(iter(wrong or writes), None)
+        return self._writers.acting_write(self._at, self._stale, telling)
 
     def _explanation(self) -> Explanation:
         finding, played = self._finding, self._played
@@ -304,36 +298,12 @@ def unhandled_duplicate(steps: Sequence[Step]) -> Touch | None:
     return next((write for write in reversed(writes) if is_unhandled_duplicate(scene, write)), None)
 
 
-def write_of_same_row(steps: Sequence[Step], change: Access) -> Step | None:
-    """The first step that updates or deletes the row of the other request's update. An earlier write to
-    another row of that table must not lend its name to the race, or it would hide its own races."""
-    for step in steps if change.use == "update" else ():
-        for access in footprint(step).accesses:
-            if access.use in ("update", "delete") and common_rows(access, change):
-                return step
-    return None
-
-
-def _changed_tables(step: Step) -> set[str]:
-    return {access.name for access in footprint(step).accesses if access.changes and not access.is_implied}
-
-
 def _kind_of(finding: SerialAnomaly, facts: Facts) -> Kind:
     if finding.kind == "other":
         return "lesser"
     if facts.crash is not None:
         return "crash"
     return "error" if finding.kind == "error" else "race"
-
-
-def _stale_read(finding: SerialAnomaly, played: Played) -> StaleRead | None:
-    def only_missed_times(stale: StaleRead) -> bool:
-        changes = played.requests[stale.change.step.operation or 0].changes
-        return all(_only_renews_times(change) for change in changes if change.table == stale.read.access.name)
-
-    scene = Scene(played.steps, ())
-    compared = [stale for stale in stale_reads(scene) if stale.read.access.name not in played.facts.ignored]
-    return to_blame(scene, likeliest_first(compared, finding.tables, only_missed_times))
 
 
 def _check_behind_error(played: Played) -> StaleRead | None:
@@ -350,11 +320,6 @@ def _timestamps(change: Change) -> Iterator[str]:
             is_present = abs((seconds_of(value, now_s) or 0) - now_s) < TIME_ZONES_S
             if is_present and has_written(change, column):
                 yield f"{change.table}.{column}"
-
-
-def _only_renews_times(change: Change) -> bool:
-    written = [column for column in change.values if has_written(change, column)]
-    return change.kind == "changed" and all(TIME.fullmatch(change.before[column] or "") for column in written)
 
 
 def _attempts(played: Played) -> list[RequestAttempt]:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from stormcellar.checkers.serial.statuses import CALL, noun_of
 from stormcellar.harness.one_run.analysis.node_errors import short_path
+from stormcellar.harness.statements.footprints import footprint
 from stormcellar.harness.statements.helpers import function_of, knows_statement, stack_of
 from stormcellar.harness.statements.source_lines import module_of
 from stormcellar.harness.statements.step import Origin, Step
@@ -33,6 +34,30 @@ def writing_functions(write: Step | None, route: str, with_view: bool = False) -
     return " > ".join(_names([*lines[:2], lines[-1]]))
 
 
+def functions_after_decision(write: Step, steps: Sequence[Step], route: str) -> str:
+    """Names a write that is wrong although no read of its own table was stale, such as the second entry in a
+    log. Takes all steps of its request, and does not ask which of their reads were stale in this try.
+
+    Many operations may share the function of such a write. They differ in where they write what they have
+    read, so the name has the functions that lead both there and to the write. If the nearest of those places
+    lies beside the write's stack, it is added, as in `api > log for cancel`."""
+    decisions = [step for step in _writes_after_reads(steps) if deciding_function(step, write)]
+    if not decisions:
+        return writing_functions(write, route, with_view=True)
+    stack, branching = stack_of(write), {deciding_function(step, write) for step in decisions}
+
+    def is_telling(line: Origin) -> bool:
+        knows_any = any(knows_statement(line, step) for step in (write, *decisions))
+        return knows_any or line == write.origin or function_of(line) in branching
+
+    name = " > ".join(_names(list(filter(is_telling, reversed(stack)))))
+    earlier = [step for step in decisions if steps.index(step) < steps.index(write)]
+    nearest = function_of(stack_of(earlier[-1] if earlier else decisions[0])[0])
+    if nearest not in map(function_of, stack):
+        name += f" for {nearest}"
+    return name if any(knows_statement(line, write) for line in stack) else f"{name} for {route}"
+
+
 def deciding_function(read: Step, write: Step | None) -> str:
     """The innermost function that has both read and written, if there is one."""
     readers = set(map(function_of, stack_of(read)))
@@ -45,6 +70,17 @@ def short_stack(step: Step | None) -> tuple[str, ...]:
     lines = reversed(stack_of(step)) if step else ()
     calls = [f"{line.function} ({short_path(line.file)}:{line.line})" for line in lines]
     return tuple(calls if len(calls) <= STACK_MAX else [calls[0], "…", *calls[2 - STACK_MAX :]])
+
+
+def _writes_after_reads(steps: Sequence[Step]) -> Iterator[Step]:
+    """For each read, the next write of its table."""
+    read = set[str]()
+    for step in steps:
+        accesses = [access for access in footprint(step).accesses if not access.is_implied]
+        changed = {access.name for access in accesses if access.changes}
+        if changed & read:
+            yield step
+        read = (read | {access.name for access in accesses}) - changed
 
 
 def _names(lines: Sequence[Origin]) -> list[str]:

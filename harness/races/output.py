@@ -147,8 +147,8 @@ class Output:
 
     def _unproved(self) -> list[Symptom]:
         """The symptoms for which a finding of the same cause stands."""
-        settled = self._result.settled
-        return [symptom for symptom in self._result.unproved if not symptom.is_accepted(settled)]
+        accepted, proved = self._result.accepted, self._result.proved_names
+        return [symptom for symptom in self._result.unproved if symptom.unaccepted(accepted, proved)]
 
     def _earlier(self) -> Iterator[str]:
         notes = sorted(self._result.earlier, key=lambda note: note.fate != "untried")

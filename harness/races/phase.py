@@ -70,7 +70,7 @@ class SuitePhase(Phase[Message | None]):
         super().__init__()
         self._assignments, self._result, self._clock = assignments, result, clock
         self._kept, self._watcher = kept, watcher
-        self._proved_names, self._proved, self._fails = result.settled, result.new, result.fails
+        self._proved_names, self._proved, self._fails = result.proved_names, result.new, result.fails
         self._unprinted: list[Finding] = []
         self._batch: BatchProcess | None = None
         self._underway: Underway | None = None
@@ -189,9 +189,10 @@ class SuitePhase(Phase[Message | None]):
         """Whether the symptom may be a new finding. Each cause is proved once, also across commands, and
         again only if it does worse harm. Its names are not enough, because two causes may spoil the same
         column."""
-        if symptom.is_accepted(self._result.accepted):
+        accepted = self._result.accepted
+        if symptom.is_accepted(accepted):
             return False
-        if self._result.needs_own_proof(symptom) and not symptom.is_accepted(self._proved_names):
+        if self._result.needs_own_proof(symptom) and symptom.unaccepted(accepted, self._proved_names):
             return True
         return not any(
             found.origin == symptom.origin and found.severity <= symptom.severity for found in self._proved

@@ -324,14 +324,14 @@ def _assignment(
 def _accept(result: SuiteResult) -> None:
     """Adds the names that the file lacks. Each comes with the worst finding that has it, so that the output
     can show what is accepted."""
-    accepted, additions = set(result.accepted), []
+    added, additions = set[str](), []
     for found in filter(result.can_fail, result.found):
-        if names := found.unaccepted(accepted):
-            accepted.update(map(comparable, names))
+        if names := found.unaccepted(result.accepted, added):
+            added.update(map(comparable, names))
             additions.append((found, names))
     if additions:
         append_names(result.options.root / ACCEPTED, sorted(name for _, names in additions for name in names))
-        result.accepted, result.newly_accepted = accepted, additions
+        result.accepted, result.newly_accepted = result.accepted | added, additions
 
 
 def update_ledger(ledger: Ledger, result: SuiteResult) -> None:

@@ -109,9 +109,11 @@ class SuiteResult:
 
     @property
     def names(self) -> set[str]:
-        """The present and the former names of all findings and symptoms."""
-        symptoms = *self.found, *self.unproved
-        return {name for symptom in symptoms for name in (*symptom.names, *symptom.former_names)}
+        """The present and the older names of all findings and symptoms."""
+        names = set[str]()
+        for symptom in (*self.found, *self.unproved):
+            names.update(symptom.names, symptom.former_names, symptom.interim_names)
+        return names
 
     @property
     def accepted_names(self) -> set[str]:
@@ -120,9 +122,9 @@ class SuiteResult:
         return {name for own in matches for name, lines in own.items() if lines}
 
     @property
-    def settled(self) -> set[str]:
-        """The names that need no proof."""
-        return self.accepted | {comparable(name) for found in self.found for name in found.names}
+    def proved_names(self) -> set[str]:
+        """The names of the findings, in their `comparable` form."""
+        return {comparable(name) for found in self.found for name in found.names}
 
     @property
     def waiting(self) -> list[Pair]:
@@ -171,11 +173,13 @@ class SuiteResult:
     def forget_unproved(self) -> None:
         """Undoes the remembered tries with a symptom that is no longer accepted, or that no finding stands
         for any more."""
-        settled = self.settled
+        proved = self.proved_names
         origins = {found.origin for found in self.new if not self.needs_own_proof(found)}
         for result in self.results.values():
             for id, symptoms in list(result.unproved.items()):
-                if not all(each.is_accepted(settled) or each.origin in origins for each in symptoms):
+                if any(
+                    each.unaccepted(self.accepted, proved) and each.origin not in origins for each in symptoms
+                ):
                     result.undo(id)
 
     @property

@@ -177,6 +177,7 @@ def test_only_new_findings_count(removed, unchanged, verdict):
         ("update_fields", "race: seats.owner_id overwritten in app.Seat.take", False),
         ("update_fields", "race: extra row in tickets in app.Seat.take", False),
         ("row lock", "race: extra row in tickets in app.Seat.take > log", True),
+        ("row lock", "race: extra row in tickets in app.buy > log for app.Seat.take", True),
         ("row lock", "race: extra row in tickets in app.LoveSeat.take", False),
         ("except IntegrityError", "error: IntegrityError in app.Seat.take > log", True),
         ("except IntegrityError", "crash: half-done change in app.Seat.take", False),
