@@ -92,7 +92,6 @@ class Blamed:
             Name(
                 as_line(f"{self.kind}: {error} in {self._functions_of(subject) or function}"),
                 former=f"{self.kind}: {subject} in {former_route or self.route}",
-                interim=f"{self.kind}: {error} in {function}",
             )
             for subject, error in self._errors()
         ]
@@ -105,7 +104,6 @@ class Blamed:
             self.route,
             self.harm,
             former_names=tuple(name.former for name in names),
-            interim_names=tuple(name.interim for name in names),
             function=function,
             is_double_click=played.is_double_click,
         )

@@ -67,11 +67,10 @@ class Party(Struct, frozen=True):
 
 
 class _Particulars(Struct, frozen=True, kw_only=True):
-    """The fields of a symptom that may be unknown. `former_names` and `interim_names` have those fields of
-    each `Name`, and `function` says who is to blame for the whole."""
+    """The fields of a symptom that may be unknown. `former_names` has the `Name.former` of each of its names,
+    and `function` says who is to blame for the whole."""
 
     former_names: tuple[str, ...] = ()
-    interim_names: tuple[str, ...] = ()
     function: str = ""
     is_double_click: bool = False
 
@@ -106,12 +105,12 @@ class Symptom(_Particulars, frozen=True, tag=True):
 
     def matches(self, accepted: Set[str]) -> dict[str, set[str]]:
         """Each of its names with the lines that accept it. The `accepted` ones must be `comparable`."""
-        names = starmap(Name, zip_longest(self.names, self.former_names, self.interim_names, fillvalue=""))
+        names = starmap(Name, zip_longest(self.names, self.former_names, fillvalue=""))
         return {name.text: name.lines_in(accepted) for name in names}
 
     def unaccepted(self, accepted: Set[str], apart_from: Set[str] = frozenset()) -> list[str]:
-        """Only a present name counts in `apart_from`, because that has the names of other findings, which an
-        older name of this one may happen to equal."""
+        """Only a present name counts in `apart_from`, because that has the names of other findings, which a
+        former name of this one may happen to equal."""
         lacking = [name for name, lines in self.matches(accepted).items() if not lines]
         return [name for name in lacking if comparable(name) not in apart_from]
 

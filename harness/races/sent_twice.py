@@ -54,7 +54,6 @@ def finding_of(in_turn: Played) -> Finding | None:
         kind="twice",
         names=(as_line(f"twice: server error for a duplicate in {table} in {found.function}"),),
         former_names=(),
-        interim_names=(),
         parties=(found.parties[0], refused),
         explanation=replace(found.explanation, diagnosis=diagnosis),
     )

@@ -109,11 +109,9 @@ class SuiteResult:
 
     @property
     def names(self) -> set[str]:
-        """The present and the older names of all findings and symptoms."""
-        names = set[str]()
-        for symptom in (*self.found, *self.unproved):
-            names.update(symptom.names, symptom.former_names, symptom.interim_names)
-        return names
+        """The present and the former names of all findings and symptoms."""
+        symptoms = *self.found, *self.unproved
+        return {name for symptom in symptoms for name in (*symptom.names, *symptom.former_names)}
 
     @property
     def accepted_names(self) -> set[str]:

@@ -14,13 +14,10 @@ CONFLICT_MARKERS: Final = ("<<<<<<<", "|||||||", "=======", ">>>>>>>")
 
 class Name(NamedTuple):
     """One thing that is wrong, such as `race: items.stock too high in shop.order`. `former` is what release
-    0.2 called it. That name is broader, and a line that has it keeps its meaning. So does a line with the
-    `interim` name, which versions between 0.2 and 0.3 took from the write that was to blame for the whole
-    try."""
+    0.2 called it. That name is broader, and a line that has it keeps its meaning."""
 
     text: str
     former: str = ""
-    interim: str = ""
 
     def lines_in(self, accepted: Set[str]) -> set[str]:
         """The lines that accept it. The `accepted` ones must be `comparable`."""

@@ -148,18 +148,20 @@ def test_shared_write_names_its_operation(symptoms, logger, name, operation):
     assert names(symptoms(script, EVENT)) == {f"race: extra row in events in {name.format(operation)}"}
 
 
-def test_interim_name_still_accepts(symptoms):
-    lines = "race: tallies.n wrong in app.count", "race: orders.state wrong in app.count"
-    assert accepts(symptoms(WITH_TALLY, TALLY, STATE), *lines) == [True]
-    assert accepts(symptoms(WITH_TALLY, TALLY, STATE), lines[0]) == [False]
+def test_other_writer_is_not_accepted(symptoms):
+    """`count` is to blame for the try, but it is not the function that has made the state wrong."""
+    found = symptoms(WITH_TALLY, TALLY, STATE)
+    assert accepts(found, *names(found)) == [True]
+    of_count = "race: tallies.n wrong in app.count", "race: orders.state wrong in app.count"
+    assert accepts(found, *of_count) == [False]
 
 
 def test_accepting_adds_every_present_name(tmp_path):
-    """The interim name of one finding may be the present name of another."""
+    """The former name of one finding may be the present name of another."""
     result = result_with(tmp_path, "race: a.n wrong in count", accepts=True)
     [searched] = result.results.values()
     [first] = searched.found
-    searched.found.append(replace(first, names=("race: a.n wrong in ship",), interim_names=first.names))
+    searched.found.append(replace(first, names=("race: a.n wrong in ship",), former_names=first.names))
     _accept(result)
     assert result.accepted == {"race: a.n wrong in count", "race: a.n wrong in ship"}
 
