@@ -94,6 +94,8 @@ class Output:
             lines.append(f"caveat: {worst.caveat}")
         if 0 < len(new := worst.unaccepted(self._result.accepted)) < len(worst.names):
             lines.append(f"not accepted: {some_of(new, NAMED_MAX)}")
+        if others := self._other_results(alike):
+            lines.append(f"also found: {some_of(others, NAMED_MAX)}")
         if new and (callers := self._other_views(alike)):
             lines.append(f"also in: {callers}")
         if diagnosis := worst.explanation.diagnosis:
@@ -130,6 +132,15 @@ class Output:
             advice = "If you have run all tests, such a line is misspelled or no longer needed."
         named = some_of([f'"{line}"' for line in lines], most)
         yield one_line(f"No finding matches {counted(len(lines), 'line')} of {ACCEPTED}: {named}. {advice}")
+
+    def _other_results(self, alike: Sequence[Finding]) -> list[str]:
+        """The names of the proved findings for which the worst one stands, without their kind. The ranking
+        cannot know what matters to the application, so a lesser one may be the real harm."""
+        origins, names = {found.origin for found in alike}, list[str]()
+        for found in self._result.found:
+            if found.origin in origins:
+                names += found.unaccepted(self._result.accepted)
+        return [name.partition(": ")[2] for name in dict.fromkeys(names) if name not in alike[0].names]
 
     def _other_views(self, alike: Sequence[Finding]) -> str:
         def caller(symptom: Symptom) -> str:

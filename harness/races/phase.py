@@ -115,8 +115,8 @@ class SuitePhase(Phase[Message | None]):
         if self._is_capturing:
             runs_once = self._result.options.runs_once
             return "preparing the replays" if runs_once else "running tests again on the private database"
-        reached, planned = len(self._result.results), len(self._result.pairs.chosen)
-        return f"try {self._tries + 1:,}, with {reached:,} of {planned:,} pairs begun"
+        reached, total = len(self._result.results), self._result.pairs.total
+        return f"try {self._tries + 1:,}, with {reached:,} of {total:,} pairs begun"
 
     def announce(self, suspect: Suspect) -> None:
         progress.detail(f"{self.progress()}, checking {suspect.cause.kinds[1]}")

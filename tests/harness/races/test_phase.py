@@ -125,3 +125,9 @@ def test_progress_tells_rerun_from_tries(monkeypatch, tmp_path):
     assert not phase.progress().startswith("try")
     assert phase.observe(Captured()) is None
     assert phase.progress().startswith("try 1,")
+
+
+def test_progress_counts_all_pairs(monkeypatch, tmp_path):
+    command = Command(monkeypatch, tmp_path, [])
+    command.result.pairs = command.result.pairs._replace(left_out=2_000)
+    assert f"of {command.result.pairs.total:,} pairs" in command.phase.progress()

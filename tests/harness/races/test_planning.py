@@ -219,6 +219,23 @@ def test_accepted_column_hides_no_other(tmp_path: Path) -> None:
     assert "  not accepted: credit" in Output(result, "pytest").lines()
 
 
+def test_block_names_its_other_findings(tmp_path: Path) -> None:
+    """Each of them was printed when it was found, so the summary must not seem to take it back."""
+    result = result_with(tmp_path, "race: a.n too low in buy")
+    [searched] = result.results.values()
+    [worst] = searched.found
+    lesser = replace(worst, harm=Harm.BOOKKEEPING)
+    searched.found += [
+        replace(lesser, names=("race: extra row in a in buy", *worst.names)),
+        replace(lesser, names=("race: wrong status in buy",), cause=""),
+        replace(lesser, names=("race: a.known wrong in buy",)),
+        replace(lesser, names=("race: b.n wrong in buy",), cause="another read"),
+    ]
+    result.accepted = {"race: a.known wrong in buy"}
+    lines = [line for line in Output(result, "pytest").lines() if "also found" in line]
+    assert lines == ["  also found: extra row in a in buy, wrong status in buy"]
+
+
 def test_accepting_shows_every_finding(tmp_path: Path) -> None:
     result = result_with(tmp_path, "race: a.n too low in app.buy", accepts=True)
     [searched] = result.results.values()
