@@ -182,7 +182,7 @@ class Model:
         slots = []
         for at, own in enumerate(self._expected):
             group = self._group(own[0])
-            samples = [_written(change) for change in own] if group in shortlists else ()
+            samples = [written_values(change) for change in own] if group in shortlists else ()
             slots.append(Slot(at, groups.get(group, ()), shortlists.get(group), samples))
         return slots
 
@@ -194,7 +194,7 @@ class Model:
         if got.kind != "new" and not is_known:
             found.add(matcher.match((got.table, CHOICE), got.key, [sample.key for sample in samples]))
         matcher = dataclasses.replace(matcher, bounded="all" if is_known else "tight")
-        for column in dict.fromkeys(name for change in (got, *samples) for name in _written(change)):
+        for column in dict.fromkeys(name for change in (got, *samples) for name in written_values(change)):
             path, value = (got.table, column), got.values.get(column)
             values = [sample.values.get(column) for sample in samples]
             match = matcher.match(path, value, values)
@@ -270,7 +270,7 @@ def _aligned(first: Groups, other: Groups, is_shifted: bool) -> Groups:
 def _in_order_of(first: Sequence[Change], other: Sequence[Change], ids: Sequence[Ids]) -> Sequence[Change]:
     if len(other) != len(first):  # equal rows of a table without a key
         return first
-    own, theirs = [*map(_written, first)], [*map(_written, other)]
+    own, theirs = [*map(written_values, first)], [*map(written_values, other)]
     if ids and len(own) > 1:
         for column in own[0].keys() - {id_column(first[0])}:
             usual = _ids_of_parent(column, first, other, ids)
@@ -321,13 +321,13 @@ def only_changes_times(change: Change, now_s: float) -> bool:
 
         return NUMBER.sub(kept, TIME.sub("", str(text)))
 
-    written = [column for column in change.values if has_written(change, column)]
     return change.kind == "changed" and all(
-        without_times(change.values[name]) == without_times(change.before.get(name)) for name in written
+        without_times(change.values[name]) == without_times(change.before.get(name))
+        for name in written_values(change)
     )
 
 
-def _written(change: Change) -> dict[str, pieces.Value]:
+def written_values(change: Change) -> dict[str, pieces.Value]:
     return {column: value for column, value in change.values.items() if has_written(change, column)}
 
 
@@ -353,6 +353,6 @@ def _unpaired(surplus: Sequence[Change], lacking: Sequence[Change]) -> Iterator[
                 Mismatch(
                     (change.table, name), pieces.text_of(got.get(name)), pieces.text_of(expected.get(name))
                 )
-                for name in _written(change)
+                for name in written_values(change)
             ]
             yield Difference(change.table, "other", change.key, got, expected, mismatches)

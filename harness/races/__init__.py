@@ -45,9 +45,11 @@ ranking     says where to hold and kill them, and how promising each of these tr
 tries       makes the tries of all pairs in that order
 proofs      asks the judge about each
 sent_twice  reports the server error of a repeated request, which the judge excuses
-schedules   plays each serial order and each try, which is then `played`
+schedules   plays each serial order and each try
+played      holds all that a try has shown
 causes      names the statement that is to blame
-writers     names each wrong column after its write, and the `functions` of that
+writers     finds the write that has made each column wrong
+functions   names that write after the functions on its stack
 listed      decides whether a finding is only listed, and does not fail the command
 caveats     says why a finding may not hold in production
 replay/     the copies of the tests' processes, the private database, and the sandbox itself

@@ -12,7 +12,7 @@ from functools import cached_property
 
 from stormcellar.checkers.serial.changes import Change
 from stormcellar.checkers.serial.findings import table_of
-from stormcellar.checkers.serial.model import has_written
+from stormcellar.checkers.serial.model import written_values
 from stormcellar.checkers.serial.times import TIME
 from stormcellar.harness.one_run.report.explanation.causes import (
     StaleRead,
@@ -139,5 +139,5 @@ def _changed_tables(step: Step) -> set[str]:
 
 
 def _only_renews_times(change: Change) -> bool:
-    written = [column for column in change.values if has_written(change, column)]
+    written = written_values(change)
     return change.kind == "changed" and all(TIME.fullmatch(change.before[column] or "") for column in written)

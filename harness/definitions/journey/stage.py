@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from stormcellar.checkers.serial.changes import FILES, Change
 from stormcellar.checkers.serial.facts import NO_RESPONSE, Reply
-from stormcellar.checkers.serial.model import has_written, only_changes_times
+from stormcellar.checkers.serial.model import has_written, only_changes_times, written_values
 from stormcellar.harness.core.interfaces.workload import Steer, steer_nothing
 from stormcellar.harness.core.interleaving.traffic import Traffic
 from stormcellar.harness.core.runner.patience import sleep_patiently
@@ -178,19 +178,15 @@ class Stage:
         time.sleep(seconds)
 
     def _is_like_heartbeat(self, change: Change) -> bool:
-        """Whether it only renews the times that another row of its table gets `when_idle`. A worker that has
-        restarted often has a new row, which the survey could not see."""
+        """Whether the change only renews times, in columns that also change `when_idle`. A restarted worker
+        often writes its heartbeat to a new row, which the survey could not see."""
         idle = [beat for beat in self.when_idle if (beat.table, beat.kind) == (change.table, "changed")]
-        has_same_columns = any(_written_columns(change) <= _written_columns(beat) for beat in idle)
+        has_same_columns = any(written_values(change).keys() <= written_values(beat).keys() for beat in idle)
         return has_same_columns and only_changes_times(change, time.time())
 
     def _is_busy(self) -> bool:
         with for_no_operation():
             return bool(self.workers) and any(state.is_busy() for state in self.states.values())
-
-
-def _written_columns(change: Change) -> set[str]:
-    return {name for name in change.values if has_written(change, name)}
 
 
 def reply_of(response: Response | None, began_s: float, compares_pages: bool = True) -> Reply:
