@@ -21,7 +21,6 @@ from tests.support.machine import network_and_mounts
 from tests.support.stage import NODES, SPARE
 
 pytestmark = [
-    pytest.mark.repeat,
     pytest.mark.real,
     pytest.mark.slow,
     pytest.mark.needs("root", "sshd", "iptables", "tc", "strace", "mkfs.ext4", "cc"),

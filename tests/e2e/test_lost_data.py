@@ -28,7 +28,7 @@ postgres = pytest.mark.skipif(
             "RedisInMemory",
             "power:all",
             "invalid",
-            marks=[pytest.mark.needs("redis-server"), pytest.mark.repeat],
+            marks=pytest.mark.needs("redis-server"),
         ),
         pytest.param("RedisOnDisk", "power:all", "valid", marks=pytest.mark.needs("redis-server")),
         pytest.param("PostgresWithoutFsync", "power:all", "invalid", marks=postgres),

@@ -41,8 +41,8 @@ def until_it_strikes(tmp_path, options, f):
         ("wipe", "wipe", "wipe-node", "wiped"),
         ("replace", "replace", "replace-node", "wiped"),
         ("upgrade", "upgrade", "upgrade-forward", "upgraded"),
-        pytest.param("downgrade", "upgrade:back", "upgrade-back", "unknown format", marks=pytest.mark.repeat),
-        pytest.param("wipe", "new-disk", "new-disk", "wiped", marks=pytest.mark.repeat),
+        ("downgrade", "upgrade:back", "upgrade-back", "unknown format"),
+        ("wipe", "new-disk", "new-disk", "wiped"),
     ],
 )
 def test_flaw_is_found(tmp_path, flaw, fault, f, words):
@@ -72,7 +72,6 @@ def test_correct_twin_survives_all(tmp_path, cluster):
     assert [line.split()[0] for line in releases.splitlines()] == ["1", "2", "1"]
 
 
-@pytest.mark.repeat
 @pytest.mark.needs("etcd")
 def test_etcd_gets_a_new_member(tmp_path):
     faults = schedule(tmp_path, (1, "replace-node", N1))

@@ -69,7 +69,7 @@ def cpu_s(browser: Browser) -> float:
 
 @pytest.mark.slow
 @pytest.mark.real
-@pytest.mark.parametrize(("width", "scale"), [(1280, 1), pytest.param(2000, 2, marks=pytest.mark.repeat)])
+@pytest.mark.parametrize(("width", "scale"), [(1280, 1), (2000, 2)])
 def test_frames_of_long_report_are_cheap(tmp_path: Path, width: int, scale: int) -> None:
     with Browser() as browser:
         few = frame_costs_ms(browser, tmp_path, FEW, width, scale)

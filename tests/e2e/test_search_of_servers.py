@@ -77,7 +77,6 @@ def test_server_that_never_starts(tmp_path):
     assert "too many values" in done.stderr
 
 
-@pytest.mark.repeat
 def test_workers_of_dask_return_their_failures(tmp_path):
     import distributed  # slow import, which other workers need not make
 

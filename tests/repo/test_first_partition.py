@@ -45,7 +45,6 @@ def test_store_prints_what_is_shown(tmp_path):
             assert "show in the timeline" in (tmp_path / "runs/latest/report.html").read_text()
 
 
-@pytest.mark.repeat
 @pytest.mark.needs("linux", "etcd")
 def test_etcd_is_described_and_searched(tmp_path):
     text = between("Describe a real server", "Repeat it on virtual machines")

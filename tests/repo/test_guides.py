@@ -34,13 +34,6 @@ def chaos_run(chaos_run):
 """A conftest.py that adds options to the example's test."""
 
 
-def on_each_guide(*, in_ci):
-    """Gives the other guides the marker `repeat`. CI runs each example with its bug, but only one correct
-    journey and one correct scenario, because those are searched alike in all three."""
-    guides = [pytest.param(guide, marks=() if guide in in_ci else pytest.mark.repeat) for guide in SCENARIOS]
-    return pytest.mark.parametrize("guide", guides)
-
-
 def copy_of(example, folder):
     return shutil.copytree(ROOT / example, folder / "example", ignore=shutil.ignore_patterns("runs"))
 
@@ -101,13 +94,12 @@ def test_journey_finds_planted_bug(guide, tmp_path):
     assert (done.returncode, findings in done.stdout) == (1, True), done.stdout + done.stderr
 
 
-@on_each_guide(in_ci=["fastapi"])
+@pytest.mark.parametrize("guide", SCENARIOS)
 def test_correct_journey_passes(guide, tmp_path):
     _, done = follow(guide, tmp_path, is_broken=False)
     assert (done.returncode, "1 passed" in done.stdout) == (0, True), done.stdout + done.stderr
 
 
-@pytest.mark.repeat
 @pytest.mark.parametrize("guide", SCENARIOS)
 def test_search_finds_planted_bug(guide, tmp_path):
     """In CI, test_scenarios.py searches a broken scenario."""
@@ -119,7 +111,7 @@ def test_search_finds_planted_bug(guide, tmp_path):
     assert re.search(rf"^{rule} (failed|did not come true)", done.stdout, re.M), done.stdout
 
 
-@on_each_guide(in_ci=["flask"])
+@pytest.mark.parametrize("guide", SCENARIOS)
 def test_correct_example_passes(guide, tmp_path):
     """Django gets a single run, because each start of its three processes takes seconds."""
     size = "time_limit=6" if guide == "django" else "runs=2, jobs=1, time_limit=4"

@@ -12,7 +12,6 @@ import pytest
 pytestmark = [
     pytest.mark.real,
     pytest.mark.slow,
-    pytest.mark.repeat,
     pytest.mark.timeout(1800),
     pytest.mark.needs("linux", "cc", "postgres", "redis-server"),
 ]

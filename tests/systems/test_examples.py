@@ -29,8 +29,6 @@ SECONDS = {
     "redis-power": 8,
 }
 """Until the first fault has shown and is over; the examples themselves run longer, to be sure."""
-REPEATS = ("postgresql-updates",)
-"""`postgresql-skew` also compares two isolation levels on one node."""
 WATCHED = ("etcd-reads", "postgresql-standby")
 """Their workload can be checked during the run, which therefore ends at the first violation."""
 
@@ -42,8 +40,7 @@ def examples() -> Iterator[Any]:
         marks = [pytest.mark.needs("root", *getattr(kind, "programs", ()), *libraries)]
         marks += [] if name in IN_CI else [pytest.mark.optional]
         for example in lookup.outline(name).examples:
-            called = f"{name}-{example}"
-            yield pytest.param(called, marks=[*marks, pytest.mark.repeat] if called in REPEATS else marks)
+            yield pytest.param(f"{name}-{example}", marks=marks)
 
 
 @pytest.mark.slow

@@ -339,7 +339,6 @@ def test_output_of_django_is_read(exit_code, output, ending, tmp_path):
 
 @pytest.mark.real
 @pytest.mark.needs("postgres", "mounts")
-@pytest.mark.repeat
 def test_tool_searches_copy_of_django(tmp_path, monkeypatch):
     folder, path, harmless = tmp_path / "site", tmp_path / "site.json", tmp_path / "harmless.toml"
     for name, text in DJANGO.items():

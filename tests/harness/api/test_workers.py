@@ -72,8 +72,8 @@ class TestServers:
         [
             "threads",
             "uvicorn",
-            pytest.param("sync", marks=pytest.mark.repeat),
-            pytest.param("uvicorn worker", marks=pytest.mark.repeat),
+            "sync",
+            "uvicorn worker",
         ],
     )
     def test_correct_service_survives(self, server):

@@ -38,7 +38,7 @@ def run_with(other, cluster="sim", **options):
     return run(service, Idle, cluster=cluster, seed=1, faults=[], time_limit=0.2, min_operations=5, **options)
 
 
-@pytest.mark.parametrize("cluster", ["sim", pytest.param("local", marks=pytest.mark.repeat)])
+@pytest.mark.parametrize("cluster", ["sim", "local"])
 def test_collision_is_a_finding(cluster):
     result = run_with(APP, cluster)
     assert (result.status, str(result.cause)) == ("invalid", NAME), result.text

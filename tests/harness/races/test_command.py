@@ -660,7 +660,7 @@ def test_rolled_back_sessions_commit() -> None:
 
 @pytest.mark.parametrize(
     ("kind", "races"),
-    [pytest.param("mysql", 3, marks=[pytest.mark.needs("mariadbd"), pytest.mark.repeat]), ("sqlite", 2)],
+    [pytest.param("mysql", 3, marks=pytest.mark.needs("mariadbd")), ("sqlite", 2)],
 )
 def test_django_on_other_databases(kind: str, races: int) -> None:
     """On SQLite, the transaction of `buy` makes one of two buyers fail."""
@@ -735,7 +735,7 @@ def test_direct_calls_of_django() -> None:
     assert_snapshot("direct_calls", output)
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.repeat) for seed in (1, 2, 3))])
+@pytest.mark.parametrize("seed", [0, 1, 2, 3])
 def test_names_decide_no_verdict(seed) -> None:
     copy("fair")
     sources = {file: file.read_text() for file in sorted(Path().rglob("*.py"))}

@@ -101,7 +101,6 @@ def test_finding_is_followed_to_its_fix(command, monkeypatch):
     command("fixed", "--chaos-only-earlier", skipped=1)
 
 
-@pytest.mark.repeat
 def test_findings_of_workers_are_accepted(command, monkeypatch):
     monkeypatch.setenv("WORKERS", "1")
     (file := Path("accepted.txt")).write_text("# no end of line")

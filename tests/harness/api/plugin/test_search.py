@@ -54,7 +54,6 @@ def test_failure_to_fix(project):
     assert not list(project.path.glob("runs/failures/*"))
 
 
-@pytest.mark.repeat
 def test_commands_accept_run(project):
     result = project.runpytest_subprocess(*OURS, "--chaos", "--chaos-sim", "--chaos-seed=1")
     result.stdout.fnmatch_lines(["pytest --chaos --chaos-sim --chaos-seed 1 test_shop.py::test_shop"])

@@ -31,7 +31,6 @@ from stormcellar.harness.one_run.assembly.catalog import host_needs
 from tests.support.machine import network_and_mounts
 
 pytestmark = [
-    pytest.mark.repeat,
     pytest.mark.real,
     pytest.mark.needs("root", "sshd"),
 ]

@@ -29,7 +29,6 @@ from tests.support.agents import agents, cut_sessions, harmless, kill_at_once, p
 from tests.support.sshd import sshd_in
 
 pytestmark = [
-    pytest.mark.repeat,
     pytest.mark.real,
     pytest.mark.needs("root", "sshd"),
 ]

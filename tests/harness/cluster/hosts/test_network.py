@@ -32,7 +32,6 @@ from tests.support.network_bench import (
 )
 
 pytestmark = [
-    pytest.mark.repeat,
     pytest.mark.real,
     pytest.mark.needs("root", "sshd", "iptables"),
 ]

@@ -27,7 +27,6 @@ from tests.support.given_hosts import GivenHosts
 from tests.support.stores import on_hosts
 
 pytestmark = [
-    pytest.mark.repeat,
     pytest.mark.real,
     pytest.mark.needs("root", "sshd"),
 ]

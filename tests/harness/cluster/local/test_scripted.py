@@ -23,7 +23,6 @@ def sell_out(node, set_up):
     assert [post(node, f"/buy/hamlet/{id}") for id in (1, 2)] == [200, 409]
 
 
-@pytest.mark.repeat
 def test_race_is_found_until_fixed(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     before = set(psutil.Process().children())

@@ -20,7 +20,6 @@ def found(recorded: Callable[[str], Recorded]) -> dict[str, Row]:
 
 
 @pytest.mark.slow
-@pytest.mark.repeat
 def test_settings_choose_consistency_or_availability(found: dict[str, Row]) -> None:
     for name, row in found.items():
         minority = row["served"]["during"]["minority"]

@@ -16,10 +16,7 @@ def visit(node):
     assert post(node, "/ann") == 200
 
 
-@pytest.mark.parametrize(
-    "number", [2, 3, *(pytest.param(number, marks=pytest.mark.repeat) for number in (10, 11, 14, 15))]
-)
-@pytest.mark.repeat
+@pytest.mark.parametrize("number", [2, 3, 10, 11, 14, 15])
 def test_only_planted_bug_is_found(number, tmp_path, monkeypatch):
     """The parts commit one by one, so a crash would leave any of these services half done."""
     monkeypatch.chdir(tmp_path)

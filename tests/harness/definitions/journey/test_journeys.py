@@ -60,11 +60,10 @@ def test_correct_service_is_quiet():
 @pytest.mark.parametrize(
     ("bug", "skipped", "name"),
     [
-        pytest.param(
+        (
             "race",
             ["steps", "twins"],
             "race: extra row in letters, extra row in receipts, extra row in tickets",
-            marks=pytest.mark.repeat,  # the test of `harness journey` also finds a race and replays it
         ),
         ("error", ["steps", "holds"], "500: POST /buy/hamlet/?"),
         ("half", ["twins", "holds"], "crash: missing row in letters, missing row in receipts"),
@@ -93,7 +92,7 @@ def test_finding_hides_no_other_of_its_try(tmp_path):
 
 
 @simulated
-@pytest.mark.parametrize("cluster", ["sim", pytest.param("local", marks=pytest.mark.repeat)])
+@pytest.mark.parametrize("cluster", ["sim", "local"])
 def test_findings_share_a_start(cluster, capsys):
     service, walk = without_worker("hidden"), journey(buy_one)
     result = run(service, walk, cluster=cluster, seed=1, skip_aims=["holds"])
@@ -144,7 +143,6 @@ def close_and_reopen(node, set_up):
 
 
 @simulated
-@pytest.mark.repeat
 def test_rows_in_memory_are_no_finding():
     result = run(box_office(), close_and_reopen, **SEARCH)
     assert result.status == "unknown", result.text
@@ -154,7 +152,6 @@ def test_rows_in_memory_are_no_finding():
 
 
 @simulated
-@pytest.mark.repeat
 def test_waiting_job_is_no_finding():
     result = run(box_office("late"), sell_out, **SEARCH, skip_aims=["holds", "steps"])
     assert result.valid, result.text

@@ -17,8 +17,6 @@ WORKERS = {
     "arq": ["-m", "arq", "dispatch.settings"],
     "table": ["dispatch.py", "work"],
 }
-IN_A_TABLE = pytest.mark.repeat
-"""The tests with two workers and with a slow job also search a broken and a correct queue in a table."""
 NO_CRASHES = {"skip_aims": ["steps"]}
 """Without an outbox, a crash between the commit and the queue really loses the job."""
 
@@ -51,13 +49,7 @@ def search(queue, bug, walk=order_and_cancel, workers=1, poll_s=1, job_s=0, time
     return run(service, walk, cluster="sim", seed=1, keep_going=False, **options)
 
 
-@pytest.mark.parametrize(
-    "queue",
-    [
-        "celery",
-        *(pytest.param(name, marks=pytest.mark.repeat) for name in ("rq", "dramatiq", "arq", "table")),
-    ],
-)
+@pytest.mark.parametrize("queue", ["celery", "rq", "dramatiq", "arq", "table"])
 def test_correct_job_passes(queue):
     result = search(queue, "none", **NO_CRASHES)
     assert result.valid, result.text
@@ -72,7 +64,7 @@ def test_correct_job_passes(queue):
         ("rq", "early", "race: missing row in parcels, orders.state"),
         ("dramatiq", "careless", "race: extra row in parcels"),
         ("arq", "early", "race: missing row in parcels, orders.state"),
-        pytest.param("table", "careless", "race: extra row in parcels", marks=IN_A_TABLE),
+        ("table", "careless", "race: extra row in parcels"),
     ],
 )
 def test_race_of_job_is_found(queue, bug, name):
@@ -91,9 +83,7 @@ def test_two_workers_share_a_job(bug):
     )
 
 
-@pytest.mark.parametrize(
-    ("bug", "status"), [pytest.param("unlocked", "invalid", marks=IN_A_TABLE), ("none", "valid")]
-)
+@pytest.mark.parametrize(("bug", "status"), [("unlocked", "invalid"), ("none", "valid")])
 def test_idle_worker_keeps_its_lock(bug, status):
     walk = journey(settle=5)((only_order if bug == "none" else order_and_cancel).function)
     result = search("table", bug, walk, poll_s=0.7, timer="lock", skip_aims=["steps", "twins"])
@@ -101,7 +91,6 @@ def test_idle_worker_keeps_its_lock(bug, status):
     assert "LockNotOwnedError" not in result.text
 
 
-@pytest.mark.repeat
 def test_heartbeat_hides_no_job():
     walk = journey(settle=12)(order_and_cancel.function)
     options = {"skip_aims": ["steps", "twins"], "shrink": False}
@@ -110,7 +99,6 @@ def test_heartbeat_hides_no_job():
     assert result.cause.kinds == ("race: extra row in refunds",), result.text
 
 
-@pytest.mark.repeat
 def test_proof_may_take_hours():
     walk = journey(settle=130)(order_and_cancel.function)
     result = search("table", "unlocked", walk, poll_s=60, skip_aims=["steps", "twins"], shrink=False)

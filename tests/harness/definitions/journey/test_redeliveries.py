@@ -37,7 +37,7 @@ def search(bug, lease_s=10, in_thread="", celery=""):
     return run(service, credit, cluster="sim", seed=1, keep_going=False, shrink=False, **skipped)
 
 
-@pytest.mark.parametrize("in_thread", ["", pytest.param("yes", marks=pytest.mark.repeat)])
+@pytest.mark.parametrize("in_thread", ["", "yes"])
 def test_late_duplicate_is_found(in_thread):
     result = search("yes", in_thread=in_thread)
     assert result.status == "invalid", result.text
@@ -50,14 +50,12 @@ def test_timer_during_wait_is_correct():
     assert "time alone changed credits" in result.text
 
 
-@pytest.mark.repeat
 def test_longer_lease_is_named():
     result = search("yes", lease_s=3600)
     assert "the workers had 18 s to recover" in result.text
     assert "3,600 s" in result.text
 
 
-@pytest.mark.repeat
 def test_pop_of_celery_is_named():
     result = search("", celery="yes")
     assert result.cause.kinds == ("broker: missing row in credits",), result.text

@@ -46,11 +46,11 @@ CASES = {
         ("rollup", "broken"),
         ("rollup", "correct"),
         ("lease", "broken"),
-        pytest.param("lease", "correct", marks=pytest.mark.repeat),  # the reaper's claim expires, too
-        pytest.param("reaper", "broken", marks=pytest.mark.repeat),  # the broken lease never expires either
+        ("lease", "correct"),
+        ("reaper", "broken"),
         ("reaper", "correct"),
         ("user", "broken"),
-        pytest.param("user", "correct", marks=pytest.mark.repeat),  # the memo's threads are stopped, too
+        ("user", "correct"),
         ("memo", "broken"),
         ("memo", "correct"),
     ],

@@ -18,7 +18,7 @@ pytestmark = [
     ("make", "faults"),
     [(orders, ["power", "reset"]), (wallet, ["clock", "strobe", "drift"]), (reports, ["kill:broker"])],
 )
-@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.repeat)])
+@pytest.mark.parametrize("seed", [1, 2])
 def test_correct_service_passes(make, faults, seed):
     if tiers.current is tiers.Tier.NIGHTLY and seed == 1:
         result = run(*make(), cluster="sim", seed=seeds(1)[0], runs=100)

@@ -28,7 +28,6 @@ from stormcellar.harness.hosts.ssh.shell import Completed
 from tests.support.machine import family, living, network_and_mounts
 
 pytestmark = [
-    pytest.mark.repeat,
     pytest.mark.real,
     pytest.mark.needs("root", "sshd"),
 ]

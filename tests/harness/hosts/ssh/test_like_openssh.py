@@ -18,7 +18,6 @@ from tests.support.remote import play
 from tests.support.sshd import USER, Sshd, sshd_in
 
 pytestmark = [
-    pytest.mark.repeat,
     pytest.mark.real,
     pytest.mark.needs("sshd", "ssh", "ssh-keygen", "ssh-agent", "ssh-add"),
 ]

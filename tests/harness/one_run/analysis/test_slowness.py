@@ -57,7 +57,7 @@ def recovery(result):
     return next(part for part in result.verdict.parts if part.checker == "recovery")
 
 
-@pytest.mark.parametrize("each_s", [pytest.param(0.25, marks=pytest.mark.repeat), 1.0])
+@pytest.mark.parametrize("each_s", [0.25, 1.0])
 def test_backlog_drains_before_judging(each_s):
     result = run_of(Impatient, each_s, concurrency=10, time_limit=20, min_ok=0)
     assert result.valid, result.text
@@ -94,8 +94,8 @@ def test_our_timeout_names_itself():
         (Patient, 0),
         (Patient, 8),
         (Patient, 20),
-        pytest.param(Impatient, 0, marks=pytest.mark.repeat),
-        pytest.param(Impatient, 8, marks=pytest.mark.repeat),
+        (Impatient, 0),
+        (Impatient, 8),
         (Impatient, 20),
     ],
 )

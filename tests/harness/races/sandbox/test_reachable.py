@@ -96,7 +96,7 @@ def test_open_connection_ends_before_replays(monkeypatch):
     [
         pytest.param("ptrace", marks=pytest.mark.needs("mounts")),
         "unshare",
-        pytest.param("unshare,ptrace", marks=pytest.mark.repeat),
+        "unshare,ptrace",
     ],
 )
 def test_only_tests_reach_named_server(tmp_path, store, denied):

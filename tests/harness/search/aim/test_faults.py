@@ -68,7 +68,6 @@ def test_fault_of_a_worker(bug, workers, skipped, name):
     assert names(result) == [name], result.text
 
 
-@pytest.mark.repeat
 def test_sigterm_of_a_real_worker():
     quick = journey(settle=1)(wash.function)
     skipped = {"skip_faults": ["kill", "slow"], "skip_aims": ["twins", "holds"]}
@@ -76,7 +75,6 @@ def test_sigterm_of_a_real_worker():
     assert names(result) == ["shutdown: missing row in washed"], result.text
 
 
-@pytest.mark.repeat
 def test_application_that_keeps_failing():
     result = search(pay, "priceless", skip_aims=["twins", "holds"])
     assert "failed start: POST /pay" in names(result), result.text

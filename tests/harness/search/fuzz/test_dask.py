@@ -90,7 +90,6 @@ counter.main()
 @pytest.mark.real
 @pytest.mark.slow
 @pytest.mark.needs("linux", "cc")
-@pytest.mark.repeat
 def test_worker_elsewhere_makes_the_same_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The cluster has another directory and environment, and cannot import the test."""
     import distributed

@@ -128,7 +128,6 @@ def test_impossible_sizes_are_refused(given):
 
 
 @pytest.mark.slow
-@pytest.mark.repeat
 def test_two_phase_commit_may_block():
     """In this run, a coordinator is cut off for seconds while it holds locks."""
     given = {"workload": "list-append", "level": "linearizable", "set": ("commit=two-phase",), "seed": 2001}

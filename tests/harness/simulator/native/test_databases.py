@@ -45,8 +45,8 @@ def ledger(kind, server, migrate=ledgers.MIGRATE):
         ledgers.Asyncpg,
         ledgers.RedisPy,
         # Like psycopg, these two talk through libpq.
-        pytest.param(ledgers.Psycopg2, marks=pytest.mark.repeat),
-        pytest.param(ledgers.Django, marks=pytest.mark.repeat),
+        ledgers.Psycopg2,
+        ledgers.Django,
     ],
 )
 def test_drivers_repeat_across_crashes(kind):

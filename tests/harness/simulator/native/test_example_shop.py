@@ -34,7 +34,7 @@ def searched(monkeypatch, bug, **options):
     [
         ("oversell", "nothing_is_oversold"),
         ("lost", "each_order_is_paid_once"),
-        pytest.param("double", "each_order_is_paid_once", marks=pytest.mark.repeat),
+        ("double", "each_order_is_paid_once"),
     ],
 )
 def test_search_finds_planted_bug(monkeypatch, bug, rule):

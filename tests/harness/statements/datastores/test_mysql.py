@@ -122,7 +122,7 @@ def sell_out(node, set_up):
 
 @pytest.mark.needs("cc", "php")
 @pytest.mark.parametrize("lock", ["", "FOR UPDATE"])
-@pytest.mark.parametrize("cluster", ["sim", pytest.param("local", marks=pytest.mark.repeat)])
+@pytest.mark.parametrize("cluster", ["sim", "local"])
 def test_journey_needs_the_lock(cluster, lock, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     migrate, app = ["php", "book_shop.php"], ["php", "-S", "{address}", "book_shop.php"]
@@ -167,7 +167,7 @@ class Inserts(Scenario):
 @pytest.mark.parametrize(
     ("fault", "flush", "status"),
     [
-        pytest.param("kill", 1, "valid", marks=pytest.mark.repeat),
+        ("kill", 1, "valid"),
         ("power", 1, "valid"),
         ("power", 0, "invalid"),
     ],
