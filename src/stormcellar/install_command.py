@@ -1,7 +1,8 @@
-"""The command that adds libraries to the environment in which Stormcellar runs.
+"""The commands that install libraries and programs.
 
-It names the libraries themselves, never an extra such as `stormcellar[dask]`. No package index has
-Stormcellar, so that name could install a stranger's package.
+The one for libraries adds them to the environment in which Stormcellar runs. It names the libraries
+themselves, never an extra such as `stormcellar[dask]`. No package index has Stormcellar, so that name could
+install a stranger's package.
 """
 
 from __future__ import annotations
@@ -36,3 +37,16 @@ def install_words(libraries: Sequence[str]) -> list[str]:
 def install_command(libraries: Sequence[str]) -> str:
     """The same command, quoted for a shell."""
     return shlex.join(install_words(libraries))
+
+
+def from_conda_forge(package: str, then: str = "") -> str:
+    """The shell command that installs a program from conda-forge into an environment of its own, and puts
+    that on the PATH. `then` is a further command, which finds the environment in `$prefix`."""
+    tool = next(filter(which, ("micromamba", "mamba")), "conda")
+    steps = [
+        f'prefix="$HOME/.local/share/stormcellar/{package}"',
+        f'{tool} create --yes --prefix "$prefix" --override-channels --channel conda-forge {package}',
+        'export PATH="$prefix/bin:$PATH"',
+        then,
+    ]
+    return " && ".join(filter(None, steps))

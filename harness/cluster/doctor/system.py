@@ -44,7 +44,12 @@ not start when the machine boots."""
 
 
 _LOOK: Final = """
-for name; do command -v "$name" >/dev/null || dpkg-query -s "$name" >/dev/null 2>&1 || echo "$name"; done
+for name; do
+    case $name in
+    /*) [ -f "$name" ] ;;
+    *) command -v "$name" >/dev/null || dpkg-query -s "$name" >/dev/null 2>&1 ;;
+    esac || echo "$name"
+done
 """
 """Prints the programs or packages that a host lacks."""
 INSTALL_S: Final = 900.0
@@ -54,15 +59,18 @@ def examine_libraries(found: SystemClass) -> list[CheckRow]:
     """Of this machine, where the clients run."""
     if not (libraries := getattr(found.kind, "libraries", ()) or found.absent):
         return []
-    missing = requirements.missing_libraries(*found)
-    return [_row(HERE, "libraries", libraries, missing, requirements.pip_install(missing))]
+    if missing := requirements.missing_libraries(found.kind):
+        return [_row(HERE, "libraries", libraries, missing, requirements.pip_install(missing))]
+    modules = requirements.missing_libraries(*found)
+    return [_row(HERE, "libraries", libraries, modules, requirements.unknown_module_advice())]
 
 
 def examine_programs(kind: Any) -> list[CheckRow]:
     """Of this machine, if the nodes run on it."""
-    programs = _programs(kind)
-    missing = requirements.missing_programs(kind) if programs else ()
-    return [_row(HERE, "programs", programs, missing, requirements.apt_install(kind))] if programs else []
+    if not (programs := _programs(kind)):
+        return []
+    missing = requirements.missing_programs(kind)
+    return [_row(HERE, "programs", programs, missing, requirements.how_to_install(kind) if missing else "")]
 
 
 async def examine_hosts(kind: Any, connections: Mapping[str, Connection], installs: bool) -> list[CheckRow]:
@@ -95,15 +103,17 @@ async def _missing_there(kind: Any, programs: Sequence[str], connection: Connect
 
 
 def install_libraries(found: SystemClass) -> None:
-    """In this program's environment. The output goes to standard error. Raises `ClusterError`."""
-    if missing := requirements.missing_libraries(*found):
+    """Installs the declared `libraries` in this program's environment, but never a module that is only
+    imported, because the package with its name may be a stranger's. The output goes to standard error. Raises
+    `ClusterError`."""
+    if missing := requirements.missing_libraries(found.kind):
         _call(install_words(missing))
         importlib.invalidate_caches()
 
 
 def install_programs(kind: Any) -> None:
     """On this machine, as `install_libraries`."""
-    if _programs(kind) and kind.packages and requirements.missing_programs(kind):
+    if _programs(kind) and requirements.missing_programs(kind) and requirements.apt_can_install(kind):
         become = [] if os.geteuid() == 0 else ["sudo"]
         _call([*become, "sh", "-c", _INSTALL, "sh", *kind.packages])
 

@@ -62,7 +62,9 @@ class Database:
     packages: Sequence[str] = ()
     """The Debian packages that contain the database's programs."""
     programs: Sequence[str] = ()
-    """The programs that a node needs, as names or absolute paths."""
+    """The programs that a node needs, as names or absolute paths. A path may name any file, such as a jar."""
+    how_to_install: str = ""
+    """The shell command that installs the programs where `packages` cannot. It is only printed."""
     versions: Mapping[str, str] = {}
     """The oldest usable version of each program, such as `{"nats-server": "2.10"}`. The harness finds the
     installed version with `--version`."""

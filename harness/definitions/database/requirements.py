@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import subprocess
@@ -65,13 +66,18 @@ def _version_text(program: str) -> str:
 
 def _absent_programs(kind: Any) -> tuple[str, ...]:
     if kind.programs:
-        # A package of Python may bring a program, too.
-        path = f"{Path(sys.executable).parent}:{PATH}"
-        found = {name: shutil.which(name) or shutil.which(name, path=path) for name in kind.programs}
-        return tuple([name for name, there in found.items() if there is None])
+        return tuple([name for name in kind.programs if not _is_present(name)])
     if not kind.packages or shutil.which("dpkg-query") is None:
         return ()
     return tuple([name for name in kind.packages if not _is_debian_package_installed(name)])
+
+
+def _is_present(program: str) -> bool:
+    """An absolute path may also name a file that is not executable, such as a jar."""
+    if os.path.isabs(program):
+        return os.path.isfile(program)
+    path = f"{Path(sys.executable).parent}:{PATH}"  # a package of Python may bring a program, too
+    return bool(shutil.which(program) or shutil.which(program, path=path))
 
 
 def check_libraries(name: str, kind: Any, absent: Sequence[str]) -> None:
@@ -82,15 +88,24 @@ def check_libraries(name: str, kind: Any, absent: Sequence[str]) -> None:
         raise PlanError(f"--system {name} needs the Python packages {', '.join(missing)}: {install}")
     if modules := missing_libraries(kind, absent):
         raise PlanError(
-            f"--system {name} imports {', '.join(modules)}, which Python cannot find. A package may have "
-            f"another name than its module, so look that up, and run: {pip_install(['PACKAGE'])}"
+            f"--system {name} imports {', '.join(modules)}, which Python cannot find. "
+            + unknown_module_advice()
         )
+
+
+def unknown_module_advice() -> str:
+    return (
+        "If it is a module of your own, add its folder to PYTHONPATH. Otherwise look up the name of its "
+        f"package, which may differ, and run: {pip_install(['PACKAGE'])}"
+    )
 
 
 def check_programs(name: str, kind: Any) -> None:
     """Raises `PlanError` if this machine lacks a program."""
     if missing := missing_programs(kind):
-        install = f"{apt_install(kind)}, or: harness doctor --system {name} --install"
+        install = how_to_install(kind)
+        if apt_can_install(kind):
+            install += f", or: harness doctor --system {name} --install"
         raise PlanError(f"--system {name} needs {', '.join(missing)}: {install}")
 
 
@@ -98,12 +113,42 @@ def pip_install(libraries: Sequence[str]) -> str:
     return install_command(libraries)
 
 
+def how_to_install(kind: Any) -> str:
+    """The command that installs its programs on this machine, or advice if the class names none."""
+    own: str = getattr(kind, "how_to_install", "")
+    return own if own and not apt_can_install(kind) else apt_install(kind)
+
+
+def apt_can_install(kind: Any) -> bool:
+    """Whether this machine has apt, and that does not offer a release which is known to be too old."""
+    if not kind.packages or shutil.which("apt-get") is None:
+        return False
+    offered = {name: _offered_version(name) for name in versions(kind) if name in kind.packages}
+    return not old_programs(kind, dict.fromkeys(versions(kind), "") | offered)
+
+
+def _offered_version(package: str) -> str:
+    """Empty if apt does not know the package."""
+    asked = ("apt-cache", "show", "--no-all-versions", package)
+    try:
+        shown = subprocess.run(asked, capture_output=True, text=True).stdout
+    except OSError:
+        return ""
+    found = re.search(r"^Version: (.*)", shown, re.MULTILINE)
+    return found[1] if found else ""
+
+
 def apt_install(kind: Any) -> str:
-    """The command that installs its programs; an advice if no Debian package has them."""
+    """The command that installs its Debian packages; another command or advice if it has none."""
+    own: str = getattr(kind, "how_to_install", "")
     if not kind.packages:
-        return "install it, and add it to PATH"
-    newer = ", or a newer release than Debian's, first in PATH" if versions(kind) else ""
-    return f"apt-get install {' '.join(kind.packages)}{newer}"
+        return own or "install it, and add it to PATH"
+    command = f"apt-get install {' '.join(kind.packages)}"
+    if not versions(kind):
+        return command
+    if own:
+        return f"{command}, or if that release is too old: {own}"
+    return f"{command}, or a newer release than Debian's, first in PATH"
 
 
 def _is_installed(requirement: str) -> bool:

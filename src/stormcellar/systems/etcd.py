@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from shlex import quote
 from typing import Any, Literal
 
+from stormcellar.install_command import from_conda_forge
 from stormcellar.old_names import keep_attributes
 from stormcellar.systems import Database, Example, Node, fault
 from stormcellar.systems.clients.etcd import EtcdClient, LockingClient, ask, encoded
@@ -18,6 +19,7 @@ class Etcd(Database):
     every_node_serves = True
     port, peer_ports = 2379, (2380,)
     packages, programs = ("etcd-server",), ("etcd",)
+    how_to_install = from_conda_forge("etcd")
     levels = {"linearizable": "linearizable", "serializable": "sequential"}
     run = {
         "nodes": 3,

@@ -71,7 +71,8 @@ class GaleraClient(TransactionalClient):
 class Galera(Database):
     client, port, peer_ports, user = GaleraClient, 3306, (4567, 4568, 4444), "mysql"
     every_node_serves = True
-    packages, programs = ("mariadb-server", "galera-4", "rsync"), ("mariadbd", "rsync")
+    packages = ("mariadb-server", "galera-4", "rsync")
+    programs = ("mariadbd", "wsrep_sst_rsync", "rsync", "/usr/lib/galera/libgalera_smm.so")
     libraries = ("PyMySQL",)
     levels = {"linearizable": "linearizable", "local": "sequential"}
     run = {"cluster": "netns", "nodes": 3, "faults": "partition,pause", "concurrency": 30, "op-timeout": 2}

@@ -3,12 +3,14 @@
 from collections.abc import Mapping, Sequence
 from urllib.request import urlopen
 
+from stormcellar.install_command import from_conda_forge
 from stormcellar.systems import Example, Node
 from stormcellar.systems.s3 import S3
 
 
 class Minio(S3):
     peer_ports, programs = (9000,), ("minio",)
+    how_to_install = from_conda_forge("minio-server")
     run = {**S3.run, "cluster": "netns", "nodes": 4, "faults": "partition", "fault-interval": 5}
     examples = {
         "partition": Example(

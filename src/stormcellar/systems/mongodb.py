@@ -12,6 +12,7 @@ from pymongo import MongoClient, WriteConcern, timeout
 from pymongo.errors import NotPrimaryError, OperationFailure, PyMongoError, ServerSelectionTimeoutError
 from pymongo.read_concern import ReadConcern
 
+from stormcellar.install_command import from_conda_forge
 from stormcellar.systems import Answer, Database, Example, Node, Refused, TransactionalClient, WrongSetting
 
 OPTIONS: Any = {"timeoutMS": 1000, "retryWrites": False, "retryReads": False}
@@ -105,6 +106,7 @@ class MongoDB(Database):
     client, port, peer_ports = MongoDBClient, 27017, (27017,)
     every_node_serves = True
     programs, libraries = ("mongod",), ("pymongo",)
+    how_to_install = from_conda_forge("mongodb")
     run = {"nodes": 3, "faults": "partition:isolate@primary", "fault-interval": 10}
     examples = {
         "writes": Example(

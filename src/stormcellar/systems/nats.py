@@ -9,6 +9,7 @@ from urllib.request import urlopen
 import nats
 import nats.js.errors
 
+from stormcellar.install_command import from_conda_forge
 from stormcellar.systems import Client, Database, Example, Node, Refused
 
 BARRIER = "log.barrier"
@@ -79,6 +80,9 @@ class Nats(Database):
     packages = programs = ("nats-server",)
     versions = {"nats-server": "2.10"}  # older ones have no sync_interval
     libraries = ("nats-py",)
+    how_to_install = from_conda_forge(
+        "go-nocgo", 'GOBIN="$prefix/bin" go install github.com/nats-io/nats-server/v2@latest'
+    )
     run = {"cluster": "netns", "nodes": 3, "workload": "set", "faults": "partition,kill,pause"}
     examples = {
         "power": Example(

@@ -4,6 +4,7 @@ import json
 import time
 from collections.abc import Mapping, Sequence
 
+from stormcellar.install_command import from_conda_forge
 from stormcellar.systems import Example, Node
 from stormcellar.systems.s3 import S3
 
@@ -12,6 +13,7 @@ WARM_UP_S = 20
 
 class Seaweedfs(S3):
     port, programs = 8333, ("weed",)
+    how_to_install = from_conda_forge("seaweedfs")
     run = {**S3.run, "cluster": "netns", "nodes": 1, "faults": "pause"}
     survives = {"power": False}  # it only syncs the files whose upload asks for that
     examples = {

@@ -17,7 +17,9 @@ from kazoo.security import make_digest_acl
 from stormcellar.systems import Client, Database, Example, Node
 
 logging.getLogger("kazoo").addHandler(logging.NullHandler())
-JAVA = "java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp /usr/share/java/zookeeper.jar"
+JARS = ("/usr/share/java/zookeeper.jar", "/usr/share/java/slf4j-simple.jar")
+"""Without the second one, which the package also brings, ZooKeeper writes no log."""
+JAVA = f"java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp {':'.join(JARS)}"
 SERVER = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 ISOLATED: Any = {
     "faults": "partition:isolate@replica",
@@ -73,7 +75,7 @@ class ZooKeeper(Database):
     client = ZooKeeperClient
     every_node_serves = True
     port, peer_ports = 2181, (2888, 3888)
-    packages, programs, libraries = ("zookeeper",), ("java",), ("kazoo",)
+    packages, programs, libraries = ("zookeeper",), ("java", *JARS), ("kazoo",)
     levels = {"plain": "sequential", "sync": "sequential", "quorum": "linearizable"}
     run = {"nodes": 3, "faults": "partition,kill,pause", "op-timeout": 3, "rate": 100}
     search_settings = {"snap_count": (10, 100, 0)}

@@ -119,7 +119,7 @@ class EtcdClient(OptimisticClient):
         except HTTPError as error:
             if error.code != 400:  # that revision has been compacted, or does not exist yet
                 raise
-            raise Refused(json.load(error)["error"]) from None
+            raise Refused(json.load(error)["message"]) from None
 
     def acquire(self, key: str) -> int | bool:
         """Waits for the lock, which etcd 3.4 also grants to clients whose lease has expired meanwhile

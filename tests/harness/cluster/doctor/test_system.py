@@ -13,7 +13,7 @@ from stormcellar.harness import cli
 from stormcellar.harness.cluster.doctor import system
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.plan.settings import PlanError
-from stormcellar.harness.definitions.database import requirements
+from stormcellar.harness.definitions.database import lookup, requirements
 from stormcellar.harness.definitions.database.lookup import SystemClass
 
 COMMANDS = {
@@ -87,6 +87,51 @@ def test_missing_libraries(
     libraries: tuple[str, ...], absent: tuple[str, ...], missing: tuple[str, ...]
 ) -> None:
     assert requirements.missing_libraries(SimpleNamespace(libraries=libraries), absent) == missing
+
+
+def test_undeclared_module_is_not_installed(monkeypatch: pytest.MonkeyPatch) -> None:
+    called: list[list[str]] = []
+    monkeypatch.setattr(system, "_call", called.append)
+    mine = SystemClass(SimpleNamespace(libraries=("pytest",)), ("helpers",))  # type: ignore[arg-type]
+    system.install_libraries(mine)
+    (found,) = system.examine_libraries(mine)
+    assert (called, found.state, found.detail) == ([], "missing", "helpers missing")
+    assert "helpers" not in found.remedy
+
+    system.install_libraries(mine._replace(kind=SimpleNamespace(libraries=("no-such-library",))))  # type: ignore[arg-type]
+    assert [words[-1] for words in called] == ["no-such-library"]
+
+
+def test_program_may_be_a_jar(tmp_path: Path) -> None:
+    jar = tmp_path / "shop.jar"
+    shop = SimpleNamespace(packages=(), programs=("sh", str(jar)))
+    assert requirements.missing_programs(shop) == (str(jar),)
+    jar.touch()
+    assert requirements.missing_programs(shop) == ()
+
+
+@pytest.mark.real
+@pytest.mark.parametrize(("offered", "is_usable"), [("2.9.10-1+b3", False), ("1:2.10.27-1", True)])
+def test_old_package_is_not_installed(
+    log: Path, monkeypatch: pytest.MonkeyPatch, offered: str, is_usable: bool
+) -> None:
+    called: list[list[str]] = []
+    monkeypatch.setattr(system, "_call", called.append)
+    log.with_name("apt-cache").write_text(f"#!/bin/sh\necho Version: {offered}\n")
+    log.with_name("apt-cache").chmod(0o755)
+    names = ("shop-of-test",)
+    shop = SimpleNamespace(packages=names, programs=names, versions={names[0]: "2.10"}, how_to_install="make")
+    system.install_programs(shop)
+    assert bool(called) == is_usable
+    assert (system.examine_programs(shop)[0].remedy == "make") != is_usable
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", lookup.names())
+def test_bundled_programs_have_a_source(name: str) -> None:
+    kind = lookup.find(name).kind
+    if getattr(kind, "programs", ()):
+        assert kind.how_to_install or (kind.packages and not kind.versions)  # type: ignore[attr-defined]
 
 
 def test_module_is_not_called_package() -> None:
