@@ -104,3 +104,18 @@ def test_report_describes_the_server(tmp_path, cluster):
     assert "read &lt;b&gt;the settings&lt;/b&gt;" in page
     assert "main.write()" in page
     assert "abc123" not in page
+
+
+@pytest.mark.parametrize("cluster", ["sim", "local", NETNS])
+def test_panic_in_graceful_stop(tmp_path, cluster):
+    n1 = {"nodes": ["n1"], "target": "n1"}
+    faults = schedule(tmp_path, (0.5, "stop", n1), (0.6, "restart-start", n1))
+    code, result = run(
+        tmp_path, f"--cluster {cluster} --set flaw=shutdown --faults restart --time-limit 2 {faults}"
+    )
+    assert (code, part(result, "crashes")["kinds"]) == (1, ["panic: close of closed channel"])
+
+
+def test_crash_of_a_child(tmp_path):
+    code, result = run(tmp_path, "--set flaw=child --faults none --time-limit 1 --min-operations 20")
+    assert (code, part(result, "crashes")["kinds"]) == (1, ["died of SIGSEGV"])

@@ -5,6 +5,8 @@
 | `none` | is correct |
 | `early` | acknowledges a write just before its sync |
 | `panics` | panics at the third write, in its first life only |
+| `shutdown` | panics when it gets SIGTERM |
+| `child` | is correct, but a process that it has started dies of SIGSEGV |
 """
 
 import json

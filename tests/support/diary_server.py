@@ -7,8 +7,10 @@ Every node forwards to the one at FIRST, and only listens once it has reached th
 
 import json
 import os
+import signal
 import socket
 import socketserver
+import subprocess
 import sys
 import threading
 import time
@@ -81,6 +83,10 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 print("read <b>the settings</b>:", *Path(__file__).with_name("diary.conf").read_text().split(), flush=True)
+if flaw == "shutdown":
+    signal.signal(signal.SIGTERM, lambda *_: panic("close of closed channel"))
+if flaw == "child":
+    subprocess.run(["sh", "-c", "ulimit -c 0; sh -c 'kill -SEGV $$'; true"], check=True)
 while first != "-":
     try:
         ask_first({"key": "any"})

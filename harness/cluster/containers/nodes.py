@@ -12,7 +12,7 @@ from stormcellar.harness.cluster.containers.container import Container
 from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.real_nodes import effect
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, NodeState, check_nodes
-from stormcellar.harness.core.runner.deaths import Deaths, ProcessExit
+from stormcellar.harness.core.runner.deaths import BY_SIGNAL, Deaths, ProcessExit
 from stormcellar.harness.hosts.agent.last_words import last_words
 from stormcellar.old_names import keep_attributes
 
@@ -24,8 +24,6 @@ WATCH_S: Final = 2.0
 """The time between two requests to the engine about all containers."""
 PANIC_LINES: Final = 2000
 """How far from its end a log is searched for a panic."""
-BY_SIGNAL: Final = 128
-"""The engine adds this to the number of the signal that has ended a container."""
 STOP_S: Final = 10
 """The time within which a container must exit after a graceful stop."""
 
@@ -150,7 +148,13 @@ class ContainerNodes:
         return await self._end(nodes, "kill", "--signal", "KILL")
 
     async def stop(self, nodes: tuple[str, ...]) -> Evidence:
-        return await self._end(nodes, "stop", "-t", str(STOP_S))
+        """A panic that was in the log before is not that of the stop."""
+        panics = {name: (await self._exit_of(name)).panic for name in self.in_state(nodes, "up", "paused")}
+        evidence = await self._end(nodes, "stop", "-t", str(STOP_S))
+        for name, before in panics.items():
+            exit = await self._exit_of(name)
+            self._deaths.note_stop(name, exit._replace(panic="") if exit.panic == before else exit)
+        return evidence
 
     async def _end(self, nodes: Collection[str], *words: str) -> Evidence:
         async with self.changing:

@@ -74,6 +74,8 @@ class Disks(FileDamage):
         if node in self._excused:
             self._waiting.add(node)
             self._deaths.strike([node])
+            if exit is not None and exit.is_defect:
+                self._deaths.note_restart(node, exit)
             how = why.removeprefix(f"node {node}: ").partition(": ")[0]  # without its log
             self._events.append(f"{node} stopped when its disk was full ({how})")
         else:

@@ -80,6 +80,10 @@ class Processes(RealNodes, HostedNodes):
                 looked = await self.broadcast("look", waiting)
                 daemons.update({node: looked[node]["nodes"][node] for node in waiting})
         await self.broadcast("kill", struck)  # also ends children that outlived a daemon
+        for node in struck:
+            for seen in [daemons[node][name] for name in struck[node]]:
+                if seen["state"] == "ended":
+                    self._deaths.note_stop(node, _exit(seen))
         stopped = [node for node in struck if _all_ended(daemons[node])]
         endings = {
             node: " and ".join([ending(daemons[node][name]["status"]) for name in struck[node]])
@@ -269,8 +273,12 @@ def _ended(node: str, daemons: Mapping[str, Value]) -> Failure | None:
     for name, seen in daemons.items():
         if seen["state"] == "ended":
             why = f"node {node}: {name} {exit_reason(seen['status'], seen['said'])}"
-            return Failure(why, ProcessExit(seen["status"], seen["panic"], seen["lines"]))
+            return Failure(why, _exit(seen))
     return None
+
+
+def _exit(seen: Value) -> ProcessExit:
+    return ProcessExit(seen["status"], seen["panic"], seen["lines"])
 
 
 def _all_ended(daemons: Mapping[str, Value]) -> bool:

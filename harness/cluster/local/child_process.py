@@ -31,7 +31,7 @@ from stormcellar.harness.cluster.workers import is_helper
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.hosts.agent.deadline import Deadline
-from stormcellar.harness.hosts.agent.last_words import last_output, read_last_words
+from stormcellar.harness.hosts.agent.last_words import last_output, log_size, read_last_words
 from stormcellar.harness.hosts.agent.linux.proc import TAG, has_tag, inspect_process, running_processes
 
 SIGNAL_LIMIT_S: Final = 5.0
@@ -157,8 +157,13 @@ class Program:
     def exit_reason(self) -> str:
         return f"node {self.node} {exit_reason(self.status(), self.log_tail())}"
 
-    def exit(self) -> ProcessExit:
-        return ProcessExit(self.status(), *read_last_words(self._log, self.log_start))
+    def exit(self, log_start: int | None = None) -> ProcessExit:
+        """With its last words from the byte `log_start` on, or else since its start."""
+        start = self.log_start if log_start is None else log_start
+        return ProcessExit(self.status(), *read_last_words(self._log, start))
+
+    def log_size(self) -> int:
+        return log_size(self._log)
 
     def close(self) -> None:
         """Closes the harness' ends of the pipes; a node that still runs then exits."""

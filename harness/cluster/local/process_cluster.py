@@ -124,7 +124,10 @@ class ProcessCluster(RealNodes, ABC):
         """Kills a node that does not end within `STOP_LIMIT_S`; the fault then had no effect."""
         struck = self._running(nodes)
         self._deaths.strike(process.node for process in struck)
+        log_sizes = {program: program.log_size() for process in struck for program in process.programs}
         ended = await self._terminate(struck, STOP_LIMIT_S)
+        for program, size in log_sizes.items():
+            self._deaths.note_stop(program.node, program.exit(size))
         return effect("ended after SIGTERM", [*ended], [process.node for process in struck], nodes, ended)
 
     async def pause(self, nodes: tuple[str, ...]) -> Evidence:

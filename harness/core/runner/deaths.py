@@ -8,9 +8,18 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple, Protocol, runtime_checkable
+from typing import Final, NamedTuple, Protocol, runtime_checkable
 
 from stormcellar.checkers.notes import NodeExited, Remark
+from stormcellar.harness.hosts.agent.last_words import DEFECT
+
+DEFECT_SIGNALS: Final = (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE)
+CRASH_SIGNALS: Final = (*DEFECT_SIGNALS, signal.SIGABRT)
+"""A program may also abort on purpose, as PostgreSQL does when its disk is full."""
+OUTSIDE_SIGNALS: Final = (signal.SIGKILL, signal.SIGTERM)
+BY_SIGNAL: Final = 128
+"""A shell, Java and the engines of containers add this to the number of the signal that has ended a
+program."""
 
 
 @runtime_checkable
@@ -40,15 +49,28 @@ class ProcessExit(NamedTuple):
     lines: Sequence[str]
 
     @property
+    def signal(self) -> int | None:
+        """The signal that has ended the program, or the server for which its start script was waiting."""
+        status = self.status or 0
+        if status - BY_SIGNAL in (*CRASH_SIGNALS, *OUTSIDE_SIGNALS):
+            return status - BY_SIGNAL
+        return -status if status < 0 else None
+
+    @property
     def is_clean(self) -> bool:
         """Whether the program has decided to exit, as when it refuses to start."""
-        return not self.panic and (self.status or 0) >= 0
+        return not self.panic and self.signal is None
+
+    @property
+    def is_defect(self) -> bool:
+        """Whether it is a memory error or a failed assertion, which no fault excuses."""
+        return not self.is_from_outside and (self.signal in DEFECT_SIGNALS or bool(DEFECT.search(self.panic)))
 
     @property
     def is_from_outside(self) -> bool:
         """Whether another program has ended it, or the kernel for lack of memory. That is no bug of the
-        node."""
-        return not self.panic and self.status in (-signal.SIGKILL, -signal.SIGTERM)
+        node, whatever it has logged before."""
+        return self.signal in OUTSIDE_SIGNALS
 
 
 class Unhandled(NamedTuple):
@@ -87,8 +109,11 @@ class Deaths(dict[str, str]):
         """Returns the first reason. `exit` is given if a process of the node has exited."""
         if node in self.leaving and exit is not None and exit.is_clean:
             return why
-        if exit is not None and self.is_supervised and (self.expects_kills or not exit.is_from_outside):
-            self._hand_over(node, exit)
+        if exit is not None and self.is_supervised:
+            if self.expects_kills or not exit.is_from_outside:
+                self._hand_over(node, exit)
+            else:
+                self.fail(node, f"{why}; {from_outside(exit)}")
         if node not in self:
             self[node] = why
             (self._after_fault.add if node in self._struck else self._after_fault.discard)(node)
@@ -113,6 +138,12 @@ class Deaths(dict[str, str]):
         """Called for an exit after which something else starts the node again, as a restart policy does."""
         if self.is_supervised and not (node in self._struck and exit.is_clean):
             self.unhandled.append(Unhandled(node, exit, needs_start=False))
+
+    def note_stop(self, node: str, exit: ProcessExit) -> None:
+        """Called for an exit after the SIGTERM of a fault, with the last words since that signal. Servers
+        differ in the status with which they then exit, so only a panic or another signal is a crash."""
+        if exit.signal in CRASH_SIGNALS or (exit.panic and exit.status and not exit.is_from_outside):
+            self.note_restart(node, exit)
 
     def forgive(self, nodes: Iterable[str]) -> None:
         """Called for nodes that have exited too late in the run to be started again."""
@@ -140,6 +171,15 @@ class Deaths(dict[str, str]):
     def stayed_down(self) -> dict[str, str]:
         """Those that a fault had ended before."""
         return {node: why for node, why in self.items() if node in self._after_fault - self.excused}
+
+
+def from_outside(exit: ProcessExit) -> str:
+    """Explains an exit that `is_from_outside`."""
+    name = signal.Signals(exit.signal or 0).name
+    return (
+        f"no fault has sent that {name}, so it came from outside the run: from another program, or from the "
+        "kernel if memory ran out"
+    )
 
 
 def never_accepted(node: str, ready_s: float) -> str:

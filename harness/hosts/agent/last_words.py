@@ -19,8 +19,21 @@ REASON = re.compile(
     r"panic: |fatal error: |Exception in thread |PHP (Fatal|Parse) error: |\S+:\d+:in .* \([A-Z][\w:]+\)$"
 )
 """The line that explains the end of a Go, Java, PHP or Ruby program, which a long stack trace follows."""
-WITHIN_LINE = re.compile(r"(?<=^thread ).*? (?P<zig>panic: .*)|Assertion .* failed.*|\bPANIC: .*")
-"""The same for Zig, for C's `assert` and for PostgreSQL, which put a prefix before it."""
+_OF_C = (
+    r"Assertion .* failed|Failing assertion: |Invariant failure|\bTRAP: |\bAddressSanitizer: "
+    r"|^(?:free|malloc|realloc|munmap_chunk)\(\): |^double free or corruption|^\*\*\* stack smashing detected"
+)
+"""The assertions of C, InnoDB, MongoDB and PostgreSQL, and the memory errors that glibc or a sanitizer
+detects."""
+WITHIN_LINE = re.compile(rf"(?<=^thread ).*? (?P<zig>panic: .*)|(?:{_OF_C}|\bPANIC: ).*")
+"""The same as `REASON` for Zig, C and PostgreSQL, which put a prefix before it."""
+DEFECT = re.compile(
+    rf"{_OF_C}|assertion\b.* failed|AssertionError|reached unreachable code|index out of bounds"
+    r"|panic: runtime error: |fatal error: (?:fault|unexpected signal|concurrent map)"
+    r"|NullPointerException|IndexOutOfBoundsException"
+)
+"""A panic that a language or its runtime raises for a memory error or a failed assertion. A program that
+refuses to continue panics in words of its own."""
 RUST_PANIC = re.compile(r"thread '.*'.* (panicked at .*)")
 TRACEBACK = "Traceback (most recent call last):"
 NODE_VERSION = re.compile(r"Node\.js v\d")
@@ -54,6 +67,10 @@ def read_last_words(path: Path, start: int) -> LastWords:
         return last_words(_end_of(path, start, PANIC_BYTES))
     except OSError as error:
         return LastWords("", [f"cannot read its log {path}: {error.strerror}"])
+
+
+def log_size(path: Path) -> int:
+    return path.stat().st_size if path.exists() else 0
 
 
 def last_words(output: list[str]) -> LastWords:

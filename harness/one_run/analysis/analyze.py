@@ -35,6 +35,7 @@ from stormcellar.harness.core.runner.run import RecordedRun
 from stormcellar.harness.core.runner.stalls import Stall, describe_stalls
 from stormcellar.harness.one_run.analysis import liveness, success_share
 from stormcellar.harness.one_run.analysis.acceptance import Itemized, accepted_in, accepting
+from stormcellar.harness.one_run.analysis.child_crashes import child_crashes, perhaps_earlier
 from stormcellar.harness.one_run.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.one_run.analysis.expected_availability import should_serve
 from stormcellar.harness.one_run.analysis.http_errors import http_errors
@@ -48,6 +49,7 @@ from stormcellar.harness.one_run.analysis.stuck import waiting_places, with_quie
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly.catalog import placement_of
 from stormcellar.old_names import keep_attributes
+from stormcellar.passwords import masked_configuration
 
 keep_attributes(__name__)
 
@@ -80,7 +82,14 @@ def analyze(
         judge_availability = partial(_availability, plan, workload, requested, recorded, placement)
         checkers.append(FunctionChecker(Availability.name, judge_availability))
     own_exits = [note for note in recorded.typed_notes if isinstance(note, NodeCrashed)]
-    of_exits = node_crashes(plan, own_exits, entries, requested)
+    servers = read_servers(run_dir)
+    children = []
+    if servers is not None:
+        end_s = max([op.time for op in (*history[-1:], *recorded.quiet[-1:])], default=0) / 1e9
+        children = child_crashes(plan, run_dir, servers.samples, own_exits, end_s, masked_configuration)
+    if plan.project == "running":  # the log of such a container begins before the run
+        notes, children = [*notes, *map(perhaps_earlier, children[:1])], []
+    of_exits = node_crashes(plan, [*own_exits, *children], entries, requested)
     if of_exits.violations:
         checkers.append(Itemized(of_exits.violations[0], of_exits.violations))
     in_logs = node_errors(plan, run_dir, entries)
@@ -165,7 +174,7 @@ def analyze(
         shortages=recorded.shortages,
         stayed_down=recorded.stayed_down,
         typed_notes=[*recorded.typed_notes, *verdict.all_notes],
-        servers=read_servers(run_dir),
+        servers=servers,
     )
 
 

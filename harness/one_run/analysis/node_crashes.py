@@ -1,6 +1,7 @@
 """Judges the exits of a database's nodes that no fault has forced.
 
 Such an exit is a violation, unless a fault has asked for it, or the description names it in `expected_exits`.
+A fault only asks for an orderly refusal, and never for a memory error or a failed assertion.
 Exits with the same panic have the same cause, so a search reports them together.
 """
 
@@ -19,7 +20,8 @@ from stormcellar.escape import without_colours
 from stormcellar.harness.core.interfaces.fault import ALWAYS, RequestedFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.core.runner.deaths import ProcessExit
+from stormcellar.harness.core.runner.deaths import ProcessExit, from_outside
+from stormcellar.harness.one_run.analysis.child_crashes import ChildCrashed
 from stormcellar.harness.one_run.analysis.node_errors import fault_in_words
 from stormcellar.harness.one_run.analysis.node_paths import NodePaths
 
@@ -28,6 +30,8 @@ NOTICE_S: Final = 3.0
 """A cluster may only notice an exit this long after it has happened."""
 FAULTS_SHOWN: Final = 3
 KIND_CHARS_MAX: Final = 120
+ANY_PANIC: Final = ("panic", "fatal error")
+"""As a text of `expected_exits`, these do not name a memory error or a failed assertion."""
 _PARTICULAR: Final = re.compile(r"0x[0-9a-fA-F]+|\b[0-9a-f]{8,}\b|\d+")
 """The addresses, ids and numbers in a panic, which differ between two instances of one bug."""
 
@@ -55,14 +59,12 @@ def node_crashes(
     for crash in crashes:
         before = [entry for entry in entries if entry.intended_s <= crash.at_s and not entry.skipped]
         if not (described := _described(crash, before, plan)):
-            for_read_back.append(Crash("crash", round(crash.at_s * 1e9), round(crash.at_s * 1e9)))
+            since_ns = round(_since_s(crash) * 1e9)
+            for_read_back.append(Crash("crash", since_ns, since_ns))
         if excuse := _asked_for(crash, before, requested) or described:
             expected.setdefault(excuse, []).append(crash)
-        elif ProcessExit(crash.status, crash.panic, crash.log).is_from_outside:
-            failures.append(
-                f"{account(crash)}, which no fault has sent; it may have come from another program, or from "
-                "the kernel if memory ran out"
-            )
+        elif _exit(crash).is_from_outside:
+            failures.append(f"{account(crash)}; {from_outside(_exit(crash))}")
         else:
             by_kind.setdefault(_kind(crash, plan), []).append(crash)
     violations = [_violation(kind, alike, entries, plan) for kind, alike in by_kind.items()]
@@ -72,22 +74,34 @@ def node_crashes(
 
 def account(crash: NodeCrashed) -> str:
     """For example, `n1 exited with status 2 at 3.1 s`."""
+    if isinstance(crash, ChildCrashed):
+        return f"a process of {crash.node} {_ending(crash)} by {crash.at_s:.1f} s"
     return f"{crash.node} {_ending(crash)} at {crash.at_s:.1f} s"
+
+
+def _exit(crash: NodeCrashed) -> ProcessExit:
+    return ProcessExit(crash.status, crash.panic, crash.log)
+
+
+def _since_s(crash: NodeCrashed) -> float:
+    return crash.since_s if isinstance(crash, ChildCrashed) else crash.at_s
 
 
 def _ending(crash: NodeCrashed) -> str:
     if crash.status is None:
         return "exited"
-    if crash.status >= 0:
+    if (number := _exit(crash).signal) is None:
         return f"exited with status {crash.status}"
-    names = {int(each): each.name for each in signal.Signals}
-    return f"died of {names.get(-crash.status, f'signal {-crash.status}')}"
+    name = {int(each): each.name for each in signal.Signals}.get(number, f"signal {number}")
+    return f"died of {name}" if crash.status < 0 else f"exited with status {crash.status} ({name})"
 
 
 def _asked_for(crash: NodeCrashed, before: Sequence[FaultEntry], requested: Sequence[RequestedFault]) -> str:
+    if _exit(crash).is_defect:
+        return ""
     ending = {f for fault in requested for f in fault.exits}
     for entry in before:
-        is_in_force = entry.healed_s is None or crash.at_s <= entry.healed_s + NOTICE_S
+        is_in_force = entry.healed_s is None or _since_s(crash) <= entry.healed_s + NOTICE_S
         if entry.f in ending and is_in_force and crash.node in _struck_by(entry):
             return f"as the fault {entry.fault} allows"
     return ""
@@ -100,7 +114,8 @@ def _described(crash: NodeCrashed, before: Sequence[FaultEntry], plan: Plan) -> 
         if crash.node in (_struck_by(entry) or plan.nodes):
             occurred.add(entry.fault)
     for text, fault in plan.expected_exits.items():
-        if text in said and fault in occurred:
+        is_too_broad = text.strip(": ") in ANY_PANIC and _exit(crash).is_defect
+        if text in said and fault in occurred and not is_too_broad:
             return f"which its description expects ({text!r})"
     return ""
 
@@ -125,11 +140,14 @@ def _violation(kind: str, alike: Sequence[NodeCrashed], entries: Sequence[FaultE
     when = f"after {' and '.join(faults[-FAULTS_SHOWN:])}" if faults else "before any fault"
     if first.panic:
         said = without_colours(first.panic)
+    elif isinstance(first, ChildCrashed):
+        said = log[-1].strip()
     else:
         said = f"its log ends with: {log[-1].strip()}" if log else "it wrote nothing"
     summary = _with_count(f"{account(first)}, {when}: {said}", alike)
     own = {fault.name for fault in plan.own_faults if not fault.exits}
-    if before and before[-1].fault in own and first.node in _struck_by(before[-1]):
+    may_be_meant = not isinstance(first, ChildCrashed) and not _exit(first).is_defect
+    if may_be_meant and before and before[-1].fault in own and first.node in _struck_by(before[-1]):
         summary += f"; if {before[-1].fault} is meant to end the node, mark it with @fault(exits=True)"
     details = {
         "node": first.node,

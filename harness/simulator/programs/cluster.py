@@ -51,6 +51,7 @@ from stormcellar.harness.definitions.database.running_database import (
     command_lines,
 )
 from stormcellar.harness.definitions.fakes.serving import failures_of
+from stormcellar.harness.hosts.agent.last_words import log_size, read_last_words
 from stormcellar.harness.simulator.programs.clients import READY_S, ClientsHost, NoAnswer
 from stormcellar.harness.simulator.programs.fakes import place_fakes, stations_of
 from stormcellar.harness.simulator.programs.host import STACKS_NS, ProgramHost
@@ -467,10 +468,14 @@ class ProgramCluster(
         """Kills a node that does not end within `STOP_LIMIT_S`; the fault then had no effect."""
         struck = self._running(nodes)
         self._deaths.strike(host.name for host in struck)
-        processes = [process for host in struck for process in host.processes.values()]
+        nodes_of = {process: host.name for host in struck for process in host.processes.values()}
+        processes, log_sizes = list(nodes_of), [log_size(process.log) for process in nodes_of]
         for process in processes:
             process.terminate()
         await until_ended(self.world, processes, int(STOP_LIMIT_S * SECOND))
+        for process, size in zip(processes, log_sizes, strict=True):
+            exit = ProcessExit(process.status, *read_last_words(process.log, size))
+            self._deaths.note_stop(nodes_of[process], exit)
         late = [process.name for process in processes if process.is_running]
         for host in struck:
             host.kill()

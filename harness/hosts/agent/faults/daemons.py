@@ -28,6 +28,7 @@ from stormcellar.harness.hosts.agent.last_words import (  # noqa: F401 (earlier 
     TAIL_BYTES,
     TAIL_LINES,
     last_output,
+    log_size,
     read_last_words,
     uncaught_in_node,
 )
@@ -48,7 +49,7 @@ POLL_S = 0.002
 @dataclass
 class Running:
     """A daemon that the agent started and has not ended yet. `n` is its entry in the undo log; its own output
-    begins at byte `log_start` of `log`."""
+    begins at byte `log_start` of `log`, or once it has been told to stop, its output since then."""
 
     child: subprocess.Popen[bytes]
     identity: proc.Identity
@@ -136,6 +137,7 @@ def stop(context: Context, args: Value) -> Value:
     gone = _ended(daemons)
     struck = [name for name in daemons if name not in gone]
     for name in reversed(struck):
+        daemons[name].log_start = log_size(daemons[name].log)
         tree = daemons[name].process_tree()
         proc.signal_all(tree, signal.SIGTERM)
         proc.signal_all(tree, signal.SIGCONT)
@@ -184,7 +186,7 @@ def look(context: Context, args: Value) -> Value:
     answer: Value = {
         "nodes": {node: _look(daemons) for node, daemons in known.items()},
         "processors": proc.processor_ticks(),
-        "logs": {str(one.log): _size(one.log) for daemons in known.values() for one in daemons.values()},
+        "logs": {str(one.log): log_size(one.log) for daemons in known.values() for one in daemons.values()},
     }
     if "listens" in args:
         address, port = args["listens"]
@@ -275,10 +277,6 @@ def _continue_tree(daemon: Running) -> bool:
         return bool(tree) and all(process.state not in proc.STOPPED for process in tree)
 
     return _wait(none_stopped)
-
-
-def _size(log: Path) -> int:
-    return log.stat().st_size if log.exists() else 0
 
 
 def _wait(condition: Callable[[], bool]) -> bool:

@@ -52,8 +52,36 @@ def test_exits_for_the_supervisor(is_struck, exit, starts):
     assert (deaths.unexpected(), list(deaths.stayed_down())) == ([], ["n1"])
 
 
-def test_kill_from_outside_fails_the_run():
+@pytest.mark.parametrize("is_struck", [False, True])
+@pytest.mark.parametrize("exit", [(-9, ""), (137, ""), (143, ""), (-9, "Exception in thread x")])
+def test_kill_from_outside_fails_the_run(exit, is_struck):
     deaths = Deaths()
     deaths.is_supervised = True
-    deaths.add("n1", "killed", ProcessExit(-9, "", ()))
-    assert (deaths.unexpected(), deaths.unhandled) == (["killed"], [])
+    deaths.strike(["n1"] if is_struck else [])
+    deaths.add("n1", "killed", ProcessExit(*exit, ()))
+    assert (len(deaths.unexpected()), deaths.stayed_down(), deaths.unhandled) == (1, {}, [])
+
+
+def test_crash_behind_a_script():
+    deaths = Deaths()
+    deaths.is_supervised = True
+    deaths.strike(["n1"])
+    deaths.add("n1", "ended", ProcessExit(139, "", ()))
+    assert len(deaths.unhandled) == 1
+
+
+@pytest.mark.parametrize(
+    ("status", "panic", "is_crash"),
+    [
+        *[(status, "", False) for status in (0, 1, 143, -15, -9, None)],
+        *[(status, "Exception in thread x", False) for status in (0, 143)],
+        *[(status, "", True) for status in (-6, -11, 139)],
+        (2, "panic: close of closed channel", True),
+    ],
+)
+def test_exit_after_graceful_stop(status, panic, is_crash):
+    deaths = Deaths()
+    deaths.is_supervised = True
+    deaths.strike(["n1"])
+    deaths.note_stop("n1", ProcessExit(status, panic, ()))
+    assert ([each.needs_start for each in deaths.unhandled], deaths) == ([False] * is_crash, {})

@@ -7,6 +7,8 @@ from stormcellar.checkers.notes import NodeCrashed
 from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.hosts.agent.last_words import last_words
+from stormcellar.harness.one_run.analysis.child_crashes import ChildCrashed
 from stormcellar.harness.one_run.analysis.node_crashes import node_crashes
 from stormcellar.harness.one_run.assembly.catalog import faults_for
 
@@ -71,3 +73,41 @@ def test_exits_in_the_description(expected, struck, is_expected):
 def test_kill_from_outside_is_no_bug():
     found = judged([NodeCrashed("n1", 5.0, -9)])
     assert (found.violations, len(found.failures)) == ([], 1)
+
+
+@pytest.mark.parametrize(
+    ("status", "log", "is_defect"),
+    [
+        (-11, "", True),
+        (139, "", True),
+        (-6, "db: a.c:7: f: Assertion `n > 0' failed.", True),
+        (-6, "free(): invalid pointer", True),
+        (1, "==7==ERROR: AddressSanitizer: heap-use-after-free", True),
+        (2, "panic: runtime error: index out of range [3]", True),
+        (101, "thread 'main' panicked at a.rs:3:9:\nassertion `left == right` failed", True),
+        (1, 'Exception in thread "main" java.lang.NullPointerException', True),
+        (-6, "PANIC:  could not write to file: No space left on device", False),
+        (2, "panic: no space left on device", False),
+        (1, "cannot write, so I exit", False),
+    ],
+)
+def test_faults_only_excuse_refusals(status, log, is_defect):
+    crash = NodeCrashed("n1", 5.0, status, last_words(log.splitlines()).panic)
+    for fault in (entry("disk", "disk-full"), entry("failpoint", "failpoint")):
+        assert bool(judged([crash], fault).violations) == is_defect
+
+
+@pytest.mark.parametrize(("text", "is_expected"), [("panic", False), ("index out of range", True)])
+def test_description_must_name_a_defect(text, is_expected):
+    crash = NodeCrashed("n1", 5.0, 2, "panic: runtime error: index out of range")
+    found = judged([crash], entry("files", "files-flip"), expected_exits={text: "files"})
+    assert bool(found.violations) != is_expected
+
+
+@pytest.mark.parametrize(
+    ("status", "since_s", "is_expected"), [(-6, 2, True), (-6, 8, False), (-11, 2, False)]
+)
+def test_child_with_a_full_disk(status, since_s, is_expected):
+    crash = ChildCrashed("n1", 9.0, status, "", ("it died",), since_s)
+    found = judged([crash], entry("disk", "disk-full", healed_s=3.0))
+    assert bool(found.violations) != is_expected
