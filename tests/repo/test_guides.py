@@ -102,7 +102,6 @@ def test_correct_journey_passes(guide, tmp_path):
 
 @pytest.mark.parametrize("guide", SCENARIOS)
 def test_search_finds_planted_bug(guide, tmp_path):
-    """In CI, test_scenarios.py searches a broken scenario."""
     file, rule = SCENARIOS[guide]
     _, done = follow(
         guide, tmp_path, "runs=30, jobs=1, keep_going=False, shrink=False", is_broken=True, file=file

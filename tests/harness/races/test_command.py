@@ -25,7 +25,10 @@ from tests.support.snapshots import assert_snapshot
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("postgres", "mounts")]
 
-PLUGINS = "-p stormcellar.harness.pytest_plugin -p pytest_django.plugin -p xdist.plugin"
+PLUGINS = (
+    "-p stormcellar.harness.pytest_plugin -p pytest_django.plugin -p xdist.plugin -p no:unraisableexception"
+)
+"""The last one would collect all garbage several times at the end, which takes a tenth of a short command."""
 WITH_EXECUTE = """
 import apps, pytest
 from sqlalchemy import text

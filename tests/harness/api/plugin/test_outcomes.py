@@ -1,9 +1,11 @@
 """The fixture never passes over a result, an option or a kept failure."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 
+from stormcellar.harness.api.plugin.fixtures import MakeRun
 from tests.harness.api.plugin.test_plugin import OURS
 
 pytest_plugins = ["pytester"]
@@ -53,10 +55,18 @@ def test_ignored_result_fails(pytester):
 def test_unused_limits_are_named(pytester):
     _, output = outcomes(pytester, "--chaos", "--chaos-runs=500", real="chaos_run(Gate, **SHORT, jobs=1)")
     assert "--chaos-runs and jobs were not used" in output
-    _, output = outcomes(pytester, "--chaos-sim", "--chaos-time=1m", own="chaos_run(Gate, **SHORT, seed=1)")
-    assert "--chaos-time was not used" in output
-    _, output = outcomes(pytester, "--chaos-time=1m", skipped="pass")
-    assert "--chaos-time had no effect" in output
+
+
+def test_own_seed_leaves_time_unused(pytester):
+    config = pytester.parseconfigure(*OURS, "--chaos-sim", "--chaos-time=1m")
+    chaos_run = MakeRun(SimpleNamespace(config=config, nodeid="test_own"))
+    simulated = SimpleNamespace(options={"cluster": "sim"})
+    _, [note] = chaos_run._with_defaults(simulated, {"seed": 1}, is_only_aimed=False)
+    assert "--chaos-time was not used" in note
+
+
+def test_limit_without_chaos_is_named(pytester):
+    assert "--chaos-time had no effect" in pytester.runpytest_inprocess(*OURS, "--chaos-time=1m").stdout.str()
 
 
 def test_kept_failure_on_real_nodes(pytester):

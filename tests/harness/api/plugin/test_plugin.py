@@ -20,6 +20,7 @@ ROOT = Path(__file__).resolve().parents[4]
 GUIDE = (ROOT / "docs/reference/older-styles.md").read_text()
 OURS = (
     *("-p", "no:anyio", "-p", "no:trio", "-p", "no:chaos", "-p", "no:cacheprovider"),
+    *("-p", "no:unraisableexception"),  # It would collect all garbage several times at the end.
     *("-p", "stormcellar.harness.pytest_plugin"),
 )
 """The plugin by its module, whether or not this environment has it as an entry point."""

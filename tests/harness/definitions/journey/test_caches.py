@@ -30,7 +30,9 @@ def test_reads_that_fill_a_cache(version, tmp_path, monkeypatch):
         prepare={"app": [*program, "migrate"]},
         cwd=Path(programs.__file__).parent,
     )
-    result = run(service, look_and_order, cluster="sim", seed=1, keep_going=False, skip_aims=["steps"])
+    result = run(
+        service, look_and_order, cluster="sim", seed=1, keep_going=False, shrink=False, skip_aims=["steps"]
+    )
     if version == "broken":
         assert result.status == "invalid", result.text
         assert result.cause.kinds == ("response: GET /offer",)

@@ -8,7 +8,7 @@ from stormcellar import Postgres, Service, journey, run
 from tests.support.box_office import MARKS, post
 from tests.support.programs import generated_service
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.usefixtures("shared_imports")]
 
 
 @journey
@@ -26,7 +26,7 @@ def test_only_planted_bug_is_found(number, tmp_path, monkeypatch):
         env={"DB": "{db_url}"},
         prepare={"app": [*program, "migrate"]},
     )
-    result = run(service, visit, cluster="sim", seed=1, skip_faults=["kill"], keep_going=False)
+    result = run(service, visit, cluster="sim", seed=1, skip_faults=["kill"], keep_going=False, shrink=False)
     if (broken := generated_service.assembled(number)[1]) is None:
         assert result.valid, result.text
     else:

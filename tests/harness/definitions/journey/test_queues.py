@@ -37,7 +37,9 @@ def only_order(node):
     post(node, "/order/lamp")
 
 
-def search(queue, bug, walk=order_and_cancel, workers=1, poll_s=1, job_s=0, timer="", **options):
+def search(
+    queue, bug, walk=order_and_cancel, workers=1, poll_s=1, job_s=0, timer="", shrink=False, **options
+):
     nodes = {"app": [sys.executable, "dispatch.py", "{host}", "{port}"], "db": Postgres()}
     nodes |= {f"worker{number}": [sys.executable, *WORKERS[queue]] for number in range(workers)}
     env = {"DB": "{db_url}", "QUEUE": queue, "BUG": bug, "POLL_S": str(poll_s), "JOB_S": str(job_s)}
@@ -46,7 +48,7 @@ def search(queue, bug, walk=order_and_cancel, workers=1, poll_s=1, job_s=0, time
         nodes["queue"], env["REDIS"] = Redis(), "{queue_url}"
     prepare = {"app": [sys.executable, "dispatch.py", "migrate"]}
     service = Service(nodes, env=env, prepare=prepare, cwd=Path(programs.__file__).parent)
-    return run(service, walk, cluster="sim", seed=1, keep_going=False, **options)
+    return run(service, walk, cluster="sim", seed=1, keep_going=False, shrink=shrink, **options)
 
 
 @pytest.mark.parametrize("queue", ["celery", "rq", "dramatiq", "arq", "table"])
@@ -68,7 +70,7 @@ def test_correct_job_passes(queue):
     ],
 )
 def test_race_of_job_is_found(queue, bug, name):
-    result = search(queue, bug, skip_aims=["steps", "twins"])
+    result = search(queue, bug, skip_aims=["steps", "twins"], shrink=queue == "celery")
     assert result.status == "invalid", result.text
     assert result.cause.kinds == (name,), result.text
     if (queue, bug) == ("rq", "early"):  # its worker has been waiting for a job since before the try
@@ -93,7 +95,7 @@ def test_idle_worker_keeps_its_lock(bug, status):
 
 def test_heartbeat_hides_no_job():
     walk = journey(settle=12)(order_and_cancel.function)
-    options = {"skip_aims": ["steps", "twins"], "shrink": False}
+    options = {"skip_aims": ["steps", "twins"]}
     result = search("table", "unlocked", walk, poll_s=6, timer="heartbeat", **options)
     assert result.status == "invalid", result.text
     assert result.cause.kinds == ("race: extra row in refunds",), result.text
@@ -101,7 +103,7 @@ def test_heartbeat_hides_no_job():
 
 def test_proof_may_take_hours():
     walk = journey(settle=130)(order_and_cancel.function)
-    result = search("table", "unlocked", walk, poll_s=60, skip_aims=["steps", "twins"], shrink=False)
+    result = search("table", "unlocked", walk, poll_s=60, skip_aims=["steps", "twins"])
     assert result.status == "invalid", result.text
     assert result.cause.kinds == ("race: extra row in refunds",), result.text
 

@@ -68,7 +68,7 @@ def test_work_beside_the_statements(case, version, tmp_path, monkeypatch):
         nodes, env=env, prepare={"app": [*program, "migrate"]}, cwd=Path(programs.__file__).parent
     )
     skipped = ["twins", "holds"] if name.startswith("crash") else ["steps"]
-    result = run(service, walk, cluster="sim", seed=1, keep_going=False, skip_aims=skipped)
+    result = run(service, walk, cluster="sim", seed=1, keep_going=False, shrink=False, skip_aims=skipped)
     assert result.status == ("invalid" if bug else "valid"), result.text
     if bug:
         assert result.cause.kinds == (name,)

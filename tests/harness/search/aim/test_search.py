@@ -107,29 +107,25 @@ def test_next_command_continues():
 
 
 @pytest.mark.usefixtures("no_random_runs")
-def test_kept_failure_says_why_it_passes():
+def test_race_outlives_its_script():
+    """Twins find the race, and the next search tries it first. Once its script no longer fits the code, a
+    replay still finds the race nearby, and a search that passes says why it keeps the failure."""
     options = SEARCH | {"skip_aims": only("twins")}
-    assert run(without_worker("race"), Purchases, **options).status == "invalid"
-    assert "tried first" in run(without_worker("race"), Purchases, **options).text
-    kept = next(Path("runs/failures").glob("*/schedule.jsonl"))
-    followed = kept.read_text()
-    kept.write_text(followed.replace('"shape":"', '"shape":"another '))
-    assert "could not be tried exactly" in run(without_worker(), Purchases, **options | {"runs": 1}).text
-    assert kept.exists()
-
-
-@pytest.mark.usefixtures("no_random_runs")
-def test_race_is_found_near_its_lost_script():
-    """Twins find the race, and the replay finds it again once its script no longer fits the code."""
-    found = run(without_worker("race"), Purchases, **SEARCH, seed=1, skip_aims=only("twins"))
-    assert found.cause.kinds == ("seats_add_up",), found.text
+    found = run(without_worker("race"), Purchases, **options)
+    assert (found.status, found.cause.kinds) == ("invalid", ("seats_add_up",)), found.text
     assert sizes(found.smallest) == (2, [])
     assert "box_office.py:" in found.text
+    assert "tried first" in run(without_worker("race"), Purchases, **options, shrink=False).text
 
     schedule = found.path / "schedule.jsonl"
     schedule.write_text(schedule.read_text().replace("UPDATE shows", "UPDATE renamed"))
     result = run(without_worker("race"), Purchases, plan=found.path)
     assert result.cause.kinds == ("seats_add_up",), result.text
+
+    kept = next(Path("runs/failures").glob("*/schedule.jsonl"))
+    kept.write_text(kept.read_text().replace('"shape":"', '"shape":"another '))
+    assert "could not be tried exactly" in run(without_worker(), Purchases, **options | {"runs": 1}).text
+    assert kept.exists()
 
 
 @pytest.mark.usefixtures("no_random_runs")

@@ -133,7 +133,7 @@ def test_journey_needs_the_lock(cluster, lock, tmp_path, monkeypatch):
     shop = Service(
         {"app": app, "db": ChosenMySQL()}, env=env, prepare=migrate, cwd=Path(programs.__file__).parent
     )
-    result = run(shop, sell_out, cluster=cluster, seed=1, keep_going=False)
+    result = run(shop, sell_out, cluster=cluster, seed=1, keep_going=False, shrink=False)
     assert result.status == ("valid" if lock else "invalid"), result.text
     if not lock:
         steps = read_recording(result.path / "steps.jsonl").steps
