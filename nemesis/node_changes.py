@@ -56,8 +56,8 @@ class DataLoss(NodeChange):
 
     def __init__(self, nodes: Sequence[str], spec: FaultSpec | None = None) -> None:
         super().__init__(nodes, spec)
-        (target,) = self._targets[""]
-        if _may_be_several(target, self.roles):
+        (self.target,) = self._targets[""]
+        if _may_be_several(self.target, self.roles):
             raise ValueError(
                 f"{self._spec}: it strikes one node at a time, so the target must be one, a name or a role"
             )

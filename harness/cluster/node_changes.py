@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 import trio
 from msgspec.structs import replace
 
+from stormcellar.checkers.operations import counted
 from stormcellar.harness.cluster.node_steps import (
     DidNotStart,
     HeldNodes,
@@ -24,7 +25,7 @@ from stormcellar.harness.cluster.node_steps import (
     Step,
 )
 from stormcellar.harness.core.interfaces.cluster import KEEP_DATA, ClusterError, Evidence, Unfinished, listed
-from stormcellar.harness.definitions.database.running_database import RunningDatabase
+from stormcellar.harness.definitions.database.running_database import RunningDatabase, unable_to_rejoin
 from stormcellar.harness.definitions.service.command_line import CommandLine
 
 STEP_S: Final = 5.0
@@ -35,6 +36,9 @@ OPERATION_S: Final = 70.0
 """No step begins after this time, because an operation of the nemesis has 90 s."""
 PAUSE_S: Final = 0.3
 START_TRIES: Final = 3
+REQUEST_S: Final = 3.0
+"""The time for which the injection of an upgrade waits for a request to the mixed cluster."""
+NO_REQUESTS: Final = "raise --time-limit or --fault-interval, so that clients still send requests then"
 
 
 class Task(NamedTuple):
@@ -59,6 +63,9 @@ class NodeChanges:
         self._files = files
         self._steps = NodeSteps(cluster, files)
         self._change: Change | None = None
+        self._mixed_requests: int | None = None
+        """The number of requests that have met the present upgrade. It is None without an upgrade, and for a
+        single node, which is never mixed."""
 
     @property
     def _database(self) -> RunningDatabase:
@@ -81,6 +88,16 @@ class NodeChanges:
             return "the description has no method expel"
         return ""
 
+    def unable_to_rejoin(self) -> dict[str, str]:
+        return unable_to_rejoin(self._database.database, self._cluster.nodes)
+
+    def note_success(self) -> None:
+        if self._mixed_requests is None:
+            return
+        states, moving = self._cluster.states(), self._steps.between_releases
+        serving = [node for node in states if states[node] == "up" and node not in moving]
+        self._mixed_requests += len({self._database.node(node).release for node in serving}) > 1
+
     async def begin(self, fault: str, kind: str, nodes: Sequence[str]) -> Evidence:
         progress = self._steps.progress = Progress()
         if self._change is not None and self._change.fault == fault:
@@ -88,12 +105,21 @@ class NodeChanges:
         progress.took_effect = False
         if obstacle := self._obstacle(nodes):
             return replace(progress.evidence(obstacle), begun=False)
+        if fault != "upgrade" and (why := self.unable_to_rejoin().get(nodes[0])):
+            skipped = progress.evidence(f"skipped, because {nodes[0]} cannot rejoin, as {why}")
+            return replace(skipped, begun=False, remedy="choose another target")
         change = await self._upgrade(kind, nodes) if fault == "upgrade" else self._data_loss(fault, nodes[0])
         if change is None:
             return replace(progress.evidence("all nodes run the newest release"), begun=False)
         self._change = change
+        if fault == "upgrade" and len(self._cluster.nodes) > 1:
+            self._mixed_requests = self._mixed_requests or 0
         problem = await self._advance(change, STEP_S, left=len(change.tasks) - change.injected)
-        evidence = progress.evidence(f"not done yet: {problem}" if problem else "")
+        if fault == "upgrade" and not problem:
+            await self._await_request()
+        evidence = self._with_requests(
+            fault, progress.evidence(f"not done yet: {problem}" if problem else "")
+        )
         is_in_vain = fault == "wipe" and not problem and not evidence.took_effect
         return replace(evidence, remedy=KEEP_DATA) if is_in_vain else evidence
 
@@ -101,17 +127,36 @@ class NodeChanges:
         progress = self._steps.progress = Progress()
         change = self._change
         if change is None or change.fault != fault:
-            return progress.evidence()
+            return self._finished(fault)
         if limit_s is None and fault == "upgrade":
             lost = {node for node in self._cluster.deaths.excused if self._cluster.states()[node] == "down"}
             change.tasks = [task for task in change.tasks if task.node not in lost]
         problem = await self._advance(change, limit_s or LAST_STEP_S, gives_way=limit_s is not None)
         if problem is None:
-            return progress.evidence()
+            return self._finished(fault)
         if limit_s is None:
             self._give_up(change, problem)
-        evidence = progress.evidence(str(problem))
+        evidence = self._with_requests(fault, progress.evidence(str(problem)))
         raise Unfinished(evidence.detail, evidence)
+
+    def _finished(self, fault: str) -> Evidence:
+        evidence = self._with_requests(fault, self._steps.progress.evidence())
+        if fault == "upgrade":
+            self._mixed_requests = None
+        return evidence
+
+    def _with_requests(self, fault: str, evidence: Evidence) -> Evidence:
+        """An upgrade only counts if a request has met the mixed cluster."""
+        if fault != "upgrade" or (count := self._mixed_requests) is None:
+            return evidence
+        met = f"{counted(count, 'request')} succeeded while the releases were mixed"
+        detail = "; ".join(filter(None, [evidence.detail, met]))
+        return replace(evidence, took_effect=count > 0, detail=detail, remedy="" if count else NO_REQUESTS)
+
+    async def _await_request(self) -> None:
+        with trio.move_on_after(REQUEST_S):
+            while self._mixed_requests == 0 and not self._cluster.is_needed_elsewhere():  # noqa: ASYNC110
+                await trio.sleep(PAUSE_S / 10)
 
     def _obstacle(self, nodes: Sequence[str]) -> str:
         if self._change is not None:

@@ -129,6 +129,8 @@ class NodeSteps(ProcessSteps):
         super().__init__(cluster)
         self._files = files
         self._calls = 0
+        self.between_releases: set[str] = set()
+        """The nodes that have got another release, and do not serve with it yet."""
 
     @property
     def _database(self) -> RunningDatabase:
@@ -244,6 +246,7 @@ class NodeSteps(ProcessSteps):
         await self._files.write_files(node, {path: new[path] for path in new if new[path] != old.get(path)})
         self.progress.lines.append(f"{node} was {self._direction(node, release)} to {release}")
         self.progress.took_effect = True
+        self.between_releases.add(node)
         self._database.change(node, release=release)
 
     def _direction(self, node: str, release: str) -> str:
@@ -252,6 +255,7 @@ class NodeSteps(ProcessSteps):
 
     async def _await_release(self, node: str) -> None:
         await self.await_serving(node)
+        self.between_releases.discard(node)
         version = await self._database.version(self._database.node(node))
         self.progress.lines.append(f"{node} serves again" + (f" as {version}" if version else ""))
 

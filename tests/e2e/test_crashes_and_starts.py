@@ -119,3 +119,10 @@ def test_panic_in_graceful_stop(tmp_path, cluster):
 def test_crash_of_a_child(tmp_path):
     code, result = run(tmp_path, "--set flaw=child --faults none --time-limit 1 --min-operations 20")
     assert (code, part(result, "crashes")["kinds"]) == (1, ["died of SIGSEGV"])
+
+
+@pytest.mark.needs("root", "sshd", "iptables", "losetup")
+def test_start_on_a_small_disk(tmp_path):
+    code, result = run(tmp_path, "--faults power --time-limit 2", "tests.support.diary:Cramped")
+    assert code == 255
+    assert "the disk of 32 MiB that the harness gave n1 is full" in result["summary"]

@@ -79,3 +79,12 @@ def test_etcd_gets_a_new_member(tmp_path):
     assert result["status"] in ("valid", "vacuous")
     (entry,) = ledger(tmp_path)
     assert (entry["observed"], entry["error"]) == (True, None)
+
+
+@pytest.mark.needs("root", "sshd", "iptables", "losetup")
+def test_files_reach_a_node_s_own_disk(tmp_path):
+    faults = schedule(tmp_path, (0.5, "wipe-node", {"target": "n2", "nodes": ["n2"]}))
+    options = f"--nodes 2 --faults wipe,power --time-limit 1 {faults}"
+    result = run(tmp_path, options, "tests.support.diary:Formatted")
+    assert (result["failures"], result["stayed_down"]) == ([], {})
+    assert [(entry["observed"], entry["error"]) for entry in ledger(tmp_path)] == [(True, None)]

@@ -71,3 +71,28 @@ class Diary(Database):
 
 class Excused(Diary):
     expected_exits: ClassVar = {"slice bounds": "always"}
+
+
+class Cramped(Diary):
+    """Its start script wants more space than the disk has, and then deletes the file."""
+
+    disk_size_mib = 32
+
+    def commands(self, node, nodes):
+        big = f"{node.data}/big"
+        reserve = f"fallocate -l 64M {big} || {{ rm -f {big}; exit 1; }}"
+        return {"diary": ["sh", "-c", f"{reserve}; exec {super().commands(node, nodes)['diary']}"]}
+
+
+class Formatted(Diary):
+    """Only starts with the files of `files` and `prepare`, and the latter needs an empty directory."""
+
+    def files(self, node, nodes):
+        return {**super().files(node, nodes), "data/id": node.name}
+
+    def prepare(self, node, nodes):
+        return [["mkdir", f"{node.data}/formatted"]]
+
+    def commands(self, node, nodes):
+        check = f"test -s {node.data}/id -a -d {node.data}/formatted"
+        return {"diary": ["sh", "-c", f"{check} && exec {super().commands(node, nodes)['diary']}"]}

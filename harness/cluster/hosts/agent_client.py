@@ -51,6 +51,7 @@ class Hello(Struct, frozen=True):
     no_mounts: str
     undone: list[str]
     failed: list[str]
+    pid: int = 0
 
 
 class _Message(Struct, frozen=True):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -25,7 +26,7 @@ from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.interfaces.store_rules import StoreRules
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.definitions.database.base import System
+from stormcellar.harness.definitions.database.base import Site, System
 from stormcellar.harness.definitions.database.database_system import HostedDatabase
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.running_database import RunningDatabase
@@ -105,16 +106,22 @@ class HostCluster(
         return int(answer["removed"])
 
     async def prepare_again(self, node: str) -> None:
-        await self._database.prepare(self.sites[node])
+        await self._database.prepare(self._site_with_disk(node))
         await self._sync_disk(node)
 
     async def write_files(self, node: str, files: Mapping[str, str]) -> None:
-        await self._database.write_files(self.sites[node], files)
+        await self._database.write_files(self._site_with_disk(node), files)
         if files:
             await self._sync_disk(node)
 
     async def has_program(self, node: str, program: str) -> bool:
         return await self._database.has_program(self.sites[node], program)
+
+    def _site_with_disk(self, node: str) -> Site:
+        """Only the agent and the daemons see a node's own disk. Others would write beneath its mount."""
+        if HostNeed.OWN_DISK not in self.needs:
+            return self.sites[node]
+        return dataclasses.replace(self.sites[node], mounts_of=self.agents[node].hello.pid)
 
     async def _sync_disk(self, node: str) -> None:
         """A power failure must not undo what the harness has done to the node's files."""

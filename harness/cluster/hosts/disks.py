@@ -2,11 +2,13 @@
 
 In a run with a fault that needs it (`HostNeed.OWN_DISK`), each node's data directory is on a disk of its own,
 so that it can be filled or lose its power without harm to others. A node that ends because its disk is full
-does not fail the run; it is started again as soon as there is space.
+does not fail the run; it is started again as soon as there is space. But if the node has filled that disk
+itself, the disk was too small, which is a failure of the set-up.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import median
 from typing import Any, Final
@@ -19,10 +21,17 @@ from stormcellar.harness.cluster.hosts.hosted_nodes import Value
 from stormcellar.harness.core.interfaces.cluster import KEEP_DATA, ClusterError, Evidence, listed
 from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.harness.core.runner.deaths import ProcessExit
+from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.database_system import HostedDatabase
 
-DISK_BYTES: Final = 1 << 30
-"""The size of a node's own disk. The image file is sparse; some systems create large files before they need
-them, such as Galera and etcd 130 MB."""
+DISK_BYTES: Final = Database.disk_size_mib << 20
+"""The usual size of a node's own disk. The image file is sparse; some systems create large files before they
+need them, such as Galera and etcd 130 MB."""
+NO_SPACE: Final = re.compile(r"no space left on device|\bENOSPC\b", re.IGNORECASE)
+SURVIVORS: Final = (
+    "these survive here, although no real disk promises it: overwrites by O_DIRECT or sync_file_range, and "
+    "new or renamed files that lack the sync of their directory or their contents"
+)
 DELAY_MS: Final = 100
 """The additional duration of each sync on a slow disk."""
 LATE_CHECKS: Final = 10
@@ -40,6 +49,8 @@ class Disks(FileDamage):
         super().__init__()
         self._excused: dict[str, int] = {}
         """Nodes that may end because of a full disk, with the remaining checks once there is space."""
+        self._ever_full: set[str] = set()
+        """Nodes whose logs may speak of a full disk because of a fault."""
         self._waiting: set[str] = set()
         """Excused nodes that have ended and wait for space."""
         self._events: list[str] = []
@@ -51,9 +62,16 @@ class Disks(FileDamage):
         await super().before_start(nodes)
         if HostNeed.OWN_DISK in self.needs:
             orders = {
-                node: {"node": node, "data": self._data(node), "size_bytes": DISK_BYTES} for node in nodes
+                node: {"node": node, "data": self._data(node), "size_bytes": self._disk_bytes}
+                for node in nodes
             }
             await self.each("disk-attach", orders)
+
+    @property
+    def _disk_bytes(self) -> int:
+        if isinstance(self.system, HostedDatabase):
+            return self.system.database.disk_size_mib << 20
+        return DISK_BYTES
 
     async def after_start(self) -> None:
         """A power failure during the run must not lose what the system wrote before, such as its
@@ -70,7 +88,7 @@ class Disks(FileDamage):
         await super().bring_up(nodes, limit_s)
         await self._slow_down([node for node in nodes if node in self._slow])
 
-    def died(self, node: str, why: str, exit: ProcessExit | None = None) -> None:
+    def died(self, node: str, why: str, exit: ProcessExit | None = None) -> str:
         if node in self._excused:
             self._waiting.add(node)
             self._deaths.strike([node])
@@ -78,8 +96,27 @@ class Disks(FileDamage):
                 self._deaths.note_restart(node, exit)
             how = why.removeprefix(f"node {node}: ").partition(": ")[0]  # without its log
             self._events.append(f"{node} stopped when its disk was full ({how})")
-        else:
-            super().died(node, why, exit)
+            return why
+        if not self._lacked_space(node, exit):
+            return super().died(node, why, exit)
+        if exit is not None and exit.is_defect:
+            self._deaths.note_restart(node, exit)
+        self._deaths.fail(node, f"{why}; {self._too_small(node)}")
+        return self._deaths[node]
+
+    def _lacked_space(self, node: str, exit: ProcessExit | None) -> bool:
+        """A node may delete the file for which there was no space, so its last words count, too."""
+        if HostNeed.OWN_DISK not in self.needs or exit is None or node in self._ever_full:
+            return node in self._outgrown
+        return node in self._outgrown or any(map(NO_SPACE.search, exit.lines))
+
+    def _too_small(self, node: str) -> str:
+        mib = self._disk_bytes >> 20
+        size = f"{mib} MiB" if mib % 1024 else f"{mib // 1024} GiB"
+        return (
+            f"the disk of {size} that the harness gave {node} is full, although no fault has filled it: "
+            "raise disk_size_mib in the description"
+        )
 
     def notes(self) -> list[str]:
         return [*super().notes(), *dict.fromkeys(self._events)]
@@ -87,6 +124,8 @@ class Disks(FileDamage):
     async def look_after(self, node: str) -> None:
         """Also starts the node again if it ended late, when there was space again."""
         await super().look_after(node)
+        if node in self._outgrown and node not in self._deaths:
+            self._deaths.fail(node, self._too_small(node))
         if node in self._full:
             return
         if node in self._waiting:
@@ -115,6 +154,7 @@ class Disks(FileDamage):
         for node in self.named(nodes):
             await self._look(node)  # an earlier end has another reason
         self._full |= set(nodes)
+        self._ever_full |= set(nodes)
         self._excuse(nodes, LATE_CHECKS)
         answers = await self.broadcast("disk-fill", self.named(nodes))
         parts = [
@@ -203,7 +243,7 @@ class Disks(FileDamage):
             if not (answer["kept"] and answer["lost"] and answer["ended"] == answer["struck"])
         ]
         but = f", but not on {', '.join(failed)}" if failed else ""
-        detail = f"unsynced data is lost and synced data is kept{but}; lost: {'; '.join(parts)}"
+        detail = f"the page cache is lost and synced data is kept{but}; lost: {'; '.join(parts)}; {SURVIVORS}"
         return _if_used(Evidence(bool(answers) and not failed, detail), answers)
 
 

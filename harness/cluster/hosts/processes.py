@@ -45,6 +45,8 @@ class Processes(RealNodes, HostedNodes):
         self._deaths = Deaths()
         """Includes nodes that became unreachable."""
         self._processors: dict[str, tuple[int, int]] = {}
+        self._outgrown: set[str] = set()
+        """The nodes that have filled their own disks."""
         self._log_sizes: dict[str, dict[str, int]] = {}
         """By node and path."""
         self._tidying = trio.Lock()
@@ -159,10 +161,8 @@ class Processes(RealNodes, HostedNodes):
                 self._states[node] = "up"
             if failures:
                 self._deaths.recovered(started - self.starting)
-                for node, failure in failures.items():
-                    self.died(node, *failure)
+                first, *_ = [self.died(node, *failure) for node, failure in failures.items()]
                 more = f"; {len(failures) - 1} more did not start either" if len(failures) > 1 else ""
-                first = next(iter(failures.values())).why
                 raise (TooSlow if SILENT in first else ClusterError)(first + more)
         finally:
             if left := [node for node in nodes if node not in started]:
@@ -176,9 +176,10 @@ class Processes(RealNodes, HostedNodes):
         self._states |= dict.fromkeys(nodes, "up")
         self.starting.update(nodes)
 
-    def died(self, node: str, why: str, exit: ProcessExit | None = None) -> None:
-        """Called when a node has ended by itself, or did not start."""
+    def died(self, node: str, why: str, exit: ProcessExit | None = None) -> str:
+        """Called when a node has ended by itself, or did not start. Returns the reason."""
         self._deaths.add(node, why, exit)
+        return why
 
     async def _is_ready(self, node: str) -> bool:
         return await self.system.serves(self.sites[node])
@@ -203,6 +204,7 @@ class Processes(RealNodes, HostedNodes):
         try:
             seen = await self.ask(node, "look", {})
             self._log_sizes.setdefault(node, {}).update(seen["logs"])
+            self._outgrown.update(seen["outgrown"])
             if node not in self.shared_kernel:
                 self._processors[node] = tuple(seen["processors"])
             ended = _ended(node, seen["nodes"].get(node, {}))
@@ -245,6 +247,7 @@ class Processes(RealNodes, HostedNodes):
                 except ClusterError as error:
                     failures[node] = Failure(self._deaths.setdefault(node, str(error)))  # not its own fault
                     return
+                self._outgrown.update(seen["outgrown"])
                 if ended := _ended(node, seen["nodes"][node]):
                     failures[node] = ended
                     return

@@ -591,6 +591,13 @@ class NodeOperator(Protocol):
     def why_not(self, fault: str) -> str:
         """What the system lacks for this fault. It is empty if nothing, and can be called before `setup`."""
 
+    def unable_to_rejoin(self) -> Mapping[str, str]:
+        """The nodes that must not lose their data, each with the reason. It can be called before `setup`.
+        Raises `ClusterError`."""
+
+    def note_success(self) -> None:
+        """Called when a client's operation has succeeded."""
+
     async def begin(self, fault: str, kind: str, nodes: Sequence[str]) -> Evidence:
         """Takes the steps of the injection, unless an earlier change is still under way."""
 

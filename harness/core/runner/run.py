@@ -22,6 +22,7 @@ from stormcellar.checkers.notes import DataElsewhere, RunNote
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.interfaces.cluster import (
+    ChangesNodes,
     Cluster,
     ClusterError,
     CountsQueries,
@@ -183,6 +184,7 @@ def execute(
     supervisor = Supervisor(pieces.cluster, pieces.requested, pieces.is_database, servers.mask)
 
     holding = pieces.cluster if isinstance(pieces.cluster, HoldsUp) else None
+    changes = pieces.cluster.node_changes() if isinstance(pieces.cluster, ChangesNodes) else None
 
     def on_event(op: Op) -> None:
         if holding is not None and not op.final:
@@ -196,6 +198,8 @@ def execute(
         if op.process == NEMESIS:
             note_sizes(run_dir, op.time / 1e9)
             supervisor.on_fault(op)
+        elif op.type == "ok" and changes is not None:
+            changes.note_success()
         recorder.record(op)
         observer.on_op(op)
         if stream is not None and stream.feed(op) is not None:

@@ -204,6 +204,9 @@ def early_end(workload: Workload, faults: Faults, history: Sequence[Op], final: 
 def _beside(plan: Plan, faults: Sequence[Op], requests: Generator) -> Generator:
     """Clients until the time limit, and at least until a moment after the last of these faults."""
     length_s = max(plan.time_limit_s, max(op.time for op in faults) / 1e9 + AFTER_FAULTS_S)
+    if plan.cluster not in SIMULATED:  # real faults take time, so the last one may come late
+        played = sequence(Recorded(faults), sleep(AFTER_FAULTS_S))
+        return rush(0, requests, nemesis(any_of(played, sleep(length_s))), until_over=True)
     return any_of(time_limit(length_s, requests), nemesis(Recorded(faults)))
 
 

@@ -25,16 +25,20 @@ DIAL_LIMIT_S: Final = 1.0
 @dataclass(frozen=True, slots=True)
 class Site:
     """A node's host, its IP `address` for other nodes and clients, and `home`, the absolute path of its
-    directory. `begins`: whether it belongs to the initial cluster, and is not a spare."""
+    directory. `begins`: whether it belongs to the initial cluster, and is not a spare. `mounts_of` is a
+    process whose private mounts the commands are to see."""
 
     node: str
     host: Connection
     address: str
     home: str
     begins: bool
+    mounts_of: int | None = None
 
     async def run(self, words: Sequence[str], stdin: bytes = b"") -> Completed:
         """Runs a command on the host as root. Raises `ClusterError`, also for an exit status other than 0."""
+        if self.mounts_of is not None:
+            words = ["nsenter", "--target", str(self.mounts_of), "--mount", "--wd=.", "--", *words]
         try:
             return await self.host.run(words, sudo=True, stdin=stdin)
         except RemoteError as error:

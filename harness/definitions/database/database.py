@@ -72,6 +72,8 @@ class Database:
     """The Python packages that the client imports, as for pip."""
     user: str = "root"
     """The user that runs the programs, where the harness can choose one."""
+    disk_size_mib: int = 1024
+    """The size of the disk that `node.data` gets on hosts, in runs with a fault such as `power` or `disk`."""
 
     levels: Mapping[str, str] = {"linearizable": "linearizable"}
     """The consistency levels of its operations, the default first, with the model that each promises."""
@@ -241,6 +243,12 @@ class Database:
         """Returns whether a healthy node has got back the data that it lost. No other node is wiped or
         replaced until then. Define it if your nodes count as `healthy` while they are still empty."""
         return True
+
+    def why_no_rejoin(self, node: Node, nodes: Sequence[Node]) -> str:
+        """Returns the reason if this node cannot return once it has lost its data, so that `wipe` and
+        `replace` never strike it. It is asked before the nodes have their addresses. The answer does not hold
+        for a subclass that starts or admits its nodes in another way."""
+        return ""
 
     def primaries(self, nodes: Sequence[Node]) -> Iterable[str]:
         """Returns the names of the current leaders, for faults such as `kill:primary`."""

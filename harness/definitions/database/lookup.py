@@ -26,6 +26,7 @@ from stormcellar.harness.definitions.database.clients import Client
 from stormcellar.harness.definitions.database.database import Database, Option
 from stormcellar.harness.definitions.database.requirements import check_libraries
 
+DISK_MIB_MIN: Final = 16
 _KINDS: Final = {bool: "true or false", int: "a whole number", float: "a number"}
 
 
@@ -138,6 +139,9 @@ def facts(system: object) -> dict[str, Any]:
     if not isinstance(system.expected_exits, Mapping):
         allowed = 'the fault for each text, as in {"checksum mismatch": "files"}'
         raise PlanError(f"--system: its expected_exits is {system.expected_exits!r}; allowed: {allowed}")
+    if not isinstance(system.disk_size_mib, int) or system.disk_size_mib < DISK_MIB_MIN:
+        allowed = f"a whole number from {DISK_MIB_MIN}"
+        raise PlanError(f"--system: its disk_size_mib is {system.disk_size_mib!r}; allowed: {allowed}")
     described = {"promises": levels, "operations": operations, "may_lose": may_lose, **isolation}
     if system.expected_exits:
         described["expected_exits"] = dict(system.expected_exits)

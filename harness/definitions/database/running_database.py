@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import takewhile
 from os import PathLike
 from pathlib import Path
 from typing import Any, Final, TypeVar, cast, get_type_hints
@@ -42,6 +43,8 @@ MEMBERS_S: Final = 10.0
 PREPARE_S: Final = 120.0
 """For each command that makes a node's first data, and for `Database.once`."""
 PREPARE_TRIES: Final = 4
+REJOINING: Final = ("files", "prepare", "commands", "admit", "rejoin", "has_caught_up")
+"""The methods that decide how an empty node returns."""
 
 T = TypeVar("T")
 
@@ -384,10 +387,25 @@ def _accepts(node: Node) -> bool:
     return True
 
 
+def unable_to_rejoin(database: Database, names: Sequence[str]) -> dict[str, str]:
+    """The answers of `why_no_rejoin` for nodes with these names, unless a subclass has changed what they rest
+    on. Raises `ClusterError`."""
+    heirs = takewhile(lambda kind: "why_no_rejoin" not in vars(kind), type(database).__mro__)
+    if any(method in vars(kind) for kind in heirs for method in REJOINING):
+        return {}
+    nodes = _placeholders(database, names)
+    describe = RunningDatabase(database, nodes).describe
+    return {node.name: why for node in nodes if (why := describe(database.why_no_rejoin, node))}
+
+
+def _placeholders(database: Database, names: Sequence[str]) -> list[Node]:
+    return [Node(name, "127.0.0.1", database.port, f"/{name}", "127.0.0.1") for name in names]
+
+
 def command_lines(database: Database, names: Sequence[str]) -> list[str | Sequence[str]]:
     """The commands of nodes with these names, before the nodes have their real addresses and directories.
     Empty if the description needs those, or is wrong, which the run itself then reports."""
-    nodes = [Node(name, "127.0.0.1", database.port, f"/{name}", "127.0.0.1") for name in names]
+    nodes = _placeholders(database, names)
     describe = RunningDatabase(database, nodes).describe
     try:
         return [command for node in nodes for command in describe(database.commands, node).values()]

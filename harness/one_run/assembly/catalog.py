@@ -18,7 +18,14 @@ from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
 from stormcellar.harness.cluster.local.kept import KeptProcesses
 from stormcellar.harness.core.generators.recorded import decode_invocations
-from stormcellar.harness.core.interfaces.cluster import Cancellation, Cluster, FailsSteps, StallsDisks
+from stormcellar.harness.core.interfaces.cluster import (
+    Cancellation,
+    ChangesNodes,
+    Cluster,
+    ClusterError,
+    FailsSteps,
+    StallsDisks,
+)
 from stormcellar.harness.core.interfaces.fault import (
     ALWAYS,
     MAX_SKEW_S,
@@ -52,7 +59,7 @@ from stormcellar.harness.one_run.assembly.own_workload import check_operations, 
 from stormcellar.harness.simulator.python_programs import is_python
 from stormcellar.nemesis.base import Fault
 from stormcellar.nemesis.compose import AMOUNTS, FAULTS, Nemesis, make_faults
-from stormcellar.nemesis.node_changes import NODE_CHANGES, NodeChange
+from stormcellar.nemesis.node_changes import NODE_CHANGES, DataLoss, NodeChange
 from stormcellar.nemesis.own import fault_of
 from stormcellar.nemesis.targets import check_roles
 from stormcellar.workloads import by_name
@@ -163,6 +170,9 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
             "--faults: cancel is for the async methods of a Scenario or of an object inside a node, and for "
             "async client functions; for other clients there is the fault disconnect"
         )
+    for fault in nemesis.faults:
+        if isinstance(fault, DataLoss):
+            _check_rejoining(fault, cluster)
     if plan.repair == "majority":
         _check_majority(plan, nemesis)
     if ":" in plan.workload or definition.workload is not None:
@@ -240,6 +250,24 @@ def _awaits_work(definition: Definition, service: Service) -> bool:
         scenario = scenario.options.rules
     marks = marked_methods(class_of(scenario)).values() if is_scenario(scenario) else ()
     return any(mark.kind == "eventually" for mark in marks)
+
+
+def _check_rejoining(fault: DataLoss, cluster: Cluster) -> None:
+    """Raises `PlanError` if the fault may strike a node that cannot return. Who has a role only shows during
+    the run, which then skips such a node."""
+    assert isinstance(cluster, ChangesNodes)
+    try:
+        unable = cluster.node_changes().unable_to_rejoin()
+    except ClusterError as error:
+        raise PlanError(f"--system: {error}") from None
+    able = [node for node in cluster.nodes if node not in unable]
+    for node, why in unable.items():
+        if not able or fault.target in ("one", node):
+            other = f"name another node, as in {fault.name}:{able[-1]}" if able else "leave the fault out"
+            raise PlanError(
+                f"--faults: {fault.name} may strike {node}, which cannot rejoin, because {why}; {other}, or "
+                "describe the steps in a subclass (docs/how-to/systems.md)"
+            )
 
 
 def _check_majority(plan: Plan, nemesis: Nemesis) -> None:

@@ -111,6 +111,9 @@ class Galera(Database):
         self.connect(node).query("SELECT 1")
         return True
 
+    def why_no_rejoin(self, node: Node, nodes: Sequence[Node]) -> str:
+        return "without data, the first node founds a new cluster" if node == nodes[0] else ""
+
     def connect(self, node: Node) -> Any:
         user: Any = {"user": "test", "password": self.secret, "ssl_disabled": True}
         return pymysql.connect(host=node.host, port=node.port, **user, **TIMEOUTS)

@@ -248,6 +248,9 @@ class MongoDB(Database):
         except OperationFailure as error:
             raise denial(error) from None
 
+    def why_no_rejoin(self, node: Node, nodes: Sequence[Node]) -> str:
+        return "the description cannot tell when its initial sync has ended"
+
     def primaries(self, nodes: Sequence[Node]) -> Sequence[str]:
         return [node.name for node in nodes if self.ask(node, "hello")["isWritablePrimary"]]
 

@@ -167,6 +167,9 @@ class Postgresql(Database):
             remedy = "--set user=NAME, --set database=NAME, and the password in STORMCELLAR_SECRET"
             raise WrongSetting(f"{rejected[1] or rejected[0]}; the login is set by {remedy}") from None
 
+    def why_no_rejoin(self, node: Node, nodes: Sequence[Node]) -> str:
+        return "no standby is promoted, so it would return as an empty primary" if node == nodes[0] else ""
+
     def primaries(self, nodes: Sequence[Node]) -> Sequence[str]:
         return [node.name for node in nodes if self.is_primary(node)]
 

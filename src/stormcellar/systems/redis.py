@@ -206,6 +206,9 @@ class Redis(Database):
         is_watched = not self.has_sentinels or self.connect(node, SENTINEL).ping()
         return bool(is_watched and "down" not in replication.values())
 
+    def why_no_rejoin(self, node: Node, nodes: Sequence[Node]) -> str:
+        return "its new sentinel would know no primary"
+
     def primaries(self, nodes: Sequence[Node]) -> Iterable[str]:
         if self.primary:
             return [self.primary]

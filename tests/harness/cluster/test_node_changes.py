@@ -1,5 +1,6 @@
 """The order of the steps of a wipe, a replacement and an upgrade, on a cluster without processes."""
 
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import ClassVar
@@ -128,6 +129,7 @@ class Nodes(RealNodes):
 def nodes(monkeypatch):
     monkeypatch.setattr("stormcellar.harness.cluster.node_changes.STEP_S", 0)
     monkeypatch.setattr("stormcellar.harness.cluster.node_changes.LAST_STEP_S", 0)
+    monkeypatch.setattr("stormcellar.harness.cluster.node_changes.REQUEST_S", 0)
     return Nodes()
 
 
@@ -197,6 +199,28 @@ async def test_healing_makes_releases_uniform(nodes, kinds, mixed, last):
         await nodes.changes.finish("upgrade", None)
     assert (before, nodes.releases()) == (mixed, [last] * 3)
     assert nodes.calls[:3] == ["stop n2", "write n2 format", "start n2"]
+
+
+@pytest.mark.parametrize("moment", ["before", "mixed", "new node down", "after"])
+async def test_upgrade_needs_a_request(nodes, moment):
+    def succeed(now):
+        if now == moment:
+            nodes.changes.note_success()
+
+    succeed("before")
+    assert not (await nodes.changes.begin("upgrade", "forward", ["n2"])).took_effect
+    succeed("mixed")
+    await nodes.kill(["n2"])
+    succeed("new node down")
+    await nodes.start(["n2"])
+    healed = await nodes.changes.finish("upgrade", None)
+    succeed("after")
+    assert (healed.took_effect, bool(healed.remedy)) == (moment == "mixed", moment != "mixed")
+
+
+async def test_single_node_is_never_mixed(nodes):
+    nodes.nodes = ("n1",)
+    assert (await nodes.changes.begin("upgrade", "forward", ["n1"])).took_effect
 
 
 async def test_upgrade_waits_for_killed_node(nodes):
@@ -283,6 +307,41 @@ def test_wiped_node_stays_down():
 def test_refusal_has_its_reason(given, reason):
     with pytest.raises(PlanError, match=reason):
         catalog.assemble(complete({"system": VAULT, "cluster": "local", **given}, ()))
+
+
+class Founded(Vault):
+    def why_no_rejoin(self, node, nodes):
+        return "it would found a new cluster" if node == nodes[0] else ""
+
+
+class Tuned(Founded):
+    search_nodes = (3,)
+
+
+class Taught(Founded):
+    def rejoin(self, node, others):
+        pass
+
+
+@pytest.mark.parametrize(
+    ("system", "fault", "is_refused"),
+    [
+        *[("Founded", fault, True) for fault in ("wipe", "wipe:n1", "replace")],
+        *[("Founded", fault, False) for fault in ("wipe:n2", "upgrade")],
+        ("Tuned", "wipe", True),
+        ("Taught", "wipe", False),
+    ],
+)
+def test_node_that_cannot_rejoin(system, fault, is_refused):
+    plan = complete({"system": f"{__name__}:{system}", "cluster": "local", "faults": (fault,)}, ())
+    with pytest.raises(PlanError, match="found a new cluster") if is_refused else nullcontext():
+        catalog.assemble(plan)
+
+
+async def test_role_that_cannot_rejoin(nodes, monkeypatch):
+    monkeypatch.setattr(Described, "why_no_rejoin", Founded.why_no_rejoin, raising=False)
+    assert not (await nodes.changes.begin("wipe", "", ["n1"])).begun
+    assert nodes.calls == []
 
 
 class Older(Vault):

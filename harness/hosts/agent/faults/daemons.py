@@ -13,6 +13,7 @@ import secrets
 import signal
 import socket
 import subprocess
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,6 +22,7 @@ from typing import Any
 from stormcellar.harness.hosts.agent.command import PATH, find
 from stormcellar.harness.hosts.agent.context import OPERATIONS, UNDOERS, Context, HostError, Value
 from stormcellar.harness.hosts.agent.deadline import wait_until
+from stormcellar.harness.hosts.agent.faults import disk_full
 from stormcellar.harness.hosts.agent.last_words import (  # noqa: F401 (earlier releases had them all here)
     LINE_CHARS_MAX,
     NODE_VERSION,
@@ -49,7 +51,8 @@ POLL_S = 0.002
 @dataclass
 class Running:
     """A daemon that the agent started and has not ended yet. `n` is its entry in the undo log; its own output
-    begins at byte `log_start` of `log`, or once it has been told to stop, its output since then."""
+    begins at byte `log_start` of `log`. Its last words begin at `stop_start` once it has been told
+    to stop."""
 
     child: subprocess.Popen[bytes]
     identity: proc.Identity
@@ -57,6 +60,7 @@ class Running:
     n: int
     log: Path
     log_start: int
+    stop_start: int = 0
 
     def process_tree(self) -> list[proc.ProcessInfo]:
         self.child.poll()  # reaps it
@@ -67,7 +71,7 @@ class Running:
         often; `status` is as in `subprocess`. One that has ended also has the fields of `LastWords`."""
         status = self.child.poll()
         if status is not None:
-            words = read_last_words(self.log, self.log_start)
+            words = read_last_words(self.log, self.stop_start or self.log_start)
             return {"state": "ended", "status": status, "said": self.last_output(), **words._asdict()}
         stopped = proc.inspect_process(self.child.pid).state in proc.STOPPED
         return {"state": "stopped" if stopped else "running", "status": None, "pid": self.child.pid}
@@ -137,7 +141,7 @@ def stop(context: Context, args: Value) -> Value:
     gone = _ended(daemons)
     struck = [name for name in daemons if name not in gone]
     for name in reversed(struck):
-        daemons[name].log_start = log_size(daemons[name].log)
+        daemons[name].stop_start = log_size(daemons[name].log)
         tree = daemons[name].process_tree()
         proc.signal_all(tree, signal.SIGTERM)
         proc.signal_all(tree, signal.SIGCONT)
@@ -180,12 +184,13 @@ def resume(context: Context, args: Value) -> Value:
 @OPERATIONS.add("look")
 def look(context: Context, args: Value) -> Value:
     """The state of every daemon by node and name, the sizes of their `logs` by path, and the busy and whole
-    time of the host's `processors`. With `listens` (address, port): whether that port accepts connections,
-    and the last output (`said`) of each daemon."""
+    time of the host's `processors`, and the nodes that have `outgrown` their own disks. With `listens`
+    (address, port): whether that port accepts connections, and the last output (`said`) of each daemon."""
     known: dict[str, dict[str, Running]] = context.state[KIND]
     answer: Value = {
         "nodes": {node: _look(daemons) for node, daemons in known.items()},
         "processors": proc.processor_ticks(),
+        "outgrown": disk_full.outgrown(context),
         "logs": {str(one.log): log_size(one.log) for daemons in known.values() for one in daemons.values()},
     }
     if "listens" in args:
@@ -257,24 +262,31 @@ def _ended(daemons: dict[str, Running]) -> dict[str, Any]:
 
 def _stop_tree(daemon: Running) -> bool:
     checks = 0
+    signalled: set[int] = set()
 
     def all_stopped() -> bool:
         nonlocal checks
         checks += 1
         tree = daemon.process_tree()
-        if tree and all(process.state in proc.STOPPED for process in tree):
+        if tree and all(process.pid in signalled and proc.is_frozen(process) for process in tree):
             return True
-        proc.signal_all(tree, signal.SIGSTOP if checks % RETRY_CHECKS else signal.SIGCONT)
+        if checks % RETRY_CHECKS == 0 and len(tree) > 1 and any(process.state == "D" for process in tree):
+            proc.signal_all(tree, signal.SIGCONT)
+            time.sleep(POLL_S)
+        proc.signal_all(tree, signal.SIGSTOP)
+        signalled.update(process.pid for process in tree)
         return False
 
     return _wait(all_stopped)
 
 
 def _continue_tree(daemon: Running) -> bool:
+    """A process that a tracer holds, as in a slow sync, counts as continued."""
+
     def none_stopped() -> bool:
         tree = daemon.process_tree()
         proc.signal_all(tree, signal.SIGCONT)
-        return bool(tree) and all(process.state not in proc.STOPPED for process in tree)
+        return bool(tree) and all(process.state != "T" for process in tree)
 
     return _wait(none_stopped)
 

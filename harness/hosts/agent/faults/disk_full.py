@@ -14,6 +14,7 @@ from __future__ import annotations
 import errno
 import os
 import shutil
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -100,6 +101,16 @@ def empty(context: Context, args: Value) -> Value:
     (disk.mount / BALLAST).unlink()
     now = {"free_bytes": _free(disk), "refused": refusal(disk.mount), "files": _files(disk)}
     return {"was_full": was_full, **now}
+
+
+def outgrown(context: Context) -> list[str]:
+    """The nodes that have filled their disks themselves."""
+    nodes = []
+    for node, disk in context.state[KIND].items():
+        with suppress(OSError):  # the next start repairs a disk that has failed
+            if _free(disk) < PROBE_BYTES and not (disk.mount / BALLAST).exists():
+                nodes.append(node)
+    return nodes
 
 
 @OPERATIONS.add("disk-sync")

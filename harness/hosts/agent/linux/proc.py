@@ -57,6 +57,34 @@ def inspect_process(pid: int) -> ProcessInfo:
     return ProcessInfo(pid, words[0], int(words[1]), int(words[3]), int(words[17]), int(words[19]))
 
 
+def is_frozen(process: ProcessInfo) -> bool:
+    """Whether none of its threads can run its code. Call it after SIGSTOP, because a tracer stops threads,
+    too, but only for a while. That signal passes through the tracer, so the tracer must have no work left.
+    Other threads than the first may still wait for a disk, and then stop at once."""
+    if process.state != "t":
+        return process.state == "T"
+    try:
+        status = Path(f"/proc/{process.pid}/status").read_bytes()
+        tracer = int(status.partition(b"\nTracerPid:")[2].split()[0])
+        threads = os.listdir(f"/proc/{process.pid}/task")
+    except (OSError, IndexError):
+        return False
+
+    def is_tracer_idle() -> bool:
+        return not tracer or _state_of(tracer) in ("S", *ENDED)
+
+    if not is_tracer_idle():
+        return False
+    return all(_state_of(int(thread)) in (*STOPPED, *ENDED, "D") for thread in threads) and is_tracer_idle()
+
+
+def _state_of(thread: int) -> str:
+    try:
+        return inspect_process(thread).state
+    except ProcessLookupError:
+        return "X"
+
+
 def running_processes() -> dict[int, ProcessInfo]:
     """All processes that have not ended, by number."""
     found = {}

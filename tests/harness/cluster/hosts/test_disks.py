@@ -21,6 +21,7 @@ from stormcellar.harness.cluster.hosts.cluster import HostCluster
 from stormcellar.harness.cluster.hosts.disks import Disks
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Disk, Files, Lost, NotSent, Power
 from stormcellar.harness.core.interfaces.fault import HostNeed
+from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.definitions.database.base import Daemon, Site, System
 from stormcellar.harness.hosts.netns import lab, state
 from stormcellar.harness.hosts.netns.lab import Lab
@@ -146,6 +147,32 @@ def test_mend_with_one_full_disk(refused: str, bit: bool) -> None:
     assert ("a write fails with ENOSPC" in evidence.detail) is not bit
 
 
+REFUSAL = ProcessExit(2, "panic: no space left on device", ["panic: no space left on device"])
+
+
+@pytest.mark.parametrize(
+    ("exit", "disk", "outcome"),
+    [
+        (REFUSAL, "has space", (1, 0)),
+        (ProcessExit(1, "", []), "outgrown", (1, 0)),
+        (ProcessExit(-11, "", []), "outgrown", (1, 1)),
+        (ProcessExit(1, "", []), "has space", (0, 1)),
+        (REFUSAL, "was filled long ago", (0, 1)),
+        (REFUSAL, "filled", (0, 0)),
+        (ProcessExit(-11, "", []), "filled", (0, 1)),
+    ],
+)
+def test_who_is_blamed_for_an_exit(exit: ProcessExit, disk: str, outcome: tuple[int, int]) -> None:
+    """The `outcome` has the numbers of failures of the set-up, and of crashes."""
+    cluster = FullDisks("")
+    cluster.needs, cluster.system, cluster.deaths.is_supervised = OWN_DISK, Abacus(), True
+    cluster._outgrown = {"n1"} if disk == "outgrown" else set()
+    cluster._ever_full = {"n1"} if "filled" in disk else set()
+    cluster._excuse(["n1"] if disk == "filled" else [], 1)
+    cluster.died("n1", "it exited", exit)
+    assert (len(cluster.unexpected_deaths()), len(cluster.deaths.unhandled)) == outcome
+
+
 def test_full_slow_and_powerless_disks(three: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(processes, "SERVE_LIMIT_S", TIMEOUT_S)  # this machine's disk may be busy, too
 
@@ -210,6 +237,19 @@ def test_power_loss_keeps_configuration(three: Lab, tmp_path: Path) -> None:
         assert [(answer["files"], answer["shorter"]) for answer in answers.values()] == [(2, {})] * 3
 
     play(three, scene, tmp_path, OWN_DISK, system=Unsynced())
+
+
+def test_node_fills_its_own_disk(three: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(disks, "DISK_BYTES", 16 << 20)
+
+    async def scene(cluster: HostCluster) -> None:
+        fill = f"cat /dev/zero >{cluster.system.data(cluster.sites['n2'])}/big; true"
+        await cluster._site_with_disk("n2").run(["sh", "-c", fill])
+        await until(cluster.unexpected_deaths)
+        (why,) = cluster.unexpected_deaths()
+        assert "the disk of 16 MiB that the harness gave n2 is full" in why
+
+    play(three, scene, tmp_path, OWN_DISK, system=Abacus())
 
 
 def test_start_after_full_disk(three: Lab, tmp_path: Path) -> None:

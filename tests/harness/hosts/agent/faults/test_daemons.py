@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from stormcellar.harness.hosts.agent.context import Context
-from stormcellar.harness.hosts.agent.faults import daemons
+from stormcellar.harness.hosts.agent.faults import daemons, slow_fsync
 from stormcellar.harness.hosts.agent.linux import proc
 from stormcellar.harness.hosts.agent.undo_log import UndoLog
 
@@ -286,3 +286,32 @@ def test_look_at_listening_port(context: Context) -> None:
     start_argv(context, [sys.executable, "-c", code])
     until(lambda: said(context).endswith("\n"))
     assert daemons.look(context, {"listens": ["127.0.0.1", int(said(context))]})["listens"]
+
+
+SYNCING = """
+import os, threading, time
+def beat():
+    while True:
+        print("alive", flush=True)
+        time.sleep(0.001)
+threading.Thread(target=beat).start()
+while True:
+    os.fsync(1)
+"""
+
+
+@pytest.mark.needs("root", "strace")
+def test_pause_while_a_tracer_holds_it(context: Context) -> None:
+    """Its first thread already looks stopped, while the other one runs."""
+    pid, args = start_argv(context, [sys.executable, "-c", SYNCING]), {"node": NODE}
+    until(lambda: "alive" in said(context))
+    slow_fsync.stall(context, {**args, "spared": 0})
+    try:
+        until(lambda: slow_fsync.stalled(context, args)["held"])
+        until(lambda: daemons.pause(context, args)["frozen"])
+        slow_fsync.end_stall(context, args)
+        until(lambda: proc.inspect_process(pid).state == "T")
+        slow_fsync.stall(context, {**args, "spared": 0})
+        assert daemons.resume(context, args) == {"going": ["d"], "frozen": []}
+    finally:
+        slow_fsync.end_stall(context, args)
