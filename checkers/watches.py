@@ -4,7 +4,7 @@
     change     values: by key; null deletes     revision, or null if nothing has changed
     snapshot   prefix                           revision, values
     watch      prefix, after: a revision        responses, if any have arrived yet
-    poll                                        responses
+    poll       optional: until, silent_s        responses
     compact    revision
 
 The values of the operations are maps, and no value is written to a key twice. A `poll` continues the last
@@ -13,7 +13,8 @@ watch of its process. A response is `{"events": [[key, value, revision], ...]}`,
 
 The store's log is put together from the acknowledged changes and from the events of all watches. Each watch
 must then be a piece of that log which begins right after its start. It may end anywhere, because nobody
-promises when an event arrives.
+promises when an event arrives. But a poll with `until` says that its client has already waited for that
+revision for `silent_s` seconds without any fault, so the watch must get further now.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.accounting import Scope
@@ -71,6 +73,7 @@ _REQUESTS: Final = {
     "watch": Fields({"prefix": TEXT, "after": NUMBER}),
     "compact": Fields({"revision": NUMBER}),
 }
+_LAST_POLL: Final = Fields({"until": NUMBER, "silent_s": NUMBER})
 ANSWERS: Final = {
     "change": Fields({"revision": Either(NUMBER, NIL)}),
     "snapshot": Fields({"revision": NUMBER, "values": _VALUES}),
@@ -92,10 +95,14 @@ class Event(NamedTuple):
 
 
 class Watches:
-    """A `Checker`. The operations of each key of the history use a range of the store's keys of their own."""
+    """A `Checker`. The operations of each key of the history use a range of the store's keys of their own.
+    Without `fresh_snapshots`, a snapshot may be stale, as at etcd's level `serializable`."""
 
     name = "watches"
     scope = Scope(OPERATIONS)
+
+    def __init__(self, fresh_snapshots: bool = True) -> None:
+        self._fresh_snapshots = fresh_snapshots
 
     def check(self, history: list[Op]) -> Verdict:
         refuse_others(pair(history), (), "watched keys", OPERATIONS)
@@ -103,7 +110,7 @@ class Watches:
         for operation in operations:
             _demand_shapes(operation)
         log, watches = Log(operations), _watches(pair(history))
-        found = [*log.conflicts, *_in_real_time(operations, log)]
+        found = [*log.conflicts, *_in_real_time(operations, log, self._fresh_snapshots)]
         if not found:  # otherwise there is no single log with which to compare
             for watch in watches:
                 found += watch.violations(log)
@@ -216,15 +223,17 @@ class Log:
 
 @dataclass
 class Watch:
-    """The operation that has `opened` a watch, and each of its `responses` with the operation that got it."""
+    """The operation that has `opened` a watch, and each of its `responses` with the operation that got it.
+    `last_polls` are those with `until`."""
 
     opened: OpPair
+    last_polls: list[OpPair] = field(default_factory=list, kw_only=True)
     responses: list[tuple[dict[str, Any], OpPair]] = field(default_factory=list)
 
     def violations(self, log: Log) -> Iterator[Violation]:
         """At most one of each kind, because one fault of a watch tends to affect many events."""
         kinds = set()
-        for violation in self._all_violations(log):
+        for violation in chain(self._all_violations(log), self._regressions(), self._silences()):
             if violation.kind not in kinds:
                 kinds.add(violation.kind)
                 yield violation
@@ -263,6 +272,29 @@ class Watch:
                 text = f"was at revision {position}, but a compaction at {response['compacted']} ended it"
                 yield self._broke("needless-compaction", text, by)
 
+    def _regressions(self) -> Iterator[Violation]:
+        """The start of a watch does not count, because it may lie in the future."""
+        highest, shown_by = 0, self.opened
+        for response, by in self.responses:
+            if response.get("progress", highest) < highest:
+                text = f"reported progress up to revision {response['progress']} after revision {highest}"
+                yield self._broke("regressed-progress", text, shown_by, by)
+            if _reached(response) > highest:
+                highest, shown_by = _reached(response), by
+
+    def _silences(self) -> Iterator[Violation]:
+        after = self.opened.invoke.value["after"]
+        for poll in self.last_polls:
+            until, silent_s = poll.invoke.value["until"], poll.invoke.value["silent_s"]
+            position = max([after, *[_reached(each) for each, by in self.responses if by.start < poll.start]])
+            is_alive = any("compacted" in each or _reached(each) > position for each in _responses(poll))
+            if position < until and not is_alive:
+                text = (
+                    f"came to revision {position}, and then stayed silent for the recovery limit of "
+                    f"{silent_s:g} s, although its keys have changed at revision {until}"
+                )
+                yield self._broke("silent-watch", text, poll)
+
     def _broke(self, kind: str, what: str, *operations: OpPair) -> Violation:
         asked = self.opened.invoke.value
         text = f"a watch of {asked['prefix']} after revision {asked['after']} {what}"
@@ -282,11 +314,18 @@ def _watches(operations: Sequence[OpPair]) -> list[Watch]:
         elif operation.process not in current:
             raise HistoryError(f"event {operation.end}: process {operation.process} polls without a watch")
         current[operation.process].responses += [(response, operation) for response in _responses(operation)]
+        if _is_last_poll(operation):
+            current[operation.process].last_polls.append(operation)
     return watches
 
 
-def _in_real_time(operations: Sequence[OpPair], log: Log) -> Iterator[Violation]:
-    """Once a client has seen a revision, later changes get higher ones, and no snapshot is older."""
+def _is_last_poll(operation: OpPair) -> bool:
+    asked = operation.invoke.value
+    return operation.f == "poll" and isinstance(asked, dict) and "until" in asked
+
+
+def _in_real_time(operations: Sequence[OpPair], log: Log, fresh_snapshots: bool) -> Iterator[Violation]:
+    """Once a client has seen a revision, later changes get higher ones, and no fresh snapshot is older."""
     ends: list[int] = []
     highest: list[tuple[int, OpPair]] = []
     for operation in sorted(
@@ -305,7 +344,11 @@ def _in_real_time(operations: Sequence[OpPair], log: Log) -> Iterator[Violation]
         if (revision := log.revisions.get(operation.start, seen + 1)) <= seen:
             text = f"a change got the revision {revision} after a client had seen {seen}"
             yield Violation("older-revision", text, [earlier, operation])
-        elif operation.f == "snapshot" and operation.outcome == "ok" and operation.answer["revision"] < seen:
+        elif (
+            fresh_snapshots
+            and (operation.f, operation.outcome) == ("snapshot", "ok")
+            and operation.answer["revision"] < seen
+        ):
             text = f"a snapshot is at revision {operation.answer['revision']} after a client had seen {seen}"
             yield Violation("older-revision", text, [earlier, operation])
 
@@ -343,6 +386,8 @@ def _place(events: Sequence[Event], revision: int) -> int:
 def _demand_shapes(operation: OpPair) -> None:
     if operation.f in _REQUESTS:
         demand_request(operation, _REQUESTS[operation.f])
+    if _is_last_poll(operation):
+        demand_request(operation, _LAST_POLL)
     if operation.f in ANSWERS and operation.outcome == "ok":
         demand_answer(operation, ANSWERS[operation.f])
 
@@ -356,6 +401,10 @@ def _responses(operation: OpPair) -> Sequence[dict[str, Any]]:
 
 def _events_in(response: dict[str, Any]) -> list[Event]:
     return [Event(revision, key, value) for key, value, revision in response.get("events", ())]
+
+
+def _reached(response: dict[str, Any]) -> int:
+    return int(max([response.get("progress", 0), *[event.revision for event in _events_in(response)]]))
 
 
 def _events(operation: OpPair) -> list[Event]:

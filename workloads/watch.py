@@ -21,12 +21,13 @@ from stormcellar.checkers.verdict import Checker
 from stormcellar.checkers.watches import ANSWERS, OPERATIONS, Watches
 from stormcellar.harness.core.generators import each_node, each_thread, once, phases
 from stormcellar.harness.core.generators.context import Context, Thread
-from stormcellar.harness.core.generators.final import AskAll
+from stormcellar.harness.core.generators.final import AskAll, Later
 from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator
 from stormcellar.harness.core.generators.seeded import choice, fork, mix64
 from stormcellar.harness.core.interfaces.calls import Call, Refused
 from stormcellar.harness.core.interfaces.workload import Garbled, Steps
-from stormcellar.workloads.level_workload import LevelWorkload
+from stormcellar.workloads.level_workload import LINEARIZABLE, LevelWorkload
+from stormcellar.workloads.watch_end import NO_EVENTS, CatchUp, compacted, debts, reached
 
 CALLS: Final = ("change", "snapshot", "watch", "poll_watch")
 ROOT: Final = "watched/"
@@ -37,16 +38,16 @@ COMPACTIONS_ONE_IN: Final = (0, 0, 20, 100)
 """Half of the runs have no compaction, because it ends the watches that have fallen behind."""
 DISTANCES: Final = (-200, -20, -2, 0, 0, 20)
 """The start of a new watch, counted from the highest revision that any client has seen."""
-NO_EVENTS: Final = "no events"
-"""The error of a poll to which nothing has arrived. It is no success, because a dead node sends nothing."""
 PATIENCE: Final = 10
-"""The number of empty polls after which a final watch stops waiting for the last change."""
+"""The number of empty polls after which the opening of a final watch leaves the waiting to `CatchUp`."""
 
 
 class WatchWorkload(LevelWorkload):
     name = "watch"
     operations = OPERATIONS
     repeats_final = False
+    silence_s = 0.0
+    """The time for which a watch that is behind may stay silent at the end. With 0, that is not checked."""
 
     def __init__(self, level: str, compacts: bool) -> None:
         super().__init__(level)
@@ -61,10 +62,15 @@ class WatchWorkload(LevelWorkload):
         changes = [op.value["revision"] or 0 for op in history if (op.f, op.type) == ("change", "ok")]
         compactions = [op.value["revision"] for op in history if op.f == "compact"]
         whole = {"prefix": ROOT, "after": max(compactions, default=1) - 1, "until": max(changes, default=0)}
+        catching_up = Later(lambda: each_thread(CatchUp(debts(history), self.silence_s)))
+        if not self.silence_s:
+            catching_up = Later(lambda: None)
         return phases(
             each_node(AskAll([Op(f="snapshot", key=ROOT, value={"prefix": ROOT})])),
             each_thread(once(Op(f="poll", key=ROOT))),
+            catching_up,
             each_node(AskAll([Op(f="watch", key=ROOT, value=whole)])),
+            catching_up,
         )
 
     def is_read_only(self, op: Op) -> bool:
@@ -91,12 +97,12 @@ class WatchWorkload(LevelWorkload):
                 return (
                     asked | {"responses": (yield from _until(asked["until"]))} if "until" in asked else asked
                 )
-        if not (responses := (yield from _polled())):
+        if not (responses := (yield from _polled())) and "until" not in asked:
             raise Refused(NO_EVENTS)
-        return {"responses": responses}
+        return asked | {"responses": responses}
 
     def checkers(self) -> list[Checker]:
-        return [Watches()]
+        return [Watches(fresh_snapshots=self.level == LINEARIZABLE)]
 
 
 def _polled() -> Steps:
@@ -107,7 +113,7 @@ def _until(revision: int) -> Steps:
     """The responses of the open watch, up to the one that reaches this revision."""
     responses: list[dict[str, Any]] = []
     empty = 0
-    while empty < PATIENCE and _reached(responses) < revision and not _compacted(responses):
+    while empty < PATIENCE and reached(responses) < revision and not compacted(responses):
         new = yield from _polled()
         responses += new
         empty += not new
@@ -123,15 +129,6 @@ def _fitting(f: str, result: dict[str, Any]) -> dict[str, Any]:
     if misfit := ANSWERS[f].misfit(plain):
         raise Garbled(f"{misfit.part!r:.200}, but {misfit.name or 'the result'} must be {misfit.allowed}")
     return plain
-
-
-def _reached(responses: Sequence[Mapping[str, Any]]) -> int:
-    revisions = [event[2] for response in responses for event in response.get("events", ())]
-    return max([*revisions, *[response.get("progress", 0) for response in responses]], default=0)
-
-
-def _compacted(responses: Sequence[Mapping[str, Any]]) -> int:
-    return max([response.get("compacted", 0) for response in responses], default=0)
 
 
 class Position(NamedTuple):
@@ -159,8 +156,8 @@ class WatchOps(Struct, frozen=True):
         thread = ctx.free[0]
         f, value = self._chosen(thread, _only_watches(ctx, thread), mix64(self.seed, self.count))
         op = Op(time=ctx.time, process=ctx.processes[thread], f=f, key=ROOT, value=value)
-        compacted = value["revision"] if f == "compact" else self.compacted
-        return op, replace(self, count=self.count + 1, compacted=compacted)
+        kept_from = value["revision"] if f == "compact" else self.compacted
+        return op, replace(self, count=self.count + 1, compacted=kept_from)
 
     def _chosen(self, thread: Thread, only_watches: bool, draw: int) -> tuple[str, Any]:
         kind = "poll" if only_watches else KINDS[draw % len(KINDS)]
@@ -198,10 +195,10 @@ class WatchOps(Struct, frozen=True):
             return self._at(thread, Position(event.value["prefix"], event.value["after"], True))
         if event.f == "poll" and position is not None:
             responses = event.value["responses"]
-            kept_from = _compacted(responses)
-            revision = max(position.revision, _reached(responses), kept_from - 1)
+            kept_from = compacted(responses)
+            revision = max(position.revision, reached(responses), kept_from - 1)
             moved = self._at(thread, Position(position.prefix, revision, not kept_from))
-            return replace(moved, latest=max(self.latest, _reached(responses)))
+            return replace(moved, latest=max(self.latest, reached(responses)))
         return replace(self, latest=max(self.latest, event.value.get("revision") or 0))
 
     def _at(self, thread: Thread | None, position: Position) -> WatchOps:

@@ -44,6 +44,10 @@ def poll(*responses):
     return 1, "poll", None, {"responses": [{"events": r} if isinstance(r, list) else r for r in responses]}
 
 
+def last_poll(until, *responses):
+    return 1, "poll", {"until": until, "silent_s": 30}, poll(*responses)[3]
+
+
 LOG = (change(2, a=1), change(3, a=2, b=2), change(4, a=None), change(5, b=3))
 A1, A2, B2, GONE, B3 = ["a", 1, 2], ["a", 2, 3], ["b", 2, 3], ["a", None, 4], ["b", 3, 5]
 
@@ -56,6 +60,9 @@ A1, A2, B2, GONE, B3 = ["a", 1, 2], ["a", 2, 3], ["b", 2, 3], ["a", None, 4], ["
         [watch(0, "b"), poll({"progress": 2}, [B2], [B3])],
         [watch(0), poll([A1], {"compacted": 4}), watch(3), poll([GONE])],
         [watch(4), poll([B3]), snapshot(5, b=3)],
+        [watch(4), poll([B3], {"progress": 5}, {"progress": 5}), watch(20), poll({"progress": 5})],
+        [watch(0), poll([A1]), last_poll(5, [A2, B2])],
+        [watch(0), poll([A1]), last_poll(5, {"compacted": 5})],
         [change("info", 7, a=4), change("info", 8, b=None), watch(5), poll([["a", 4, 6], ["b", None, 7]])],
         [change("info", 7, a=4), change("info", 8, b=None), snapshot(7, a=4), watch(4), poll([B3])],
         [change(None, a=None), change(6, a=None, b=4), watch(5), poll([["b", 4, 6]])],
@@ -76,6 +83,10 @@ def test_correct_watches(operations):
         ("missed-deletion", [watch(0), poll([A1, A2, B2]), watch(3), poll([B3])]),
         ("event-before-start", [watch(2), poll([A1, A2, B2])]),
         ("early-progress", [watch(0), poll([A1], {"progress": 3}, [A2, B2])]),
+        ("regressed-progress", [watch(4), poll([B3], {"progress": 7}), poll({"progress": 6})]),
+        ("regressed-progress", [watch(4), poll([B3], {"progress": 4})]),
+        ("silent-watch", [watch(0), poll([A1]), last_poll(5)]),
+        ("silent-watch", [watch(0), poll([A1]), last_poll(5, {"progress": 2})]),
         ("needless-compaction", [watch(2), poll({"compacted": 3})]),
         ("out-of-range", [watch(0, "b"), poll([A2, B2])]),
         ("unwritten-value", [change("fail", a=4), watch(5), poll([["a", 4, 6]])]),
@@ -93,6 +104,15 @@ def test_correct_watches(operations):
 def test_broken_guarantee(kind, operations):
     verdict = Watches().check(history(*LOG, *operations))
     assert (verdict.status, list(verdict.details["anomalies"])) == (Status.INVALID, [kind])
+
+
+@pytest.mark.parametrize(
+    ("operation", "status"),
+    [(snapshot(4, b=2), Status.VALID), (snapshot(4, b=3), Status.INVALID), (change(1, a=4), Status.INVALID)],
+)
+def test_level_with_stale_snapshots(operation, status):
+    events = history(*LOG, watch(4), poll([B3]), operation)
+    assert Watches(fresh_snapshots=False).check(events).status is status
 
 
 def test_silent_watches_are_vacuous():

@@ -5,12 +5,16 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import Pending
 from stormcellar.harness.core.interfaces.calls import Refused
 from stormcellar.harness.core.interfaces.workload import Garbled
+from stormcellar.workloads.by_name import WEAK
+from stormcellar.workloads.level_workload import LINEARIZABLE
 from stormcellar.workloads.watch import WatchWorkload
+from stormcellar.workloads.watch_end import CatchUp, debts
 from tests.support.command import call_harness, part, result_of
 from tests.support.seeds import seeds
 
@@ -79,6 +83,11 @@ class ResumesTooEarly(Store):
         super().watch(prefix, after - 1)
 
 
+class StaleSnapshots(Store):
+    def snapshot(self, prefix):
+        return 0, {}
+
+
 def performed(workload, store, op):
     store.client, steps, result = op.process, workload.steps(op), None
     try:
@@ -122,6 +131,51 @@ def test_correct_store_is_valid(seed):
 )
 def test_broken_store_is_invalid(store, kind):
     assert kind in run(store(), 1)[1].details["anomalies"]
+
+
+def test_weak_level_may_be_stale():
+    history, _ = run(StaleSnapshots(), 1)
+    statuses = [
+        WatchWorkload(level, True).checkers()[0].check(history).status for level in (LINEARIZABLE, WEAK)
+    ]
+    assert statuses == [Status.INVALID, Status.VALID]
+
+
+def ended(delay_s, *faults):
+    """The history of a watch that is behind at the end, and delivers one revision after each delay."""
+    workload, store, history = WatchWorkload(LINEARIZABLE, compacts=False), Store(), []
+    ops = [Op(process=0, f="watch", value={"prefix": "k", "after": 0})]
+    ops += [Op(process=1, f="change", value={"values": {"k": value}}) for value in (1, 2, 3)]
+    for op in ops:
+        history += [op, performed(workload, store, op)]
+    history += [Op(process=NEMESIS, type="info", f=f) for f in faults]
+    generator, now, sent = CatchUp(debts(history), 10), 0, []
+
+    def poll_watch():
+        if now < (len(sent) + 1) * delay_s * 1e9:
+            return []
+        sent.append({"events": store.log[len(sent) + 1]})
+        return sent[-1:]
+
+    store.poll_watch = poll_watch
+    while (answer := generator.op(ctx := Context(now, (0,), (0,), {0: 0}))) is not None:
+        if isinstance(answer, Pending):
+            now = answer.until
+            continue
+        op, generator = answer
+        history += [op, performed(workload, store, op)]
+        generator = generator.update(ctx, history[-1])
+    return workload.checkers()[0].check(history)
+
+
+def test_slow_watch_is_awaited():
+    verdict = ended(8)
+    assert (verdict.status, verdict.details["checked"]) == (Status.VALID, 3)
+
+
+@pytest.mark.parametrize(("fault", "is_owed"), [("partition", True), ("reset-end", False)])
+def test_silent_watch_is_invalid(fault, is_owed):
+    assert ("silent-watch" in ended(11, fault).details.get("anomalies", ())) == is_owed
 
 
 def test_unfit_response_is_garbled():

@@ -66,6 +66,7 @@ from stormcellar.workloads import by_name
 from stormcellar.workloads.by_name import WEAK, WORKLOADS, Expected
 from stormcellar.workloads.level_workload import LINEARIZABLE, ReadWriteWorkload
 from stormcellar.workloads.transactions import STRICT, within_sessions
+from stormcellar.workloads.watch import WatchWorkload
 
 __all__ = ["AMOUNTS", "CLUSTERS", "FAULTS", "NODE_CHANGES", "WORKLOADS", "Pieces", "assemble"]
 
@@ -357,6 +358,8 @@ def workload_of(plan: Plan) -> Workload:
     except ValueError as error:
         raise PlanError(f"--workload: {error}") from None
     workload.level = plan.levels[0]
+    if isinstance(workload, WatchWorkload):  # it waits for the open watches, and then for new ones
+        workload.silence_s, workload.final_s = plan.recovery_limit_s, 2 * plan.recovery_limit_s
     if isinstance(workload, ReadWriteWorkload):
         known = known_faults(plan.own_faults)
         asked = [known[spec.name] for spec in plan.fault_specs if spec.name in known]
