@@ -212,9 +212,13 @@ class _Report:
     def _notes(self) -> list[str]:
         evidence, owed = self._runs.evidence(), self._runs.space.owed_faults
         notes = summary.notes(self._journal)
-        if idle := [each.fault for each in summary.fault_coverage(self._journal) if not each.effective]:
+        if skipped := self._runs.skipped_faults:
+            why = "in the run that tried one of them, no node read the clock through the C library"
+            notes += summary.lacking_faults(dict.fromkeys(skipped, why))
+        coverage = [each for each in summary.fault_coverage(self._journal) if each.fault not in skipped]
+        if idle := [each.fault for each in coverage if not each.effective]:
             notes.append(f"these faults never took effect: {', '.join(idle)}")
-        if untried := [name for name in owed if name not in evidence.tried]:
+        if untried := [name for name in owed if name not in (*evidence.tried, *skipped)]:
             notes.append(f"the search has not tried these faults yet: {', '.join(untried)}")
         notes += self._runs.campaign.notes("--forbid-errors {}")
         if not self._journal.findings and (verdict := self._runs.verdict()).status is Status.VACUOUS:

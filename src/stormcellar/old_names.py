@@ -224,6 +224,7 @@ MODULES = {
     "harness.search.aim.variations": "harness.search.aim.second_faults",
     "harness.search.fuzz.mutants": "harness.commands.mutants.changes",
     "harness.search.fuzz.searches": "harness.commands.mutants.trials",
+    "harness.search.fuzz.survival": "harness.one_run.assembly.survival",
     "harness.search.shrink.scripts": "harness.search.shrink.older_classes",
     "harness.search.shrink.search": "harness.search.shrink.older_classes",
     "harness.serve": "harness.commands.web_server",

@@ -18,7 +18,14 @@ from typing import Final
 
 from stormcellar.harness.cluster.containers.model import Model, as_mapping
 from stormcellar.harness.cluster.local.child_process import comes_true
-from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, NodeState, check_nodes, listed
+from stormcellar.harness.core.interfaces.cluster import (
+    UNREAD_CLOCK,
+    ClusterError,
+    Evidence,
+    NodeState,
+    check_nodes,
+    listed,
+)
 from stormcellar.harness.hosts.agent.context import HostError
 from stormcellar.harness.hosts.agent.faults.process_clock import (
     PAGE_BYTES,
@@ -33,7 +40,7 @@ INSIDE: Final = "/run/stormcellar"
 ASK_S: Final = 3.0
 """The time that programs get to read the clock after a change."""
 UNREACHED: Final = "did not ask the C library for the time, as Go and static programs do not"
-REMEDY: Final = "choose nodes that read the wall clock through the C library, or --cluster vagrant"
+REMEDY: Final = UNREAD_CLOCK
 
 
 class ClockFaults:

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
+from stormcellar.harness.core.interfaces.cluster import UNREAD_CLOCK, ClusterError, Evidence
 
 RIGHT_MS: Final = 5.0
 """A smaller offset after a reset counts as correct."""
@@ -156,12 +156,13 @@ def move_words(answer: Answer) -> str:
 
 class Effect(NamedTuple):
     """The effect of a change on one node. `took_effect` is None if nothing runs there that could notice
-    it."""
+    it. The clock `is_unread` if none of the node's programs has got the changed time."""
 
     node: str
     detail: str
     took_effect: bool | None
     why: str = ""
+    is_unread: bool = False
 
 
 def effect(node: str, answer: Answer, is_up: bool, done: bool, own: bool | None, detail: str) -> Effect:
@@ -176,7 +177,8 @@ def effect(node: str, answer: Answer, is_up: bool, done: bool, own: bool | None,
         detail += f", while {', '.join(answer.keepers)} there may set it right"
     if done and (own or (is_up and not why)):
         return Effect(node, detail, True)
-    return Effect(node, detail, False if why else None, "; ".join(why))
+    is_unread = isinstance(answer, ProcessClock) and not any(one.asked for one in answer.daemons.values())
+    return Effect(node, detail, False if why else None, "; ".join(why), done and is_unread)
 
 
 def evidence(what: str, effects: Sequence[Effect], explain: bool = True) -> Evidence:
@@ -191,4 +193,5 @@ def evidence(what: str, effects: Sequence[Effect], explain: bool = True) -> Evid
     if stopped := [one.node for one in effects if one.took_effect is None]:
         readings.append(f"not running: {', '.join(stopped)}")
     readings.append(f"{what}: {', '.join(one.detail for one in effects) or 'none'}")
-    return Evidence(bool(bits) and all(bits), "; ".join(readings))
+    is_unread = explain and bits and all(one.is_unread for one in effects if one.took_effect is not None)
+    return Evidence(bool(bits) and all(bits), "; ".join(readings), remedy=UNREAD_CLOCK if is_unread else "")

@@ -29,8 +29,8 @@ DISK_BYTES: Final = Database.disk_size_mib << 20
 need them, such as Galera and etcd 130 MB."""
 NO_SPACE: Final = re.compile(r"no space left on device|\bENOSPC\b", re.IGNORECASE)
 SURVIVORS: Final = (
-    "these survive here, although no real disk promises it: overwrites by O_DIRECT or sync_file_range, and "
-    "new or renamed files that lack the sync of their directory or their contents"
+    "this disk has no cache, so it keeps overwrites by O_DIRECT or sync_file_range without a flush, and any "
+    "sync also keeps other new or renamed files"
 )
 DELAY_MS: Final = 100
 """The additional duration of each sync on a slow disk."""

@@ -98,9 +98,11 @@ class Database:
     database must keep its promises with any combination."""
     search_nodes: Sequence[int] = ()
     """The numbers of nodes from which a search chooses, such as `[1, 3, 5]`, in place of the one in `run`."""
-    survives: Mapping[str, bool] = {}
+    survives: Mapping[str, bool | Mapping[str, bool]] = {}
     """Tells a search which faults the database promises to survive, such as `{"power": False, "files:flip":
-    True}`. A fault without an entry is promised, except for `files`, `wipe`, `replace` and `upgrade`."""
+    True}`. A fault without an entry is promised, except for `files`, `wipe`, `replace` and `upgrade`.
+    `{"power": {"stream": False}}` makes an exception for one workload. If the constructor sets this
+    attribute, a search chooses those of the `search_settings` with which a run's faults are promised."""
     releases: Sequence[str] = ()
     """The releases through which the fault `upgrade` moves the nodes, the oldest first. Each is any text,
     such as the path of a program, which `commands` finds in `node.release`. All nodes begin with the

@@ -18,6 +18,7 @@ from stormcellar.checkers.op_errors import without_url
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.stats import Stats
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.core.interfaces.cluster import UNREAD_CLOCK
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.one_run.analysis.node_paths import NodePaths
 from stormcellar.harness.one_run.analysis.notes import in_words
@@ -27,6 +28,7 @@ NAME: Final = "search"
 OF_SIZE: Final = (Stats.name, "faults")
 """The checkers that ask for more than a short run can give. A search asks the same of all its runs
 together."""
+OF_CLOCK: Final = ("clock", "strobe", "drift")
 ERRORS_MAX: Final = 3
 ERROR_CHARS_MAX: Final = 160
 REMARKS_MAX: Final = 3
@@ -69,13 +71,15 @@ class Tally(msgspec.Struct, frozen=True):
 class Evidence(msgspec.Struct, frozen=True):
     """`faults` says for each kind of fault of the run whether it took effect. `gap` is the reason why the run
     could not have shown a violation, and is empty if it is conclusive. `remarks` are for the user, even if
-    the search keeps another run. `notes` are the run's typed notes."""
+    the search keeps another run. `notes` are the run's typed notes. `ignores_clock` says that
+    faults of the clock had no effect, because no node has read it."""
 
     operations: Mapping[str, Tally] = {}
     faults: Mapping[str, bool] = {}
     gap: str = ""
     remarks: tuple[str, ...] = ()
     notes: tuple[RunNote, ...] = ()
+    ignores_clock: bool = False
 
 
 def evidence_of(run: RunSummary, workload: Workload) -> Evidence:
@@ -97,7 +101,9 @@ def evidence_of(run: RunSummary, workload: Workload) -> Evidence:
     if not any(each.has_worked for each in operations.values()):
         gap = "no operation succeeded"
     remarks = [remark for part in run.verdict.parts for remark in part.details.get("remarks", ())]
-    return Evidence(operations, faults, gap, tuple(remarks), tuple(run.typed_notes))
+    unread = any(entry.remedy == UNREAD_CLOCK for entry in run.entries)
+    ignores_clock = unread and effective.isdisjoint(OF_CLOCK) and not gap
+    return Evidence(operations, faults, gap, tuple(remarks), tuple(run.typed_notes), ignores_clock)
 
 
 def _grouped(errors: Mapping[str, int], paths: NodePaths) -> dict[str, int]:

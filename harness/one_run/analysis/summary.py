@@ -22,6 +22,7 @@ from stormcellar.harness.core.records.servers import RecordedServers
 from stormcellar.harness.core.runner.processors import Shortage
 from stormcellar.harness.core.runner.stalls import Stall
 from stormcellar.harness.one_run.analysis import performance
+from stormcellar.harness.one_run.assembly.survival import caveat
 
 FAILED: Final = "failed"
 """The status of a run that the harness or a node did not complete, whatever its history shows."""
@@ -58,7 +59,7 @@ class RunSummary:
     @property
     def conclusion(self) -> str:
         """The failures, or else the summary of the verdict."""
-        return "; ".join(self.failures) or self.verdict.summary
+        return "; ".join(self.failures) or self.with_caveat(self.verdict.summary)
 
     @property
     def reason(self) -> str:
@@ -68,7 +69,12 @@ class RunSummary:
             return f"{self.conclusion}. {recorded if self.history else 'Nothing was recorded'}"
         if self.interrupted_s is not None and self.verdict.status is Status.VALID:
             return f"until the run was stopped at {self.interrupted_s:.1f} s, {reason_for(self.verdict)}"
-        return reason_for(self.verdict)
+        return self.with_caveat(reason_for(self.verdict))
+
+    def with_caveat(self, finding: str) -> str:
+        """Adds to a violation that the system does not promise to survive one of its faults, if so."""
+        is_violation = self.status == Status.INVALID.value
+        return "; ".join(filter(None, [finding, caveat(self.plan, self.entries) if is_violation else ""]))
 
     @property
     def duration_s(self) -> float:

@@ -198,14 +198,14 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
         pieces = pieces._replace(recorded=None, fault_schedule=recorded)
     _check_expected_exits(plan)
     if not isinstance(system, Service):
-        return pieces._replace(is_database=_is_described_database(system), secret=partial(_secret_of, system))
+        return pieces._replace(is_database=is_described_database(system), secret=partial(_secret_of, system))
     if isinstance(cluster, NotesCollision):
         cluster.may_start_again = bool(plan.objects)  # so `stormcellar.run` will report the collision
     supervised = [name for name in system.supervised if name in plan.nodes]
     return pieces._replace(supervised=supervised, awaits_work=_awaits_work(definition, system))
 
 
-def _is_described_database(system: object) -> bool:
+def is_described_database(system: object) -> bool:
     """An application has its own supervisors, and a program for Maelstrom has no disk to start from."""
     return isinstance(system, Database) and not isinstance(system, CommandLine) and not _has_program(system)
 

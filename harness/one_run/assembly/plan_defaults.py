@@ -24,6 +24,7 @@ from stormcellar.harness.one_run.assembly.defined_workload import describe_workl
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition, is_own_client
 from stormcellar.harness.one_run.assembly.node_numbering import maelstrom_nodes
 from stormcellar.harness.one_run.assembly.own_workload import workload_class
+from stormcellar.harness.one_run.assembly.survival import unpromised
 
 SHORT_RUN: Final[Mapping[str, Any]] = {"faults": ("kill", "pause"), "time_limit_s": 10.0}
 LIGHT_LOAD: Final[Mapping[str, Any]] = {"rate": 100.0, "concurrency": 5}
@@ -52,7 +53,8 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
     given = spelled_out(given, definition)
     if given.get("compose"):
         given = _with_services(given)
-    facts, own = _system(given, definition)
+    system = definition.create_system(given.get("system", Plan().system), given.get("set", ()))
+    facts, own = _system(system, given, definition)
     usual: dict[str, Any] = {}
     if definition.given:
         given, facts = _with_objects(given, facts, definition)
@@ -90,7 +92,11 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
         argv=argv,
         versions=plans.versions(),
     )
-    return plan if "faults" in given else replace(plan, faults=_not_skipped(plan.faults, definition))
+    if "faults" not in given:
+        plan = replace(plan, faults=_not_skipped(plan.faults, definition))
+    if catalog.is_described_database(system) and system.traits.rules is None:
+        plan = replace(plan, unpromised=unpromised(system, plan))
+    return plan
 
 
 def spelled_out(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> dict[str, Any]:
@@ -191,10 +197,11 @@ def _with_objects(
     return options, {name: value for name, value in found.items() if name not in options}
 
 
-def _system(given: Mapping[str, Any], definition: Definition) -> tuple[dict[str, Any], dict[str, Any]]:
+def _system(
+    system: Any, given: Mapping[str, Any], definition: Definition
+) -> tuple[dict[str, Any], dict[str, Any]]:
     """The facts that the plan records of the system, and the system's own defaults of settings."""
     name = given.get("system", Plan().system)
-    system = definition.create_system(name, given.get("set", ()))
     own = read_settings(f"the options of {name}", lookup.default_options(system))
     if "nodes" in own:
         own["nodes"] = tuple(own["nodes"])

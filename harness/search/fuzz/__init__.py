@@ -9,7 +9,7 @@ draw        the plan of a seed
 space       what a search may try on a system
 swarm       the few faults of each run of a database
 rules       which settings it must not combine
-survival    which faults a system promises to survive
+settings    the settings of a system that decide which faults it survives
 services    what it tries on a user's programs
 maelstrom   what it tries on Maelstrom's programs
 step_tries  the settings of the aimed tries at a database

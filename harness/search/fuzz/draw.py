@@ -14,11 +14,11 @@ from stormcellar.harness.one_run.analysis.promises import check_expectation
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from stormcellar.harness.one_run.assembly.survival import check_survives
 from stormcellar.harness.search.fuzz.rules import Rule, conflicts, yielded
 from stormcellar.harness.search.fuzz.servers.space import ServerSpace
 from stormcellar.harness.search.fuzz.services import ProgramSpace
 from stormcellar.harness.search.fuzz.space import Space
-from stormcellar.harness.search.fuzz.survival import check_survives, is_survived
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -45,8 +45,11 @@ def space_of(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> S
     if usual.cluster not in SEARCHED:
         kind = ServerSpace
     check_survives(system, usual.own_faults)
-    allowed = [name for name in supported if name not in definition.skip_faults and is_survived(system, name)]
-    return kind(usual, given, allowed, definition)
+    space = kind(usual, given, (), definition)
+    space.supported = [
+        name for name in supported if name not in definition.skip_faults and space.survives(name)
+    ]
+    return space
 
 
 def drawn(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import count, product
 from typing import Final
@@ -60,8 +60,13 @@ class RandomRuns(Seeds):
         if self.passed_over:
             return False
         trials = self.campaign.results.values()
-        tried = {name for trial in trials for name in trial.evidence.faults}
-        return len(trials) < self.space.first_runs or not tried >= set(self.space.owed_faults)
+        settled = {*self.skipped_faults, *[name for trial in trials for name in trial.evidence.faults]}
+        return len(trials) < self.space.first_runs or not settled >= set(self.space.owed_faults)
+
+    @property
+    def skipped_faults(self) -> Sequence[str]:
+        """The faults that the search has stopped trying."""
+        return ()
 
     @property
     def trials(self) -> list[Trial]:

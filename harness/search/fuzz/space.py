@@ -6,18 +6,21 @@ from collections.abc import Mapping, Sequence
 from functools import cached_property
 from typing import Any, ClassVar, Final
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.ladder import EVENTUAL, LEVELS, LINEARIZABLE
 from stormcellar.checkers.transactions.models import MODELS, REAL_TIME
 from stormcellar.harness.core.generators.seeded import choice, fork, shuffled, uniform_int
-from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import NODES_MAX, Plan, PlanError, node_names
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.clients import TransactionalClient
+from stormcellar.harness.definitions.database.database import Option
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.assembly.survival import is_survived, unpromised
 from stormcellar.harness.search.fuzz.rules import Rule, delay_ms, without
-from stormcellar.harness.search.fuzz.survival import is_survived
+from stormcellar.harness.search.fuzz.settings import Settings, Variant, deciding, variants
 from stormcellar.harness.search.phase import Budget
 
 INJECTIONS_MAX: Final = 40
@@ -130,15 +133,48 @@ class Space:
         """Whether a search may choose settings of the system. Those of an instance are all fixed."""
         return self.definition.system is None or isinstance(self.definition.system, type)
 
+    def survives(self, fault: str) -> bool:
+        """Whether the system promises that with any settings that the search may choose."""
+        workload = self.given.get("workload", "")
+        return any(is_survived(variant.system, fault, workload) for variant in self._variants)
+
+    @cached_property
+    def _open_settings(self) -> dict[str, Sequence[Option]]:
+        taken = {setting.partition("=")[0] for setting in self.usual.set}
+        declared = lookup.search_settings(self.system) if self.takes_settings else {}
+        return {name: values for name, values in declared.items() if name not in taken}
+
+    @cached_property
+    def _deciding_settings(self) -> dict[str, Sequence[Option]]:
+        return deciding(self.system, self._open_settings, self._with_settings)
+
+    @cached_property
+    def _variants(self) -> list[Variant]:
+        """The servers in containers keep the configuration that the user has given them."""
+        if not self._deciding_settings or self.usual.cluster == "containers":
+            return [Variant({}, self.system)]
+        return variants(self._deciding_settings, self._with_settings)
+
+    def _with_settings(self, settings: Settings) -> object:
+        texts = [lookup.as_setting(name, value) for name, value in settings.items()]
+        return self.definition.create_system(self.usual.system, (*self.usual.set, *texts))
+
+    def _surviving(self, plan: Plan) -> list[Variant]:
+        """The variants that promise to survive all faults of the plan."""
+        return [variant for variant in self._variants if not unpromised(variant.system, plan)]
+
     def varied_settings(self, plan: Plan, seed: int) -> tuple[str, ...]:
-        """Random values for those of the system's `search_settings` that the plan leaves open. Raises
-        `PlanError` if they are declared wrongly."""
+        """Random values for those of the system's `search_settings` that the plan leaves open, with which it
+        survives the plan's faults. Raises `PlanError` if they are declared wrongly."""
         if not self.takes_settings:
             return ()
         taken = {setting.partition("=")[0] for setting in plan.set}
-        declared = lookup.search_settings(self.system)
+        declared = self._open_settings
         defaults = lookup.settings_of(type(self.system))
         values = {name: choice(fork(seed, f"setting {name}"), declared[name]) for name in declared}
+        if self._deciding_settings:
+            values = {name: value for name, value in values.items() if name not in self._deciding_settings}
+            values |= choice(fork(seed, "variant"), self._surviving(plan) or self._variants).settings
         changed = {name: value for name, value in values.items() if value != defaults[name]}
         return tuple([lookup.as_setting(name, value) for name, value in changed.items() if name not in taken])
 
@@ -185,20 +221,23 @@ class Space:
                 Rule(lambda plan: not _meets_expectation(plan, plan.level), {"level": lambda _: strong[0]})
             )
         if getattr(self.system, "survives", None):
-            rules.append(without("faults", lambda plan, fault: not self._is_survived(fault)))
+            rules.append(without("faults", lambda plan, fault: not self._is_survived(plan, fault, "")))
+            unfit = without("faults", lambda plan, fault: not self._is_survived(plan, fault, plan.workload))
+            rules.append(Rule(self._needs_other_workload, {"workload": None, **unfit.remedies}))
         if getattr(getattr(self.system, "client", None), "add", None) is TransactionalClient.add:
             rules.append(Rule(_may_lose_additions, {"workload": None}))
         if self.usual.min_operations:
             rules.append(Rule(lambda plan: bool(plan.faults), {"faults": lambda _: ()}))
         return rules
 
-    def _is_survived(self, fault: str) -> bool:
-        """A fault without a kind stands for all its kinds."""
-        spec = FaultSpec.parse(fault)
-        known = catalog.FAULTS[spec.name].kinds if spec.name in catalog.FAULTS else ()
-        kinds = [kind for kind in known if kind and spec.kind in (None, kind)]
-        forms = [f"{spec.name}:{kind}" for kind in kinds] or [spec.name]
-        return all(is_survived(self.system, form) for form in forms)
+    def _is_survived(self, plan: Plan, fault: str, workload: str) -> bool:
+        return bool(self._surviving(replace(plan, faults=(fault,), workload=workload)))
+
+    def _needs_other_workload(self, plan: Plan) -> bool:
+        return any(
+            self._is_survived(plan, fault, "") and not self._is_survived(plan, fault, plan.workload)
+            for fault in plan.faults
+        )
 
     def within_budget(self, plan: Plan) -> dict[str, Any]:
         """New values for those settings of a proposal that would make its run take too long. Unlike the

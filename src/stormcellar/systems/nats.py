@@ -84,6 +84,7 @@ class Nats(Database):
         "go-nocgo", 'GOBIN="$prefix/bin" go install github.com/nats-io/nats-server/v2@latest'
     )
     run = {"cluster": "netns", "nodes": 3, "workload": "set", "faults": "partition,kill,pause"}
+    search_settings = {"sync_interval": ("2m", "always")}
     examples = {
         "power": Example(
             invalid={"set": "sync_interval=2m"},

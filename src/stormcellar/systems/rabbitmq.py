@@ -81,6 +81,7 @@ class Rabbitmq(Database):
     packages, programs = ("rabbitmq-server",), ("/usr/lib/rabbitmq/bin/rabbitmq-server",)
     libraries = ("pika",)
     run = {"cluster": "netns", "nodes": 3, "workload": "queue", "faults": "partition", "rate": 50}
+    survives = {"power": {"stream": False}}  # its manual says that streams are not synced
     examples = {
         "queues": Example(
             invalid={"set": "queue=classic"},

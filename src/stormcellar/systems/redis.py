@@ -70,7 +70,8 @@ class Redis(Database):
     port, peer_ports, libraries = 6379, (6379, 26379), ("redis",)
     packages = programs = ("redis-server", "redis-sentinel")
     run = {"nodes": 3, "workload": "set", "faults": "partition,kill,pause"}
-    search_settings = {"wait": (ALL_REPLICAS,)}  # otherwise a failover loses writes, as its manual says
+    # With other values, it loses writes in a failover or a power failure, as its manual says.
+    search_settings = {"wait": (ALL_REPLICAS,), "appendfsync": ("always",)}
     examples = {
         "failover": Example(
             invalid={"set": "wait=0"},
@@ -99,7 +100,8 @@ class Redis(Database):
         them. `master`: the name of the primary in Sentinel. `password` and `port` are for containers, where
         they replace what the container says."""
         self.wait, self.fsync, self.master = wait, appendfsync, master
-        self.survives = {"power": appendfsync == "always"}
+        # Otherwise it also acknowledges writes that a full or slow disk has not taken yet.
+        self.survives = dict.fromkeys(("power", "disk"), appendfsync == "always")
         self.given = password, port
         self.in_containers = False
         self.has_sentinels = True

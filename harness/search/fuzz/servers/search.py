@@ -10,7 +10,7 @@ from __future__ import annotations
 import dataclasses
 import shutil
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import count
@@ -24,11 +24,12 @@ from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.plan.plan import Plan, PlanError, replay_command
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.run_dir import RunDir
-from stormcellar.harness.one_run.analysis.evidence import Evidence
+from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK, Evidence
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.fuzz.campaign import Campaign
+from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.search.fuzz.search import RandomRuns
 from stormcellar.harness.search.fuzz.servers.journal import Finding, Journal, Purpose, RunRecord, ShrinkRecord
 from stormcellar.harness.search.fuzz.servers.room import Room
@@ -141,7 +142,30 @@ class ServerRuns(RandomRuns):
         if self.is_hopeless:
             return None
         seed = next(self._seeds)
-        return Task("random", "", self.campaign.plan(seed), f"runs/{seed}")
+        plan = self.campaign.plan(seed)
+        if _changes_clock(plan) and not self._may_change_clock():
+            definition = self.campaign.definition
+            spared = dataclasses.replace(definition, skip_faults=(*definition.skip_faults, *OF_CLOCK))
+            plan, _ = drawn(self.campaign.given, seed, definition=spared)
+        return Task("random", "", plan, f"runs/{seed}")
+
+    def _may_change_clock(self) -> bool:
+        """Until a run has shown whether the server reads the clock, only one at a time tries that."""
+        if self._reads_clock:
+            return True
+        is_being_tried = any(task.plan and _changes_clock(task.plan) for task in self.under_way)
+        return not (is_being_tried or self.skipped_faults)
+
+    @property
+    def _reads_clock(self) -> bool:
+        return any(trial.evidence.faults.get(name) for trial in self.trials for name in OF_CLOCK)
+
+    @property
+    def skipped_faults(self) -> Sequence[str]:
+        """The faults of the clock, if the server has turned out not to read it."""
+        if "faults" in self.space.given or self._reads_clock:
+            return ()
+        return OF_CLOCK if any(trial.evidence.ignores_clock for trial in self.trials) else ()
 
     def _work(self, task: Task) -> Callable[[Any, Path], Ran | str]:
         if task.plan is not None:
@@ -224,6 +248,10 @@ class FollowUps(Phase[Done]):
 
     def progress(self) -> str:
         return "repeating and shrinking the failures"
+
+
+def _changes_clock(plan: Plan) -> bool:
+    return any(spec.name in OF_CLOCK for spec in plan.fault_specs)
 
 
 def _earlier_plans(ledger: Ledger) -> dict[str, tuple[Path, Plan]]:

@@ -27,9 +27,9 @@ from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from stormcellar.harness.one_run.assembly.survival import promised_changes
 from stormcellar.harness.search.fuzz.servers.space import MENU, ServerSpace
 from stormcellar.harness.search.fuzz.space import Space
-from stormcellar.harness.search.fuzz.survival import is_survived, promised_changes
 
 START_TRIES: Final = 2
 
@@ -117,7 +117,7 @@ def left_out(space: ServerSpace) -> Lacking:
     for form in MENU:
         if not catalog.FAULTS[FaultSpec.parse(form).name].supported(cluster):
             lacking[form] = unsupported
-        elif not is_survived(space.system, form):
+        elif not space.survives(form):
             lacking[form] = "the description does not promise to survive them (see its attribute survives)"
         elif form not in space.menu:
             lacking[form] = "they need several nodes"

@@ -19,8 +19,8 @@ from stormcellar.harness.core.interfaces.cluster import Cluster
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.plan.plan import Plan, node_names
 from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.survival import promised_changes
 from stormcellar.harness.search.fuzz.space import Space
-from stormcellar.harness.search.fuzz.survival import is_survived, promised_changes
 from stormcellar.harness.search.fuzz.swarm import OUTAGES, STALL
 from stormcellar.harness.search.phase import Budget
 
@@ -95,7 +95,7 @@ class ServerSpace(Space):
         """The faults that the cluster has and the system promises to survive."""
         own = [fault.name for fault in self.usual.own_faults if not fault.only_if_asked]
         cluster, known = self.largest_cluster, catalog.known_faults(self.usual.own_faults)
-        survived = [form for form in (*MENU, *own) if is_survived(self.system, form)]
+        survived = [form for form in (*MENU, *own) if self.survives(form)]
         forms = [
             form for form in (*self.promised_changes, *survived) if known[_name(form)].supported(cluster)
         ]

@@ -4,7 +4,7 @@ import pytest
 
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.records.run_dir import RunDir
-from stormcellar.harness.one_run.analysis.evidence import Evidence, Tally
+from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK, Evidence, Tally
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.servers import search, summary
@@ -139,3 +139,26 @@ def test_room_follows_the_load(busy, available, admits):
     now_s[0], ticks[0] = WINDOW_S, (busy, 101)
     assert room.admits(1) == admits
     assert room.admits(0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("reads_clock", [False, True])
+def test_unread_clock_is_tried_once(tmp_path, reads_clock):
+    """All runs are proposed before the first one ends, as with many jobs."""
+    campaign = Campaign(tmp_path, {"system": DIARY, "cluster": "netns", "seed": 1})
+    phase, tried = search.ServerRuns(campaign, Budget(jobs=30), Ledger(tmp_path / "failures")), []
+    for _ in range(2):
+        for _ in range(30):
+            phase.propose()
+        tried.append(0)
+        for task in list(phase.under_way):
+            clocks = {spec.name for spec in task.plan.fault_specs} & set(OF_CLOCK)
+            tried[-1] += bool(clocks)
+            evidence = Evidence(
+                {"read": Tally(1, has_worked=True)},
+                dict.fromkeys(clocks, reads_clock),
+                ignores_clock=bool(clocks) and not reads_clock,
+            )
+            trial = Trial(task.plan.seed, "valid", "", "", 1, "", "", evidence=evidence)
+            phase.observe(search.Done(task, Ran(trial)))
+    assert (tried[0], bool(tried[1]), bool(phase.skipped_faults)) == (1, reads_clock, not reads_clock)

@@ -3,6 +3,7 @@
 from typing import ClassVar
 
 import pytest
+from msgspec.structs import replace
 
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.one_run.assembly.definition import Definition
@@ -110,7 +111,48 @@ def test_sets_need_isolation(isolation, is_drawn):
 @pytest.mark.needs("pip install redis")
 def test_redis_waits_for_replicas():
     (plan,) = plans({"system": "redis", "cluster": "netns", "seed": 1}, 1)
-    assert "wait=-1" in plan.set
+    assert {"wait=-1", "appendfsync=always"} <= set(plan.set)
+
+
+@pytest.mark.needs("pip install redis")
+@pytest.mark.parametrize("settings", [(), ("appendfsync=everysec",)])
+def test_redis_needs_to_sync_always(settings):
+    menu = space_of({"system": "redis", "cluster": "netns", "set": settings}).menu
+    assert [fault in menu for fault in ("power", "disk:full", "disk:slow")] == [not settings] * 3
+
+
+class Tunable(Diary):
+    search_settings: ClassVar = {"syncs": (False, True)}
+
+    def __init__(self, syncs: bool = False):
+        super().__init__()
+        self.survives = {"power": syncs}
+
+
+class LazySets(Diary):
+    survives: ClassVar = {"power": {"set": False}}
+
+
+def test_setting_fits_the_faults():
+    given = {"system": f"{__name__}:Tunable", "cluster": "netns", "seed": 1}
+    assert "power" in space_of(given).menu
+    assert {plan.set for plan in plans({**given, "faults": ("power",)}, 8)} == {("syncs=true",)}
+    assert {plan.set for plan in plans({**given, "faults": ("kill",)}, 8)} == {(), ("syncs=true",)}
+
+
+def test_containers_keep_their_configuration():
+    space = space_of({"system": f"{__name__}:Tunable", "cluster": "netns"})
+    contained = type(space)(replace(space.usual, cluster="containers"), {}, (), space.definition)
+    assert not contained.survives("power")
+    assert {contained.varied_settings(contained.usual, seed) for seed in range(8)} == {()}
+
+
+def test_promise_for_some_workloads():
+    given = {"system": f"{__name__}:LazySets", "cluster": "netns", "seed": 1}
+    assert "power" in space_of(given).menu
+    assert "power" not in space_of({**given, "workload": "set"}).menu
+    assert "set" not in {plan.workload for plan in plans({**given, "faults": ("power-stall",)}, 12)}
+    assert "set" in {plan.workload for plan in plans({**given, "faults": ("kill",)}, 12)}
 
 
 def test_misspelt_promise_is_refused():
