@@ -73,7 +73,7 @@ def test_killed(answer: dict[str, Any], bit: bool) -> None:
 def test_node_that_never_listens() -> None:
     """The reason is in its log."""
     daemon = {"state": "running", "said": "replaying the log"}
-    cluster = Answering({"look": {"nodes": {"n1": {"store": daemon}}, "listens": False}})
+    cluster = Answering({"look": {"nodes": {"n1": {"store": daemon}}, "listens": False, "outgrown": []}})
     cluster.sites = {"n1": SimpleNamespace(address="10.0.0.1")}  # type: ignore[dict-item]
     cluster.system = Abacus()
     failures = trio.run(cluster._failures, ONE, 5.0, clock=trio.testing.MockClock(autojump_threshold=0))
@@ -103,7 +103,7 @@ def test_without_power(changed: dict[str, Any], bit: bool) -> None:
     assert trio.run(Answering({"power-off": answer}).power_off, ONE).took_effect is bit
 
 
-LOOKED = {"nodes": {}, "logs": {}, "processors": [0, 0]}
+LOOKED = {"nodes": {}, "logs": {}, "outgrown": [], "processors": [0, 0]}
 
 
 @pytest.mark.parametrize(("files", "bit"), [(1, True), (0, False)])
